@@ -35,7 +35,7 @@ fn read_all(names: &Names, payload: &[u8]) {
     assert_eq!(read.0, meant_as_ping(names, &value));
     assert_eq!(read.1, meant_as_pong(&value));
     assert_eq!(read.2, meant_as_event(&value));
-    assert_eq!(read.3, meant_as_health(&value));
+    assert_eq!(read.3, meant_as_health(&value).filter(|number| write_health(*number) == payload));
     assert_eq!(read.4, meant_as_line(&value));
     if json.is_some() {
         // The same JSON in another form: other escapes, other white space, and each key once.
@@ -43,7 +43,6 @@ fn read_all(names: &Names, payload: &[u8]) {
         assert_eq!(read.0, read_ping(names, &again));
         assert_eq!(read.1, read_pong(&again, 7));
         assert_eq!(read.2, read_event(&again));
-        assert_eq!(read.3, read_health(&again));
         assert_eq!(read.4, read_line(&again));
     }
     rewrite(names, read.0, read.2, read.3);

@@ -393,6 +393,7 @@ impl Acquire {
         let left = |deadline: Instant| deadline.saturating_duration_since(now);
         let contender = Contender::new(self.holder, self.mode, timing)
             .with_clock(Arrival::now().first_id())
+            .with_check_phase(connection.check_phase())
             .until(self.policy.deadline().map(left));
         let contender = self.line.prepare(contender);
         let contender = if self.expects_turn { contender.expecting_turn() } else { contender };

@@ -34,6 +34,7 @@ const BRIEF: Duration = Duration::from_millis(5);
 pub(crate) struct Connection {
     key: usize,
     keep_alive: Arc<KeepAlive>,
+    check_phase: u16,
     sockets: Sockets,
     /// The address of the server.
     address: Address,
@@ -208,6 +209,7 @@ impl Connection {
         let connection = Arc::new(Self {
             key,
             keep_alive: keep_alive.clone(),
+            check_phase: keep_alive.check_phases.next(),
             sockets,
             address: address.clone(),
             confirmed,
@@ -229,6 +231,11 @@ impl Connection {
     /// On a shared connection, when the latest answered command was sent.
     pub(crate) fn confirmed(&self) -> Option<&Arc<AtomicInstant>> {
         self.confirmed.as_ref()
+    }
+
+    /// The phase of the health checks on this connection.
+    pub(crate) fn check_phase(&self) -> u16 {
+        self.check_phase
     }
 
     /// Adds a membership and lets it join. The caller has to call [`serve`](Self::serve) next. Fails without an effect

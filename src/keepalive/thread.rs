@@ -1,7 +1,7 @@
 //! The keep-alive thread. One thread per process serves all connections. It sleeps until a socket or a timer is ready,
 //! and then calls the task to which it belongs.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use polling::{Event, Events, PollMode, Poller};
 
-use super::timers::{Timers, on_grid};
+use super::timers::{CheckPhases, Timers, on_grid};
 use super::waker::SparePairs;
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
@@ -47,10 +47,11 @@ pub(crate) trait Task: Send + Sync {
 /// The part of the keep-alive thread that other threads use.
 pub(crate) struct KeepAlive {
     poller: Poller,
-    tasks: Mutex<HashMap<usize, Arc<dyn Task>>>,
+    tasks: Mutex<BTreeMap<usize, Arc<dyn Task>>>,
     timers: Mutex<Timers>,
     /// Kept while there are tasks, so that a process without a client has no open sockets.
     pub(super) spare_pairs: Arc<SparePairs>,
+    pub(super) check_phases: CheckPhases,
     next_key: AtomicUsize,
     epoch: Instant,
     begun: AtomicBool,
@@ -93,6 +94,7 @@ impl KeepAlive {
             tasks: Mutex::default(),
             timers: Mutex::default(),
             spare_pairs: Arc::default(),
+            check_phases: CheckPhases::new(),
             next_key: AtomicUsize::new(0),
             epoch: Instant::now(),
             begun: AtomicBool::new(false),

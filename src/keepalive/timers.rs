@@ -1,12 +1,17 @@
 //! The timers of the keep-alive thread's tasks.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// Timers further ahead than this can fire late by [`TIMER_SLACK`], so that many health checks share one wake-up.
 const FAR: Duration = Duration::from_secs(1);
 /// How late a distant timer can fire.
 pub(crate) const TIMER_SLACK: Duration = Duration::from_millis(100);
+
+/// How many timers fire between two polls. So a ping does not wait for hundreds of health checks, and the reply to a check
+/// is read while its connection is still in the cache.
+const DUE_AT_ONCE: usize = 32;
 
 /// The timers of all tasks. Each task has at most one.
 #[derive(Default)]
@@ -49,10 +54,15 @@ impl Timers {
         self.sleeps_until.map(|at| at.saturating_duration_since(now))
     }
 
-    /// The tasks whose timers are due.
+    /// The first tasks whose timers are due.
     pub(super) fn due(&self) -> Vec<usize> {
         let now = Instant::now();
-        self.due.iter().take_while(|(at, _)| *at <= now).map(|(_, key)| *key).collect()
+        self.due
+            .iter()
+            .take(DUE_AT_ONCE)
+            .take_while(|(at, _)| *at <= now)
+            .map(|(_, key)| *key)
+            .collect()
     }
 }
 
@@ -68,4 +78,35 @@ pub(super) fn on_grid(epoch: Instant, due: Instant) -> Instant {
         .ok()
         .and_then(|ticks| epoch.checked_add(TIMER_SLACK * ticks))
         .unwrap_or(due)
+}
+
+/// Gives each connection the phase of its health checks. Connections that were opened one after the other get the same
+/// one: they share a wake-up of the thread and of the server, and they lie side by side in memory.
+pub(super) struct CheckPhases(AtomicU32);
+
+impl CheckPhases {
+    /// How many connections have the same phase. Their checks keep the thread busy for about 2 ms.
+    const GROUP: u32 = 256;
+    /// 2^16 divided by the golden ratio. Any number of its multiples is spread evenly (Knuth, TAOCP 6.4).
+    const STEP: u16 = 40_503;
+
+    /// Begins with a random group, so that processes do not check at the same time.
+    pub(super) fn new() -> Self {
+        let group = getrandom::u32().unwrap_or_else(|_| std::process::id());
+        Self(AtomicU32::new(group.wrapping_mul(Self::GROUP)))
+    }
+
+    pub(super) fn next(&self) -> u16 {
+        let group = self.0.fetch_add(1, Ordering::Relaxed) / Self::GROUP;
+        (group as u16).wrapping_mul(Self::STEP)
+    }
+}
+
+#[test]
+fn many_connections_are_checked_in_groups_that_are_spread() {
+    let phases = CheckPhases::new();
+    let groups: BTreeSet<_> = (0..20 * CheckPhases::GROUP).map(|_| phases.next()).collect();
+    assert_eq!(groups.len(), 20);
+    let gaps = groups.iter().zip(groups.iter().skip(1)).map(|(one, next)| next - one);
+    assert!(gaps.min() > Some(u16::MAX / 40), "{groups:?}");
 }

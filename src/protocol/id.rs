@@ -41,6 +41,11 @@ impl HolderId {
         )
     }
 
+    /// Returns the time in this id, in milliseconds since 1970.
+    pub(super) fn millis(self) -> u64 {
+        (self.0 >> 80) as u64
+    }
+
     /// Returns the 32 hex digits.
     pub fn hex(self) -> [u8; 32] {
         let mut digits = [0; 32];
@@ -50,11 +55,12 @@ impl HolderId {
 
     /// Reads exactly 32 lower-case hex digits. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
-        let digit = |b: &u8| b.is_ascii_digit() || (b'a'..=b'f').contains(b);
-        if text.len() != 32 || !text.as_bytes().iter().all(digit) {
+        // Without branches, because the processor cannot predict random digits.
+        let is_upper = text.bytes().fold(false, |found, byte| found | byte.is_ascii_uppercase());
+        if text.len() != 32 || is_upper {
             return None;
         }
-        u128::from_str_radix(text, 16).ok().map(Self)
+        uuid::Uuid::try_parse(text).ok().map(|id| Self(id.as_u128()))
     }
 }
 

@@ -235,17 +235,18 @@ fn read_holder_info(fields: &Map<String, Value>) -> HolderInfo {
 
 /// Writes the message of a health check.
 pub fn write_health(number: u32) -> Vec<u8> {
-    json!({"message": "health", "number": number}).to_string().into_bytes()
+    [HEALTH, itoa::Buffer::new().format(number).as_bytes(), b"}"].concat()
 }
 
-/// Reads the message of a health check.
+/// Reads the message of a health check. Only its sender reads it, so it has the form of [`write_health`].
 pub fn read_health(payload: &[u8]) -> Option<u32> {
-    let fields = object(payload)?;
-    if text(&fields, "message")? != "health" {
-        return None;
-    }
-    fields.get("number")?.as_u64()?.try_into().ok()
+    let digits = payload.strip_prefix(HEALTH)?.strip_suffix(b"}")?;
+    let number = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    (itoa::Buffer::new().format(number).as_bytes() == digits).then_some(number)
 }
+
+/// The message of a health check, up to its number.
+const HEALTH: &[u8] = br#"{"message":"health","number":"#;
 
 /// Writes an event.
 pub fn write_event(event: Event) -> Vec<u8> {

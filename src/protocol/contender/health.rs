@@ -13,12 +13,18 @@ use crate::protocol::message::Mode;
 const VERIFIES: u32 = 1 << 31;
 
 impl Contender {
-    /// Starts the health checks. The first one comes after 1/8 to 8/8 of the interval. The time
-    /// differs for each lock, so that many locks taken together are not checked together.
+    /// Starts the health checks. The first one comes after 1/8 to 8/8 of the interval, when the clock of the host reaches
+    /// the phase. So locks with the same phase are checked together, and others at other times.
     pub(super) fn first_check(&self, now: Time) -> Health {
         let least = self.timing.health_every / 8;
-        let spread = (self.timing.health_every - least) / 65_536 * self.jitter();
-        Health { next: now.saturating_add(least + spread), asked_at: now, ..Health::default() }
+        let earliest = now.saturating_add(least);
+        let period_ms = ((self.timing.health_every - least).as_millis() as u64).max(1);
+        let phase = self.check_phase.map_or_else(|| self.jitter(), u32::from);
+        let phase_ms = period_ms.saturating_mul(phase.into()) >> 16;
+        let clock_ms = self.id_at_epoch.map_or(0, |zero| zero.later(earliest).millis());
+        let wait_ms = period_ms - 1 - (clock_ms + phase_ms) % period_ms;
+        let next = earliest.saturating_add(Time::from_millis(wait_ms));
+        Health { next, asked_at: now, ..Health::default() }
     }
 
     pub(super) fn due_held(&self, health: &Health, timer: Timer) -> Option<Time> {

@@ -37,6 +37,8 @@ pub struct Contender {
     pub(super) gives_up_at: Option<Time>,
     /// The clock of this host at time zero, written as an id.
     pub(super) id_at_epoch: Option<HolderId>,
+    /// See [`with_check_phase`](Self::with_check_phase).
+    pub(super) check_phase: Option<u16>,
     /// The place in the queue that was reported last.
     pub(super) reported_place: Option<usize>,
     pub(super) outputs: VecDeque<Output>,
@@ -73,6 +75,7 @@ impl Contender {
             begun_at: Time::ZERO,
             gives_up_at: None,
             id_at_epoch: None,
+            check_phase: None,
             reported_place: None,
             outputs: VecDeque::from([Output::Join { number: 0, leaves: LineChannels::None }]),
             mutant: None,
@@ -162,6 +165,14 @@ impl Contender {
     #[must_use]
     pub fn with_clock(self, zero: HolderId) -> Self {
         Self { id_at_epoch: Some(zero), ..self }
+    }
+
+    /// Sets the phase of the health checks, in 1/65,536 of their period. Contenders with the same phase, interval and
+    /// [clock](Self::with_clock) check together, if they get their locks at about the same time. By default, the phase is
+    /// random.
+    #[must_use]
+    pub fn with_check_phase(self, phase: u16) -> Self {
+        Self { check_phase: Some(phase), ..self }
     }
 
     /// Sets the time of the join, if the acquire first waited for others of the same client.

@@ -388,6 +388,26 @@ fn a_health_check_that_does_not_come_back_is_a_loss() {
     assert_eq!(bench.contender.next_timer(), None);
 }
 
+#[test]
+fn locks_with_the_same_phase_are_checked_together() {
+    let first_check_ms = |phase: u16, begun_ms: u64| {
+        let mut bench = Bench::new(Mode::Exclusive);
+        let zero = ME.later(Duration::from_millis(begun_ms));
+        bench.contender = bench.contender.with_clock(zero).with_check_phase(phase);
+        bench.on(joined(1, 0));
+        let after_ms = bench.contender.due(Timer::Health).unwrap().as_millis() as u64;
+        assert!((1_250..=10_000).contains(&after_ms), "{after_ms} ms");
+        begun_ms + after_ms
+    };
+    let times = |phase| -> std::collections::BTreeSet<_> {
+        (0..8_000).map(|begun_ms| first_check_ms(phase, begun_ms)).collect()
+    };
+    for phase in [0, 30_000, u16::MAX] {
+        assert!(times(phase).len() <= 2, "{:?}", times(phase));
+        assert!(times(phase).is_disjoint(&times(10_000)));
+    }
+}
+
 /// The connection may already belong to another acquire, or may have ended.
 #[test]
 fn a_contender_that_has_left_calls_no_waiter() {
