@@ -25,8 +25,6 @@ use crate::transport::{Address, Found, Sockets, Stream, await_reply};
 const REST: Duration = Duration::from_millis(250);
 /// How long they can stay unread if no other member counts on an answer.
 const LONG_REST: Duration = Duration::from_secs(1);
-/// After this time, the server has probably answered. On a fast machine, a round trip takes less.
-const ROUND_TRIP: Duration = Duration::from_micros(30);
 /// After this time, a lock is not expected to be released soon.
 const BRIEF: Duration = Duration::from_millis(5);
 
@@ -106,13 +104,6 @@ impl Core {
     /// Whether all commands are on their way to the server.
     fn has_written(&self) -> bool {
         self.session.wants_write() == [false; 2]
-    }
-
-    /// Whether replies to the last release have probably arrived that nobody has read. A poll would return for them, and
-    /// not only for the next replies.
-    fn has_unread_replies(&self, now: Instant) -> bool {
-        let owed = self.session.owed_since().filter(|_| self.in_series);
-        owed.is_some_and(|since| now.saturating_duration_since(since) > ROUND_TRIP)
     }
 }
 
@@ -275,12 +266,8 @@ impl Connection {
             if core.served_by != ServedBy::Caller(waiter.attempt()) {
                 return;
             }
-            if let Some(Found { open: true, .. }) = found {
-                core.session.saw_open(now);
-            }
-            // `add` has just written the join. So only the replies to the last release can be there.
-            if found.is_some() || core.has_unread_replies(now) {
-                core.session.process(now, Instant::now);
+            if let Some(Found { open, .. }) = found {
+                core.session.process_after_wait(open, now, Instant::now);
             }
             waker.iter().for_each(|waker| waker.arm());
             let phase = core.session.phase_of(waiter.names(), waiter.attempt());

@@ -260,6 +260,11 @@ impl<T: Transport> RespStream<T> {
         self.owed_since
     }
 
+    /// When the oldest command without an answer was queued.
+    pub(crate) fn asked_at(&self) -> Option<Instant> {
+        self.asked.front().map(|batch| batch.at)
+    }
+
     /// When the server last showed progress, by a step of connecting or by an answer.
     pub(crate) fn stepped(&self) -> Instant {
         self.stepped

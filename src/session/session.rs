@@ -14,7 +14,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Names, Phase, SharedConnectionId, Stop};
 use crate::resp::{Answer, Commands, ConnectionError, Frame, Owner, Purpose, RespStream, Server};
-use crate::transport::Transport;
+use crate::transport::{Received, Transport};
 
 /// How many frames are read at once. More would let a flooded channel delay the other connections.
 const FRAMES_AT_ONCE: usize = 512;
@@ -242,18 +242,29 @@ impl<T: Transport> Session<T> {
     }
 
     /// Takes the memory back, with the bytes that the thread has read.
-    pub(crate) fn end_wait(&mut self, buffer: Box<[u8]>, outcome: io::Result<usize>) {
-        // Another thread may have looked meanwhile. It could not read anything.
-        self.seen_open = None;
-        let ended = self.stream.as_mut().map(|stream| stream.end_wait(buffer, outcome));
-        if let Ok(Err(error)) = ended {
+    pub(crate) fn end_wait(&mut self, buffer: Box<[u8]>, outcome: io::Result<Received>) {
+        let Ok(stream) = &mut self.stream else { return };
+        // The read does not show a reset. So it proves an open connection only for the time of the command.
+        let is_all = outcome.as_ref().is_ok_and(|received| received.is_all);
+        self.seen_open = stream.asked_at().filter(|_| is_all);
+        if let Err(error) = stream.end_wait(buffer, outcome.map(|received| received.count)) {
             self.fail(&error);
         }
     }
 
-    /// Notes that the system reported the connection as open at this time.
-    pub(crate) fn saw_open(&mut self, at: Instant) {
-        self.seen_open = Some(at);
+    /// Calls [`process`](Self::process) after a wait. `is_open` says that a poll has just found the connection open.
+    pub(crate) fn process_after_wait(
+        &mut self,
+        is_open: bool,
+        now: Instant,
+        clock: impl Fn() -> Instant,
+    ) {
+        if is_open {
+            self.seen_open = Some(now);
+        }
+        self.process(now, clock);
+        // A grant that comes with later bytes needs a new check.
+        self.seen_open = None;
     }
 
     /// Whether the connection was seen open just before this time, after everything was read. An answer from before that

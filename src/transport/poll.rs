@@ -1,6 +1,6 @@
 //! Waits until sockets are ready.
 
-use std::io::{self, Read};
+use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use socket2::Socket;
 
+use super::receive::{Received, receive, receive_plainly};
 use super::socket::OwnSocket;
 use super::stream::{LONGEST_READ, Stream};
 
@@ -16,16 +17,17 @@ use super::stream::{LONGEST_READ, Stream};
 pub(crate) struct Sockets {
     first: Arc<OwnSocket>,
     second: Option<Arc<OwnSocket>>,
+    is_tcp: bool,
 }
 
 impl Sockets {
     pub(crate) fn of(first: &Stream, second: Option<&Stream>) -> Self {
-        Self { first: first.socket(), second: second.map(Stream::socket) }
+        Self { first: first.socket(), second: second.map(Stream::socket), is_tcp: first.is_tcp() }
     }
 
     #[cfg(test)]
     pub(crate) fn one(socket: OwnSocket) -> Self {
-        Self { first: Arc::new(socket), second: None }
+        Self { first: Arc::new(socket), second: None, is_tcp: false }
     }
 
     /// The socket that receives the messages of channels.
@@ -41,8 +43,13 @@ impl Sockets {
     }
 
     /// Waits for bytes and reads them. Fails with `WouldBlock` if none come within [`LONGEST_READ`].
-    pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        (&**self.first).read(buffer)
+    pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<Received> {
+        // Over a Unix socket, the peer could use the room for the report to pass descriptors.
+        if self.is_tcp {
+            receive(&self.first, buffer)
+        } else {
+            receive_plainly(&self.first, buffer)
+        }
     }
 
     /// Each socket with its own value.

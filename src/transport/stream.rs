@@ -12,6 +12,7 @@ use socket2::{Domain, SockAddr, Socket, TcpKeepalive};
 use super::Transport;
 use super::address::Address;
 use super::local::{LocalServer, LocalSession};
+use super::receive::report_rest;
 use super::socket::OwnSocket;
 use super::tls::{Session, Tls};
 use super::validity::Validity;
@@ -76,6 +77,7 @@ impl Stream {
         socket.set_nonblocking(true)?;
         if tcp {
             socket.set_tcp_nodelay(true)?;
+            report_rest(&socket);
         }
         let connected = match socket.connect(&target) {
             Ok(()) => true,
@@ -107,6 +109,10 @@ impl Stream {
     /// The socket. It stays open while a clone of it exists.
     pub(super) fn socket(&self) -> Arc<OwnSocket> {
         self.socket.clone()
+    }
+
+    pub(super) fn is_tcp(&self) -> bool {
+        self.keepalive.is_some()
     }
 
     fn connect_locally(server: &dyn LocalServer) -> io::Result<Self> {

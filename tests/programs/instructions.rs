@@ -30,7 +30,7 @@ fn count(program: &Program, url: &str, pairs: u64) -> [u64; 2] {
 }
 
 fn run(command: &mut Command) -> String {
-    let output = command.output().expect("valgrind is missing: `./dev test` installs it");
+    let output = command.output().expect("a tool is missing: `./dev test` installs it");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
@@ -46,4 +46,22 @@ fn a_free_lock_costs_few_instructions() {
         assert!(each <= most, "{function}: {each} instructions, not {most}");
         println!("{function}: {each} instructions");
     }
+}
+
+#[test]
+fn a_warm_acquire_makes_three_system_calls_and_none_in_vain() {
+    let server = Server::start();
+    let program = Program::compile("tests/c/pairs.c", &["-lportalock"]);
+    let trace = run(Command::new("strace")
+        .args(["-o", "/dev/stdout"])
+        .arg(program.command().get_program())
+        .args([&server.tcp_url(), "500"]));
+    let is_cheap = |pair: &&str| {
+        let calls = pair.lines().skip(1).take_while(|call| !call.starts_with("getp"));
+        calls.clone().count() <= 3 && !calls.clone().any(|call| call.contains("EAGAIN"))
+    };
+    // On a busy machine, many acquires come after a pause, and then check the connection first.
+    let cheap = trace.split("getppid").skip(1).filter(is_cheap).count();
+    assert!(cheap >= 50, "{cheap} of 500: {trace}");
+    println!("{cheap} of 500");
 }
