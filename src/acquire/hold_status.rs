@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use crate::base::options::LockOptions;
-use crate::keepalive::{AtomicInstant, ClockTime, TIMER_SLACK};
+use crate::keepalive::{AtomicInstant, ClockTime, TIMER_SLACK, prepare_upper_time, upper_time};
 
 /// The state of a hold, and when the server last confirmed it.
 pub(super) struct HoldStatus {
@@ -48,7 +48,7 @@ impl KnownHold {
         if verified >= until {
             return None;
         }
-        let now = ClockTime::now().0;
+        let now = upper_time().0;
         if now < until { now.checked_sub(verified) } else { None }
     }
 
@@ -75,6 +75,7 @@ impl HoldStatus {
 
     /// Sets the place that shows what is known of the hold.
     pub(super) fn keep_known_in(&self, place: &'static KnownHold) {
+        prepare_upper_time();
         let verified = if self.shared.is_some() { ClockTime::MAX } else { self.verified.time() };
         place.verified.store(verified.0, Ordering::Release);
         let _ = self.known.set(place);

@@ -17,6 +17,7 @@ mod pool;
 mod shared_connections;
 mod thread;
 mod timers;
+mod upper_clock;
 mod waker;
 
 pub(crate) use atomic_instant::{AtomicInstant, ClockTime};
@@ -25,4 +26,5 @@ pub(crate) use dispatch::{dispatch, on_dispatch_thread};
 pub(crate) use pool::Pool;
 pub(crate) use thread::{KeepAlive, Task, Timer};
 pub(crate) use timers::TIMER_SLACK;
+pub(crate) use upper_clock::{prepare_upper_time, upper_time};
 pub(crate) use waker::Waker;
