@@ -17,7 +17,7 @@ build_as_packaged() {
 }
 
 cmd_profile() {
-    need_rust && need_redis && need_profdata || exit
+    need_rust && need_redis && need python3 python3 && need_profdata || exit
     local dir=$PACKING/profile path
     path=$(packaging/profile --path "$(host)") && rm -rf "$dir"/{counts,redis.sock} && mkdir -p "$dir" "${path%/*}" || exit
     say "building the library with counters"
@@ -38,21 +38,24 @@ need_profdata() {
 
 # count_paths FOLDER BUILD: runs programs that use locks.
 count_paths() {
-    local server socket=$1/redis.sock code=0
+    local server port socket=$1/redis.sock code=0
     ln -sf libportalock.so "$2/libportalock.so.0" &&
         cc -std=c11 -D_GNU_SOURCE -O2 -Iinclude bench/pair/pair.c -o "$1/pair" "-L$2" -lportalock "-Wl,-rpath,$2" || return
-    redis-server --port 0 --unixsocket "$socket" --save '' --dir "$1" --loglevel warning &
+    # Most programs use TCP, which has paths of its own. The Unix socket shows when the server is up.
+    port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])') || return
+    redis-server --bind 127.0.0.1 --port "$port" --unixsocket "$socket" --save '' --dir "$1" --loglevel warning &
     server=$!
-    until_true 10 test -S "$socket" && use_locks "$1/pair" "$2/portalock" "unix://$socket" || code=1
+    until_true 10 test -S "$socket" && use_locks "$1/pair" "$2/portalock" "redis://127.0.0.1:$port" || code=1
     kill "$server"
     wait "$server"
     return "$code"
 }
 
-# use_locks PAIR PORTALOCK URL: uses a free lock most of the time, and also one that others want.
+# use_locks PAIR PORTALOCK URL: uses a free lock most of the time, holds many for long, and uses one that others want.
 use_locks() {
     local programs=() i
     "$1" C pair "$3" free 20000 0 >/dev/null && "$1" C "begun pairs" "$3" free 10000 0 >/dev/null || return
+    sleep 5 | "$1" C hold "$3" held 200 100000 >/dev/null || return
     for ((i = 0; i < 50; i++)); do "$2" --url "$3" run free -- true || return; done
     for ((i = 0; i < 8; i++)); do
         "$1" C pair "$3" wanted 500 0 >/dev/null &

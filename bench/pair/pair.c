@@ -1,6 +1,7 @@
 /* Pairs through the C interface, as bench/src/work.rs does them: pair C WORK URL NAME COUNT HOLD_US. WORK is `pair`, or
  * `pairs after 1 PING` or `pairs after 2 PING`: then there are so many PINGs on another connection before each pair. Prints
- * the times of the acquire, of the pair, and of the last PING. With `begun pairs`, the program acquires as the Go package does. */
+ * the times of the acquire, of the pair, and of the last PING. With `begun pairs`, the program acquires as the Go package does.
+ * With `hold`, it holds COUNT locks until a line comes, and HOLD_US is the time between their health checks. */
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <netinet/tcp.h>
@@ -56,13 +57,40 @@ static void begin_acquire(pl_lock *lock)
         usleep(100);
 }
 
+/* Prints `true` when it has all locks, and at the end if it has lost none. */
+static int hold(const char *url, const char *name, int count, int64_t interval_ms)
+{
+    pl_client *client = NULL;
+    pl_lock_options *options = NULL;
+    pl_error *error = NULL;
+    pl_lock *locks[count];
+    must(pl_client_new(url, NULL, &client, &error), &error);
+    must(pl_lock_options_new(&options, &error), &error);
+    must(pl_lock_options_set_health_check_interval(options, interval_ms, &error), &error);
+    for (int i = 0; i < count; i++) {
+        char own[64];
+        snprintf(own, sizeof(own), "%s-%d", name, i);
+        must(pl_lock_new(client, own, options, &locks[i], &error), &error);
+        must(pl_lock_acquire(locks[i], PL_WAIT_FOREVER, &error), &error);
+    }
+    puts("true");
+    fflush(stdout);
+    getchar();
+    for (int i = 0; i < count; i++)
+        must(pl_lock_release(locks[i], &error), &error);
+    puts("true");
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     pl_client *client = NULL;
     pl_lock *lock = NULL;
     pl_error *error = NULL;
-    if (argc < 6)
+    if (argc < 7)
         return 64;
+    if (strcmp(argv[2], "hold") == 0)
+        return hold(argv[3], argv[4], atoi(argv[5]), atoi(argv[6]) / 1000);
     int count = atoi(argv[5]), pings = 0, events, begins = strcmp(argv[2], "begun pairs") == 0;
     sscanf(argv[2], "pairs after %d PING", &pings);
     int server = pings ? dial(argv[3]) : -1;

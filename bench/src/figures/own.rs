@@ -2,7 +2,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -15,11 +15,20 @@ fn read_json(path: std::path::PathBuf) -> Value {
 
 /// Returns the processor time of a process so far, in seconds.
 fn processor_time(pid: i32) -> f64 {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    let fields: Vec<&str> = text.rsplit(") ").next().unwrap().split(' ').collect();
-    // SAFETY: a plain system call.
-    let ticks = unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64;
-    (fields[11].parse::<f64>().unwrap() + fields[12].parse::<f64>().unwrap()) / ticks
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: both calls only fill local values.
+    unsafe {
+        assert_eq!(libc::clock_getcpuclockid(pid, &mut clock), 0);
+        assert_eq!(libc::clock_gettime(clock, &mut time), 0);
+    }
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
+
+/// Returns the share of a core that a process takes during `wait`, in percent.
+fn share_of_core(process: &Worker, wait: impl FnOnce()) -> f64 {
+    let (begun, before) = (Instant::now(), processor_time(process.pid()));
+    wait();
+    (processor_time(process.pid()) - before) / begun.elapsed().as_secs_f64() * 100.0
 }
 
 impl Bench<'_> {
@@ -36,17 +45,14 @@ impl Bench<'_> {
         let mut child = Command::new(std::env::current_exe().unwrap());
         let status = child.args(words).stdout(Stdio::null()).status().unwrap();
         assert!(status.success(), "{status}");
-        let clock = self.function_row(folder.path(), "a read of the clock", None);
-        // Machines differ by more than the factor three. So the clock is the measure.
-        let target = ("<= a read of the clock", clock);
-        self.function_row(folder.path(), "pl_lock_is_held", Some(target));
-        // An age must not be too small, and only the precise clock promises that.
-        let target = ("<= 1.5 reads of the clock", 1.5 * clock);
-        self.function_row(folder.path(), "pl_lock_verified_age", Some(target));
+        self.function_row(folder.path(), "a read of the clock", None);
+        for name in ["pl_lock_is_held", "pl_lock_verified_age"] {
+            self.function_row(folder.path(), name, Some(("<= 20 ns", 20.0)));
+        }
     }
 
-    /// Adds the row of a function that criterion has measured. Returns its median in nanoseconds.
-    fn function_row(&mut self, folder: &Path, name: &str, target: Option<(&str, f64)>) -> f64 {
+    /// Adds the row of a function that criterion has measured.
+    fn function_row(&mut self, folder: &Path, name: &str, target: Option<(&str, f64)>) {
         let found = folder.join(name).join("new");
         let median = read_json(found.join("estimates.json"))["median"]["point_estimate"].clone();
         let median = median.as_f64().unwrap();
@@ -59,13 +65,13 @@ impl Bench<'_> {
         let (words, most) = target.unwrap_or_default();
         let met = target.map(|_| median <= most);
         self.row(name, OURS, [time(median), time(p99), String::new()], words, met);
-        median
     }
 
     /// Measures held locks: each with its own connection, and all on one shared connection.
     pub fn held(&mut self) {
         let (count, many, seconds) = self.pick((5000, 50_000, 30), (200, 2000, 2));
         let bare = self.checked_sockets(count, seconds);
+        self.held_in_c(count, seconds, bare);
         self.held_by(count, (false, 12.0, 2.5 * bare), seconds);
         self.held_by(many, (true, 1.5, 0.5), seconds.min(10));
     }
@@ -78,13 +84,27 @@ impl Bench<'_> {
         assert!(checker.json::<bool>());
         // The first round also reads the replies to the subscriptions.
         sleep(Duration::from_secs(self.pick(11, 1)));
-        let before = processor_time(checker.pid());
-        sleep(Duration::from_secs(seconds.into()));
-        let share = (processor_time(checker.pid()) - before) / f64::from(seconds) * 100.0;
+        let share = share_of_core(&checker, || sleep(Duration::from_secs(seconds.into())));
         let cells = [format!("{share:.2} %"), String::new(), String::new()];
         let figure = format!("{count} held locks: a core when idle");
         self.row(&figure, "its health checks on sockets", cells, "", None);
         share
+    }
+
+    /// Measures held locks with the library of the packages. `bare` is the result of [`Self::checked_sockets`].
+    fn held_in_c(&mut self, count: u64, seconds: u32, bare: f64) {
+        crate::own::raise_file_limit();
+        let mut holder =
+            Worker::start("C", "hold", &self.server.url, "in-c", count as usize, 10_000_000);
+        assert!(holder.json::<bool>());
+        sleep(Duration::from_secs(1));
+        let share = share_of_core(&holder, || sleep(Duration::from_secs(seconds.into())));
+        holder.go();
+        assert!(holder.json::<bool>(), "a held lock was lost");
+        let cells =
+            [format!("{share:.2} %"), String::new(), format!("{:.2} x sockets", share / bare)];
+        let figure = format!("{count} held locks: a core when idle");
+        self.row(&figure, "portalock, as packaged", cells, "<= 0.50 %", Some(share <= 0.5));
     }
 
     /// `most` is the limit for the memory of each lock in KB, and `busy` for the share of a core in percent.
@@ -94,14 +114,14 @@ impl Bench<'_> {
         let mut holder = Worker::spawn(command);
         let (bytes, threads): (u64, usize) = holder.json();
         sleep(Duration::from_secs(1));
-        let before = processor_time(holder.pid());
         let mut checks = Vec::new();
-        for _ in 0..seconds {
-            let so_far = self.server.command_counts()["publish"];
-            sleep(Duration::from_secs(1));
-            checks.push(self.server.command_counts()["publish"] - so_far);
-        }
-        let taken = (processor_time(holder.pid()) - before) / f64::from(seconds) * 100.0;
+        let taken = share_of_core(&holder, || {
+            for _ in 0..seconds {
+                let so_far = self.server.command_counts()["publish"];
+                sleep(Duration::from_secs(1));
+                checks.push(self.server.command_counts()["publish"] - so_far);
+            }
+        });
         holder.go();
         assert!(holder.json::<bool>(), "a held lock was lost");
         let mean = checks.iter().sum::<u64>() as f64 / checks.len() as f64;
