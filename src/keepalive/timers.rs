@@ -9,10 +9,6 @@ const FAR: Duration = Duration::from_secs(1);
 /// How late a distant timer can fire.
 pub(crate) const TIMER_SLACK: Duration = Duration::from_millis(100);
 
-/// How many timers fire between two polls. So a ping does not wait for hundreds of health checks, and the reply to a check
-/// is read while its connection is still in the cache.
-const DUE_AT_ONCE: usize = 32;
-
 /// The timers of all tasks. Each task has at most one.
 #[derive(Default)]
 pub(super) struct Timers {
@@ -54,15 +50,10 @@ impl Timers {
         self.sleeps_until.map(|at| at.saturating_duration_since(now))
     }
 
-    /// The first tasks whose timers are due.
+    /// The tasks whose timers are due.
     pub(super) fn due(&self) -> Vec<usize> {
         let now = Instant::now();
-        self.due
-            .iter()
-            .take(DUE_AT_ONCE)
-            .take_while(|(at, _)| *at <= now)
-            .map(|(_, key)| *key)
-            .collect()
+        self.due.iter().take_while(|(at, _)| *at <= now).map(|(_, key)| *key).collect()
     }
 }
 

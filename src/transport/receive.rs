@@ -45,7 +45,11 @@ pub(super) fn receive(socket: &Socket, buffer: &mut [u8]) -> io::Result<Received
     let count = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, 0) };
     let count = usize::try_from(count).map_err(|_| io::Error::last_os_error())?;
     let report = (control.header.cmsg_level, control.header.cmsg_type, control.unread);
-    Ok(Received { count, is_all: report == (libc::SOL_TCP, libc::TCP_CM_INQ, 0) })
+    // After a full buffer, the caller reads on. The report says nothing about those later bytes.
+    Ok(Received {
+        count,
+        is_all: count < buffer.len() && report == (libc::SOL_TCP, libc::TCP_CM_INQ, 0),
+    })
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -72,12 +76,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = Socket::from(TcpStream::connect(listener.local_addr().unwrap()).unwrap());
         let (mut peer, _) = listener.accept().unwrap();
-        let is_all = || receive(&socket, &mut [0]).unwrap().is_all;
+        let is_all = || receive(&socket, &mut [0; 2]).unwrap().is_all;
         peer.write_all(b"a").unwrap();
         assert!(!is_all(), "without a report");
 
         report_rest(&socket);
-        peer.write_all(b"bc").unwrap();
+        peer.write_all(b"bbc").unwrap();
         assert_eq!([is_all(), is_all()], [false, true]);
 
         peer.write_all(b"d").unwrap();

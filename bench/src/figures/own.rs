@@ -94,8 +94,14 @@ impl Bench<'_> {
     /// Measures held locks with the library of the packages. `bare` is the result of [`Self::checked_sockets`].
     fn held_in_c(&mut self, count: u64, seconds: u32, bare: f64) {
         crate::own::raise_file_limit();
-        let mut holder =
-            Worker::start("C", "hold", &self.server.url, "in-c", count as usize, 10_000_000);
+        let mut holder = Worker::start(
+            "C",
+            "hold",
+            &self.server.url,
+            "in-c",
+            count as usize,
+            self.pick(10_000_000, 1_000_000),
+        );
         assert!(holder.json::<bool>());
         sleep(Duration::from_secs(1));
         let share = share_of_core(&holder, || sleep(Duration::from_secs(seconds.into())));

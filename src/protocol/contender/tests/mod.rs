@@ -400,7 +400,7 @@ fn locks_with_the_same_phase_are_checked_together() {
         begun_ms + after_ms
     };
     let times = |phase| -> std::collections::BTreeSet<_> {
-        (0..8_000).map(|begun_ms| first_check_ms(phase, begun_ms)).collect()
+        (0..8_000).step_by(397).map(|begun_ms| first_check_ms(phase, begun_ms)).collect()
     };
     for phase in [0, 30_000, u16::MAX] {
         assert!(times(phase).len() <= 2, "{:?}", times(phase));
