@@ -58,12 +58,18 @@ pub fn page(rows: &[Row], server: &str, quick: bool) -> String {
              wait for.\n\n";
     text += "The figures for pairs, for the languages and for the command are those of the library in the packages, which \
              the\ncompiler has optimised with a profile (`./dev profile`). All other figures are those of the Rust \
-             crate.\n\n";
+             crate, unless\ntheir row says otherwise.\n\n";
     text += "Where the time of an acquire on one core goes: about three quarters are the server and the system, which carry \
-             the\nbytes. A twentieth are two more system calls: one reads the replies to the last release, and one checks \
-             that the\nconnection has not ended. The rest are about 11,000 instructions of the library. They are slow, \
-             because the server and\nthe system have meanwhile used the caches. No function has more than an eighth of \
-             them.\n\n";
+             the\nbytes. The rest are a read of the replies to the last release, and about 11,000 instructions of the \
+             library. They are\nslow, because the server and the system have meanwhile used the caches. No function \
+             has more than an eighth of them.\n\n";
+    text += "Where the time of idle locks goes: a good half is the system, mostly for the write of each health check, \
+             which on\nloopback includes its delivery. The library mostly waits for memory that has left the caches in \
+             10 s. For thousands of\nlocks, use `shared_connection`: one check then serves them all.\n\n";
+    text += "Two figures have no target in RTT, because their bytes on a bare socket can miss it: a pair (1.45 RTT), \
+             and the first\nacquire of a process (a connect and 3 RTT). They are compared with these bytes.\n\n";
+    text += "`pl_lock_verified_age` is measured in a loop. A rare call reads the precise clock, and so does each call \
+             on a system\nwhose clock source is not the time-stamp counter of x86_64.\n\n";
     text += "A hand-over is a release and the next grant. Between two of them both processes and the server sleep for 3 \
              ms, and a\nprocessor wakes slowly. So a hand-over is compared with a PING after the same pause. The \
              server has one\nprocessor here, and all clients the other.\n\n";
