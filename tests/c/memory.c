@@ -31,7 +31,9 @@ int main(void)
     CHECK(child >= 0);
     if (child == 0) {
         in_child(lock);
-        _exit(0);
+        /* At an exit, valgrind would report the memory of the parent's threads as lost. */
+        execlp("true", "true", (char *)NULL);
+        _exit(1);
     }
     int status = 0;
     CHECK(waitpid(child, &status, 0) == child && WIFEXITED(status) && WEXITSTATUS(status) == 0);

@@ -27,6 +27,8 @@ int main(int argc, char **argv)
     pl_lock *lock = check_lock(client, "suspended");
 
     ANSWERS(PL_OK, pl_lock_acquire(lock, 5000, &error));
+    /* With valgrind, the first acquire takes so long that its answer is already old. */
+    ANSWERS(PL_OK, pl_lock_verify(lock, 5000, &error));
     /* Now only an answer from before can show that the lock is held. */
     CHECK(kill(server, SIGSTOP) == 0);
     ANSWERS(PL_OK, pl_lock_check(lock, &error));

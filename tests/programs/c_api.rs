@@ -73,7 +73,8 @@ fn closed_standard_streams_do_not_lead_to_the_server() {
 fn memory_locks_need_no_server() {
     let program = Program::compile("tests/c/memory.c", &["-lportalock"]);
     let outcome = program.command().output().unwrap();
-    assert!(outcome.status.success(), "{outcome:?}");
+    // Errors that valgrind finds in the child do not change its exit status.
+    assert!(outcome.status.success() && outcome.stderr.is_empty(), "{outcome:?}");
 }
 
 #[test]
@@ -129,15 +130,13 @@ fn a_guarded_job_stops_when_its_lock_is_lost() {
     let server = Server::start();
     let program = Program::compile("examples/c/guarded_job.c", &["-lportalock"]);
     let mut job = program.start(&[&server.url(), "job", "60000"]);
-    let held = || server.members("job") == 1;
-    assert!(wait_until(Duration::from_secs(5), held));
-    std::thread::sleep(Duration::from_millis(100));
+    let mut said = BufReader::new(job.stdout.take().unwrap());
+    await_line(&mut said, "holds");
     assert!(server.kill_client(&server.member("job").unwrap()));
     let over = wait_until(Duration::from_secs(5), || job.try_wait().unwrap().is_some());
     assert!(over, "the job does not stop");
-    let outcome = job.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&outcome.stdout);
-    assert_eq!(outcome.status.code(), Some(3), "{said}");
+    let said = std::io::read_to_string(said).unwrap();
+    assert_eq!(job.wait().unwrap().code(), Some(3), "{said}");
     assert!(said.contains("LOST"), "{said}");
 }
 
