@@ -32,6 +32,11 @@ fn calls_in_odd_order_cause_no_crash_or_hang() {
 }
 
 #[test]
+fn another_thread_can_disturb_a_lock_at_every_step() {
+    passes("test_races.rb");
+}
+
+#[test]
 fn a_loss_is_reported() {
     passes("test_loss.rb");
 }

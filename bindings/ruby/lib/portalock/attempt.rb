@@ -49,12 +49,7 @@ module Portalock
 
     # Records that the acquire runs. From now on {#finish} reports its end.
     def under_way!
-      @mutex.synchronize do
-        @ended ||= Thread::Queue.new
-        @under_way = true
-      end
-      # The end may have come before there was a queue.
-      @ended.close if @over
+      @mutex.synchronize { @under_way = true }
     end
 
     # Records that the pump checked the state of the lock.
@@ -75,7 +70,9 @@ module Portalock
     # a scheduler.
     # @return [Error, nil] nil if the lock was granted
     def wait
-      @ended.pop until @ended.closed?
+      # Most attempts need no queue. The end may have come before there is one.
+      @mutex.synchronize { @ended ||= Thread::Queue.new }
+      @ended.pop until @over
       error
     end
 

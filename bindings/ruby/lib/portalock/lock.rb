@@ -253,8 +253,21 @@ module Portalock
       # and at each jump. It does not jump if this condition is true.
       if unfinished
         Thread.handle_interrupt(UNINTERRUPTED) { undo(attempt, error || $!) unless attempt.kept? } # rubocop:disable Style/SpecialGlobalVars
-        attempt.await_end unless attempt.kept?
+        await_undo(attempt) unless attempt.kept?
       end
+    end
+
+    # Waits for the end of a cancelled attempt. If the pump was killed, a grant can still be in the event queue,
+    # and only a new pump releases that lock.
+    def await_undo(attempt)
+      attempt.await_end
+      restart_pump if attempt.started?
+    end
+
+    def restart_pump
+      @client.start_pump
+    rescue Invalid, Forked, TooManyFiles, ThreadError
+      nil # The client is closed, or the process is ending. The caller has an error to raise already.
     end
 
     # Releases the lock, or cancels the acquire. May be called again after a signal whose default action has

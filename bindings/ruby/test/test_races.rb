@@ -1,0 +1,87 @@
+# frozen_string_literal: true
+
+require_relative "helper"
+
+# Another thread disturbs a lock at each step of the gem's code. Ruby would switch threads at most of these steps
+# only on a busy machine.
+class RacesTest < PortalockTest
+  # What the other thread does, and the errors that this may cause.
+  DISTURBANCES = {
+    close_lock: [Portalock::Cancelled, Portalock::Invalid],
+    close_client: [Portalock::Cancelled, Portalock::Invalid],
+    cancel: [Portalock::Cancelled],
+    release: [Portalock::NotHeld],
+    kill_pump: [Portalock::Cancelled],
+    disconnect: [Portalock::Lost, Portalock::ConnectionError]
+  }.freeze
+
+  DISTURBANCES.each do |disturbance, errors|
+    define_method("test_#{disturbance}_at_every_step_with_a_free_lock") do
+      at_every_step(disturbance, errors) { @lock.synchronize(timeout: LONG) { nil } }
+    end
+
+    define_method("test_#{disturbance}_at_every_step_of_a_hand_over") do
+      holder = client.lock(lock_name)
+      at_every_step(disturbance, errors, holder) { @lock.synchronize(timeout: LONG) { nil } }
+    end
+  end
+
+  private
+
+  def close_lock = @lock.close
+  def close_client = @client.close
+  def cancel = @lock.cancel
+  def kill_pump = @pumps.each { |thread| thread.kill.join }
+  def disconnect = server.cut(lock_name)
+
+  def release(lock = @lock)
+    lock.release
+  rescue Portalock::NotHeld, Portalock::Lost
+    nil
+  end
+
+  def at_every_step(disturbance, errors, holder = nil)
+    steps = (1..).find do |step|
+      renew_lock
+      holder&.acquire(timeout: LONG)
+      disturbed = disturbed_at(step, disturbance, holder) do
+        Timeout.timeout(LONG, RuntimeError, "a hang at step #{step}") { yield }
+      rescue *errors
+        nil
+      end
+      release(holder) if holder
+      assert_nothing_left
+      !disturbed
+    end
+    assert_operator steps, :>, 50
+  end
+
+  def renew_lock
+    @client&.close
+    before = Thread.list
+    @client = client
+    @lock = @client.lock(lock_name)
+    @lock.synchronize(timeout: LONG) { nil }
+    @pumps = Thread.list - before
+  end
+
+  # The holder releases its lock when the acquire begins to wait.
+  # @return [Boolean] false if the work ended before this step
+  def disturbed_at(step, disturbance, holder, &work)
+    other = nil
+    trace = TracePoint.new(:line, :return, :b_return) do |point|
+      next unless point.path.include?("lib/portalock/")
+
+      release(holder) if holder && point.method_id == :wait
+      # The time limit is for steps that hold a mutex which the other thread needs.
+      (other = Thread.new { send(disturbance) }).join(0.02) if (step -= 1).zero?
+    end
+    trace.enable(target_thread: Thread.current, &work)
+    other && assert(other.join(LONG))
+  end
+
+  def assert_nothing_left
+    await_members(0)
+    assert @lock.closed? || @lock.synchronize(timeout: LONG) { true }
+  end
+end
