@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{LossReason, Status};
 
-use crate::support::locks::sharing_client;
+use crate::support::locks::{sharing_client, unchecked_lock};
 use crate::support::sentinel::{DOWN_AFTER, Estate};
 use crate::support::wait_until;
 use crate::support::worker::Worker;
@@ -49,7 +49,7 @@ fn after_a_master_dies_locks_move_to_the_new_one() {
 #[test]
 fn a_stopped_master_that_comes_back_holds_no_locks() {
     let estate = Estate::start();
-    let holder = lone_lock(&estate.url(), "jobs");
+    let holder = unchecked_lock(&client(&estate.url()), "jobs");
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
     estate.servers[0].stop();
@@ -59,7 +59,7 @@ fn a_stopped_master_that_comes_back_holds_no_locks() {
     let granted = Instant::now();
     println!("the next holder after {:?}", granted - stopped);
     assert_eq!(estate.servers[1].members("jobs"), 1);
-    // Health checks come every 10 s. So the loss was reported by the sentinels.
+    // Without health checks, only the sentinels can report the loss.
     let (at, loss) = losses.recv_timeout(OVERLAP).expect("no loss was reported");
     println!("lost {:?} after the change: {}", at.saturating_duration_since(granted), loss.message);
     assert_eq!(loss.reason, LossReason::Demoted);

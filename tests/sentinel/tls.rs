@@ -7,6 +7,7 @@ use portalock::{Client, ClientOptions, LossReason, Severity, Status};
 
 use crate::failover::OVERLAP;
 use crate::proxy::{Delay, Proxy};
+use crate::support::locks::unchecked_lock;
 use crate::support::sentinel::Estate;
 use crate::support::tls::{self, Authority};
 use crate::support::wait_until;
@@ -93,7 +94,7 @@ fn sentinels_announce_a_new_master_over_tls() {
     let authority = Authority::new();
     let mut estate = Estate::secure(&authority);
     let [one, two] = [(); 2].map(|()| trusting(&estate.url(), &authority));
-    let [holder, next] = [lock(&one, "jobs"), lock(&two, "jobs")];
+    let [holder, next] = [unchecked_lock(&one, "jobs"), lock(&two, "jobs")];
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
     estate.sentinels[0].kill();
@@ -103,7 +104,7 @@ fn sentinels_announce_a_new_master_over_tls() {
     estate.servers[0].stop();
     next.acquire(wait(LONG)).unwrap();
     assert_eq!(estate.servers[1].members("jobs"), 1);
-    // Health checks come every 10 s. So the loss was reported by the sentinels.
+    // Without health checks, only the sentinels can report the loss.
     let (_, loss) = losses.recv_timeout(OVERLAP).expect("no loss was reported");
     assert_eq!(loss.reason, LossReason::Demoted);
     let port = estate.servers[1].open_port().to_string();

@@ -38,6 +38,13 @@ pub fn fenced_lock(client: &Client, name: &str) -> Lock {
     client.lock(name, options).unwrap()
 }
 
+/// Returns a lock without health checks. With the default options, the first one can come after 1.25 s.
+pub fn unchecked_lock(client: &Client, name: &str) -> Lock {
+    let mut options = LockOptions::new();
+    options.health_check_interval(Duration::ZERO).unwrap();
+    client.lock(name, options).unwrap()
+}
+
 /// Returns a lock with its own client, and so with its own connection.
 pub fn lone_lock(url: &str, name: &str) -> Lock {
     lock(&client(url), name)
