@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use portalock::{Lock, LockOptions, Loss, LossReason, Status};
 
 use crate::support::cluster::{Cluster, is_up};
+use crate::support::locks::unchecked_lock;
 use crate::support::wait_until;
 use crate::support::worker::Worker;
 use crate::{LONG, client, fenced_lock, lone_lock, wait, watch};
@@ -148,11 +149,7 @@ fn a_master_without_a_majority_ends_its_locks() {
     let holder = client(&cluster.url()).lock(&name, options).unwrap();
     let losses = watch(&holder);
     holder.acquire(wait(LONG)).unwrap();
-    let unchecked = {
-        let mut options = LockOptions::new();
-        options.health_check_interval(Duration::ZERO).unwrap();
-        client(&cluster.url()).lock(&cluster.name_at(0, "unchecked"), options).unwrap()
-    };
+    let unchecked = unchecked_lock(&client(&cluster.url()), &cluster.name_at(0, "unchecked"));
     unchecked.acquire(wait(LONG)).unwrap();
 
     (1..6).for_each(|at| cluster.nodes[at].stop());
