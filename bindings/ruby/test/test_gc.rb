@@ -115,6 +115,18 @@ class GcTest < PortalockTest
     refute lock.try_acquire
   end
 
+  def test_an_interrupted_acquire_ends_although_the_client_thread_was_killed
+    holder = held_elsewhere
+    lock = client.lock(lock_name)
+    faults = TracePoint.new(:return) do |point|
+      pump_threads.each { |thread| thread.kill.join } if point.method_id == :settle
+      raise IndexError if point.method_id == :begin_acquire
+    end
+    assert_raises(IndexError) { Timeout.timeout(LONG) { faults.enable { lock.acquire(timeout: nil) } } }
+    holder.release
+    await_members(0)
+  end
+
   def pump_threads
     Thread.list.select { |thread| thread.name == "portalock events" }
   end

@@ -45,6 +45,25 @@ class LossTest < PortalockTest
     assert_raises(Portalock::Lost) { @lock.release }
   end
 
+  # The end of the block would release the hold of the other thread, and report no loss.
+  def test_another_thread_cannot_acquire_a_lost_lock_while_its_block_runs
+    assert_raises(Portalock::Lost) do
+      @lock.synchronize do
+        lose
+        Thread.new { assert_raises(Portalock::Active) { @lock.acquire } }.join
+      end
+    end
+  end
+
+  def test_a_block_can_acquire_its_lost_lock_again_after_a_release
+    @lock.synchronize do
+      lose
+      assert_raises(Portalock::Lost) { @lock.release }
+      @lock.acquire
+    end
+    refute_predicate @lock, :held?
+  end
+
   def test_a_break_does_not_hide_a_loss
     assert_raises(Portalock::Lost) do
       @lock.synchronize do

@@ -78,6 +78,21 @@ class TroubleTest < PortalockTest
     assert_free
   end
 
+  def test_an_interrupt_at_every_step_of_a_close
+    interrupt = -> { Thread.current.raise(Stop) }
+    %i[lock client].each do |what|
+      (1..).find do |step|
+        mine = client
+        lock = mine.lock(lock_name).acquire(timeout: LONG)
+        closing = what == :lock ? lock : mine
+        done = interrupted_at(step, 0, interrupt) { closing.close }
+        mine.close
+        await_members(0)
+        done
+      end
+    end
+  end
+
   # @return the number of steps
   def interrupted_at_every_step(work, gap: 0, interrupt: -> { Thread.current.raise(Stop) })
     (1..).each do |step|

@@ -119,8 +119,10 @@ module Portalock
     def close
       return if @handle.forked?
 
-      @pump.inboxes.each(&:close)
-      @handle.close
+      Thread.handle_interrupt(Object => :never) do
+        @pump.inboxes.each(&:close)
+        @handle.close
+      end
     end
 
     # @return [Boolean]

@@ -22,18 +22,19 @@ module Portalock
       # in milliseconds, is a little lower, because the call itself takes time.
       @doubtless = (unavailable_timeout * 450).floor
       @mutex = Mutex.new
-      @attempt = nil
+      @attempt = @latest = nil
       @holds = false
       @losses = @losses_before = 0
     end
 
     # Records the start of an attempt.
-    # @raise [Active] another attempt is running
+    # @raise [Active] another attempt is running, or its block. The library would accept an acquire after a loss, but
+    #   the end of the block would release that lock
     def expect(attempt)
       @mutex.synchronize do
-        busy if @attempt
+        busy if @attempt || @latest&.to_be_undone?
         @losses_before = @losses
-        @attempt = attempt
+        @latest = @attempt = attempt
       end
     end
 
@@ -55,6 +56,11 @@ module Portalock
     # Cancels the acquire of an attempt. Does nothing after its end, because this could hit the next acquire.
     def cancel(attempt)
       @mutex.synchronize { Native.pl_lock_cancel(@handle.pointer_or_null) if @attempt.equal?(attempt) }
+    end
+
+    # Allows the next acquire, although a block of synchronize may still run.
+    def disown
+      @latest = nil unless @attempt
     end
 
     # Records that an attempt could not start.
@@ -152,7 +158,7 @@ module Portalock
     # @raise [Active, Forked]
     def busy
       @handle.pointer
-      raise Active, "this lock is being acquired already"
+      raise Active, "this lock is being acquired already, or is in use"
     end
 
     # Returns whether the library holds the lock, however long ago that was verified.

@@ -65,7 +65,8 @@ module Portalock
     # @raise [Timeout] the time was up before the lock was free
     # @raise [Locked] another holder or waiter comes first, and this was the only attempt, or the option
     #   fail_when_locked is set
-    # @raise [Active] the lock is being acquired, or is held
+    # @raise [Active] the lock is being acquired, or is held, or was lost in a block of {#synchronize} that is
+    #   still running
     # @raise [Cancelled] {#cancel} or {#close} ended the acquire
     # @raise [ConnectionError] the server could not be used until the time was up
     # @raise [TooManyFiles] this process, or the system, can open no more files
@@ -109,6 +110,7 @@ module Portalock
     # @raise [Forked, Invalid]
     def release(confirm: nil)
       pointer = @handle.open_pointer
+      @inbox.disown
       if confirm.nil?
         failure = @inbox.release(pointer)
         raise failure if failure
@@ -215,7 +217,7 @@ module Portalock
     #
     # @return [nil]
     def close
-      @inbox.close unless @handle.forked?
+      Thread.handle_interrupt(UNINTERRUPTED) { @inbox.close } unless @handle.forked?
       nil
     end
 
@@ -260,14 +262,18 @@ module Portalock
     # Waits for the end of a cancelled attempt. If the pump was killed, a grant can still be in the event queue,
     # and only a new pump releases that lock.
     def await_undo(attempt)
+      return unless attempt.started? && restart_pump
+
       attempt.await_end
-      restart_pump if attempt.started?
+      restart_pump
     end
 
+    # @return [Boolean] whether the pump runs
     def restart_pump
       @client.start_pump
+      true
     rescue Invalid, Forked, TooManyFiles, ThreadError
-      nil # The client is closed, or the process is ending. The caller has an error to raise already.
+      false # The client is closed, or the process is ending. The caller has an error to raise already.
     end
 
     # Releases the lock, or cancels the acquire. May be called again after a signal whose default action has
