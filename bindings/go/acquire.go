@@ -98,6 +98,8 @@ func (c *mutexCore) tryEnter(ctx context.Context) (bool, error) {
 		if ctx.Err() != nil {
 			return false, contextError(ctx, c.name, nil)
 		}
+		// This comes first, because the cancelled attempt can end at any moment.
+		ending := c.ending()
 		select {
 		case c.gate <- struct{}{}:
 			return true, nil
@@ -105,7 +107,6 @@ func (c *mutexCore) tryEnter(ctx context.Context) (bool, error) {
 			return false, c.closedError()
 		default:
 		}
-		ending := c.ending()
 		if ending == nil {
 			return false, nil
 		}
