@@ -302,7 +302,8 @@ typedef int32_t pl_stat;
 #define PL_EVENT_ACQUIRED 1
 
 /**
- * A held lock is lost. `pl_event_loss_reason` has the reason.
+ * A held lock is lost. `pl_event_loss_reason` has the reason. If a `PL_EVENT_ACQUIRED` reports the grant,
+ * that event comes first.
  */
 #define PL_EVENT_LOST 2
 

@@ -35,7 +35,7 @@ pub struct Event {
 pub enum EventKind {
     /// A started acquire has ended.
     Acquired(Result<()>),
-    /// A held lock is lost.
+    /// A held lock is lost. If an event reports the grant, that event comes first.
     Lost(Loss),
     /// An acquire of this lock has ended the connection of a silent member. The text is the member's id, if it is
     /// known.

@@ -59,6 +59,10 @@ pub(super) struct Inner {
     sleepers: usize,
     /// Called at each change, in addition to those threads.
     pub(super) watcher: Option<Arc<dyn Watcher>>,
+    /// How many started acquires have not reported their end yet.
+    unreported: u32,
+    /// Losses whose reports wait for that of the grant.
+    delayed_losses: Vec<Loss>,
 }
 
 /// Learns of changes of a lock's state.
@@ -265,9 +269,16 @@ impl LockCore {
             counters.holds_no_more();
         }
         inner.state = LockState::Lost(loss.clone());
+        match inner.unreported {
+            0 => self.report_loss(loss),
+            _ => inner.delayed_losses.push(loss),
+        }
+        self.wake(inner);
+    }
+
+    fn report_loss(&self, loss: Loss) {
         self.report(EventKind::Lost(loss.clone()));
         self.lost.fire(loss);
-        self.wake(inner);
     }
 
     fn grant(&self, inner: &mut Inner, id: HolderId, token: Option<u64>) {
@@ -350,6 +361,26 @@ impl RequestObserver for LockCore {
 
     fn holder_info(&self) -> Option<HolderInfo> {
         holder_info::of(&self.options)
+    }
+}
+
+/// Delays the report of a loss until it is dropped. A started acquire keeps one until it has reported its end: a program
+/// that learned of the loss first would believe that it holds the lock.
+pub(super) struct LossDelay(Arc<LockCore>);
+
+impl LossDelay {
+    pub(super) fn new(core: &Arc<LockCore>) -> Self {
+        core.inner().unreported += 1;
+        Self(core.clone())
+    }
+}
+
+impl Drop for LossDelay {
+    fn drop(&mut self) {
+        let mut inner = self.0.inner();
+        inner.unreported -= 1;
+        // Another started acquire may wait for long. So the losses do not wait for it.
+        inner.delayed_losses.drain(..).for_each(|loss| self.0.report_loss(loss));
     }
 }
 

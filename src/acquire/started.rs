@@ -6,7 +6,7 @@ use std::time::Instant;
 use super::acquire::{Acquire, Caller, Progress};
 use super::callbacks::{AcquiredCallback, Callback, fire_once};
 use super::events::EventKind;
-use super::lock_core::Watcher;
+use super::lock_core::{LossDelay, Watcher};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::keepalive::{KeepAlive, Task, Timer};
@@ -15,13 +15,18 @@ struct StartedAcquire {
     /// The callback for the end. `None` for the event queue.
     done: Option<Arc<Callback<Result<()>>>>,
     /// `None` after the end.
-    acquire: Mutex<Option<Acquire>>,
+    acquire: Mutex<Option<(Acquire, LossDelay)>>,
     timer: Mutex<Timer>,
 }
 
 /// Lets the keep-alive thread continue an acquire. The callback learns of the end, or without one, the client's event
 /// queue.
 pub(crate) fn start(acquire: Acquire, done: Option<AcquiredCallback>) -> Result<()> {
+    let delay = LossDelay::new(&acquire.core);
+    register(acquire, delay, done)
+}
+
+fn register(acquire: Acquire, delay: LossDelay, done: Option<AcquiredCallback>) -> Result<()> {
     let keep_alive = match KeepAlive::get() {
         Ok(keep_alive) => keep_alive,
         Err(error) => return acquire.end(Err(error)),
@@ -33,13 +38,13 @@ pub(crate) fn start(acquire: Acquire, done: Option<AcquiredCallback>) -> Result<
     let key = keep_alive.new_key();
     let started = Arc::new(StartedAcquire {
         done,
-        acquire: Mutex::new(Some(acquire)),
+        acquire: Mutex::new(Some((acquire, delay))),
         timer: Mutex::new(Timer::new(&keep_alive, key)),
     });
     if let Err(error) = keep_alive.register(key, started.clone()) {
         started.done.iter().for_each(|done| done.retire());
         let acquire = lock(&started.acquire).take();
-        return acquire.map_or(Ok(()), |acquire| acquire.end(Err(error)));
+        return acquire.map_or(Ok(()), |(acquire, _)| acquire.end(Err(error)));
     }
     let mut inner = core.inner();
     // Another thread may have cancelled the acquire before the watcher was set.
@@ -52,14 +57,15 @@ pub(crate) fn start(acquire: Acquire, done: Option<AcquiredCallback>) -> Result<
 /// `true` if the lock is held after that. Returns `false` if the acquire continues; the event queue reports its end
 /// only in this case.
 pub(crate) fn start_here(mut acquire: Acquire) -> Result<bool> {
+    let delay = LossDelay::new(&acquire.core);
     match acquire.poll(Caller::Brief) {
         Progress::Ended(outcome) => outcome.map(|()| true),
-        Progress::Pending(_) => start(acquire, None).map(|()| false),
+        Progress::Pending(_) => register(acquire, delay, None).map(|()| false),
     }
 }
 
 impl StartedAcquire {
-    fn finish(&self, acquire: &Acquire, outcome: Result<()>) {
+    fn finish(&self, acquire: &Acquire, delay: LossDelay, outcome: Result<()>) {
         let core = acquire.core.clone();
         // The watcher has to go first: it could set the timer after its end, and that would never be unset.
         core.unwatch(self);
@@ -68,6 +74,7 @@ impl StartedAcquire {
             Some(done) => fire_once(core, |core| &core.acquired, done, outcome),
             None => core.report(EventKind::Acquired(outcome)),
         }
+        drop(delay);
     }
 }
 
@@ -80,7 +87,7 @@ impl Watcher for StartedAcquire {
 impl Task for StartedAcquire {
     fn attend(&self) {
         let mut place = lock(&self.acquire);
-        let Some(acquire) = place.as_mut() else {
+        let Some((acquire, _)) = place.as_mut() else {
             return;
         };
         // Unset before the poll: every later change sets the timer again.
@@ -95,8 +102,8 @@ impl Task for StartedAcquire {
             Progress::Ended(outcome) => {
                 let ended = place.take();
                 drop(place);
-                if let Some(acquire) = ended {
-                    self.finish(&acquire, outcome);
+                if let Some((acquire, delay)) = ended {
+                    self.finish(&acquire, delay, outcome);
                 }
             }
         }
@@ -104,9 +111,9 @@ impl Task for StartedAcquire {
 
     fn abandon(&self, why: &str) {
         let ended = lock(&self.acquire).take();
-        if let Some(acquire) = ended {
+        if let Some((acquire, delay)) = ended {
             let outcome = acquire.end(Err(Error::new(Status::Internal, why)));
-            self.finish(&acquire, outcome);
+            self.finish(&acquire, delay, outcome);
         }
     }
 }

@@ -23,7 +23,8 @@ pub type pl_event_type = i32;
 /// An acquire that `pl_lock_acquire_start` or `pl_lock_acquire_begin` started has ended. `pl_event_status`
 /// has the result.
 pub const PL_EVENT_ACQUIRED: pl_event_type = 1;
-/// A held lock is lost. `pl_event_loss_reason` has the reason.
+/// A held lock is lost. `pl_event_loss_reason` has the reason. If a `PL_EVENT_ACQUIRED` reports the grant,
+/// that event comes first.
 pub const PL_EVENT_LOST: pl_event_type = 2;
 /// An acquire of this lock has reaped a member: it ended the connection of a member that did not answer.
 /// `pl_event_message` has the holder id of the member, or is empty if the member sends no id.

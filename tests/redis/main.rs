@@ -40,6 +40,7 @@ mod readers;
 mod reaping;
 mod recovery;
 mod release;
+mod report_order;
 mod resources;
 mod resp2;
 mod rollout;
