@@ -364,23 +364,30 @@ impl RequestObserver for LockCore {
     }
 }
 
-/// Delays the report of a loss until it is dropped. A started acquire keeps one until it has reported its end: a program
-/// that learned of the loss first would believe that it holds the lock.
-pub(super) struct LossDelay(Arc<LockCore>);
+/// Delays the report of a loss until a started acquire has reported its end. A program that learned of the loss first
+/// would believe that it holds the lock. `None` after the delay.
+pub(super) struct LossDelay(Option<Arc<LockCore>>);
 
 impl LossDelay {
     pub(super) fn new(core: &Arc<LockCore>) -> Self {
         core.inner().unreported += 1;
-        Self(core.clone())
+        Self(Some(core.clone()))
+    }
+
+    /// Reports the end of the acquire, and then the losses. The mutex keeps the next acquire from coming in between.
+    pub(super) fn end(&mut self, report_end: impl FnOnce()) {
+        let Some(core) = self.0.take() else { return };
+        let mut inner = core.inner();
+        inner.unreported -= 1;
+        report_end();
+        // Another started acquire may wait for long. So the losses do not wait for it.
+        inner.delayed_losses.drain(..).for_each(|loss| core.report_loss(loss));
     }
 }
 
 impl Drop for LossDelay {
     fn drop(&mut self) {
-        let mut inner = self.0.inner();
-        inner.unreported -= 1;
-        // Another started acquire may wait for long. So the losses do not wait for it.
-        inner.delayed_losses.drain(..).for_each(|loss| self.0.report_loss(loss));
+        self.end(|| {});
     }
 }
 

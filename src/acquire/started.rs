@@ -65,16 +65,15 @@ pub(crate) fn start_here(mut acquire: Acquire) -> Result<bool> {
 }
 
 impl StartedAcquire {
-    fn finish(&self, acquire: &Acquire, delay: LossDelay, outcome: Result<()>) {
+    fn finish(&self, acquire: &Acquire, mut delay: LossDelay, outcome: Result<()>) {
         let core = acquire.core.clone();
         // The watcher has to go first: it could set the timer after its end, and that would never be unset.
         core.unwatch(self);
         lock(&self.timer).end();
-        match self.done.clone() {
+        delay.end(|| match self.done.clone() {
             Some(done) => fire_once(core, |core| &core.acquired, done, outcome),
             None => core.report(EventKind::Acquired(outcome)),
-        }
-        drop(delay);
+        });
     }
 }
 
