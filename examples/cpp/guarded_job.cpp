@@ -37,9 +37,9 @@ static int run(const std::string &url, const std::string &name, std::chrono::mil
     const std::string &label)
 {
     const portalock::client client(url);
+    std::atomic<bool> lost{false}; // Before the lock, so that it outlives the callback.
     portalock::lock lock(client, name, portalock::lock_options().label(label));
     // Runs on a thread of the library, possibly late. The release reports the same loss.
-    std::atomic<bool> lost{false};
     lock.on_lost([&lost](const portalock::loss &) { lost = true; });
 
     std::unique_lock<portalock::lock> guard(lock, std::try_to_lock);

@@ -25,12 +25,6 @@ public:
         changed_.notify_all();
     }
 
-    void reset()
-    {
-        std::lock_guard guard(mutex_);
-        why_.clear();
-    }
-
     // Waits for a loss. Returns its message, or an empty string after the time.
     std::string wait_for(std::chrono::milliseconds span)
     {
@@ -45,9 +39,12 @@ private:
     std::string why_;
 };
 
-static void lead(portalock::lock &lock, alarm_bell &bell, std::chrono::milliseconds term)
+// Each term has its own lock object, because the callback for a loss can come after the end of the term.
+static void lead(const portalock::client &client, const std::string &name, std::chrono::milliseconds term)
 {
-    bell.reset();
+    alarm_bell bell;
+    portalock::lock lock(client, name);
+    lock.on_lost([&bell](const portalock::loss &loss) { bell.ring(loss.message); });
     std::lock_guard leading(lock);
     say("leads");
     const std::string lost = bell.wait_for(term);
@@ -62,11 +59,8 @@ int main(int argc, char **argv)
     }
     try {
         const portalock::client client(argv[1]);
-        alarm_bell bell;
-        portalock::lock lock(client, argv[2]);
-        lock.on_lost([&bell](const portalock::loss &loss) { bell.ring(loss.message); });
         for (long rounds = std::stol(argv[3]); rounds > 0; rounds--)
-            lead(lock, bell, std::chrono::milliseconds(std::stol(argv[4])));
+            lead(client, argv[2], std::chrono::milliseconds(std::stol(argv[4])));
     } catch (const std::exception &error) {
         std::cerr << "leader " << getpid() << ": " << error.what() << '\n';
         return 1;

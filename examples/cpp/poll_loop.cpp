@@ -40,7 +40,6 @@ static void handle(const portalock::event &event, std::vector<shard> &shards)
         break;
     case portalock::event_type::lost:
         std::cout << event.name() << " is lost: " << event.message() << std::endl;
-        one->lock.unlock();
         want(*one);
         break;
     case portalock::event_type::overflow:

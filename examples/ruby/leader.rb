@@ -18,10 +18,7 @@ def say(words)
   puts "leader #{Process.pid} #{words}"
 end
 
-# The callback reports a loss at once, so the leader need not check the lock.
-losses = Thread::Queue.new
-lock = Portalock::Client.new(url).lock(name, label: "leader #{Process.pid}")
-lock.on_lost { |loss| losses << loss }
+client = Portalock::Client.new(url)
 
 # The work of the leader. Here it waits for the end of its time, or for a loss.
 def lead(losses, seconds)
@@ -35,7 +32,10 @@ ensure
 end
 
 rounds.to_i.times do
-  losses.clear
+  # The callback reports a loss, so the leader need not check the lock. It can come after the end of the round, so each
+  # round has its own lock object.
+  losses = Thread::Queue.new
+  lock = client.lock(name, label: "leader #{Process.pid}").on_lost { |loss| losses << loss }
   lock.synchronize(timeout: nil) do
     say "leads"
     lead(losses, milliseconds.to_f / 1000)
@@ -43,4 +43,6 @@ rounds.to_i.times do
   say "steps down"
 rescue Portalock::Lost => e
   say "lost it: #{e.message}"
+ensure
+  lock&.close
 end
