@@ -1014,8 +1014,8 @@ public:
         return attempt(PL_MODE_EXCLUSIVE, timeout::of_c(detail::until_ms(when))).granted(ec);
     }
 
-    /// Releases the lock. Does not report a loss, but the callback of on_lost() does. Blocks only if the
-    /// server was silent for long. See release().
+    /// Releases the lock. Does not report a loss, but the callback of on_lost() does, unless the object is
+    /// destroyed before it runs. Blocks only if the server was silent for long. See release().
     void unlock() noexcept { leave(); }
 
     /// Locks together with other readers. Otherwise like lock(). While a writer waits, later readers wait

@@ -10,6 +10,9 @@ use crate::base::options::{MAX_SPAN, Wait};
 use crate::protocol::Mode;
 
 /// A named lock of a client. All threads can use the same lock. Dropping it releases the lock.
+///
+/// A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the object again, and
+/// the next release ends that new hold. So threads that compete for a lock need an object each.
 pub struct Lock {
     core: Arc<LockCore>,
 }
@@ -180,7 +183,7 @@ impl Lock {
     /// # Errors
     /// * `Timeout`: the message did not come back in time. The lock may be lost, but the library does not
     ///   give it up.
-    /// * `Lost`: the lock was lost. Every call returns this until the lock is released.
+    /// * `Lost`: the lock was lost. Every call returns this until the next release or acquire.
     /// * `NotHeld`: the lock is not held.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
         self.core.generation().check()?;

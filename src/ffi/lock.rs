@@ -17,6 +17,9 @@ use crate::base::error::{Error, Result, Status};
 use crate::protocol::Mode;
 
 /// A named lock of a client, with its options. It runs at most one acquire at a time. Thread-safe.
+///
+/// A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the object again, and
+/// the next release ends that new hold. So threads that compete for a lock need an object each.
 pub struct pl_lock {
     _private: (),
 }
@@ -242,7 +245,7 @@ pub extern "C" fn pl_lock_is_held(lock: *const pl_lock) -> bool {
 /// @retval PL_OK        the lock was still held after the call began
 /// @retval PL_TIMEOUT   the message did not come back in time. The lock may be lost, but the library does not
 ///                      give it up
-/// @retval PL_LOST      the lock was lost. Every call returns this until the lock is released
+/// @retval PL_LOST      the lock was lost. Every call returns this until the next release or acquire
 /// @retval PL_NOT_HELD  the lock is not held
 /// @retval PL_INVALID   an argument is not valid
 /// @retval PL_FORKED    a parent of this process made the lock
@@ -269,7 +272,7 @@ pub extern "C" fn pl_lock_verify(
 /// @retval PL_OK        no other holder got the lock before this call
 /// @retval PL_TIMEOUT   the server did not answer within `unavailable_timeout`, or within 1 s if that is
 ///                      more. The lock may be lost, but the library does not give it up
-/// @retval PL_LOST      the lock was lost. Every call returns this until the lock is released
+/// @retval PL_LOST      the lock was lost. Every call returns this until the next release or acquire
 /// @retval PL_NOT_HELD  the lock is not held
 /// @retval PL_INVALID   an argument is not valid
 /// @retval PL_FORKED    a parent of this process made the lock

@@ -55,6 +55,12 @@ class LossTest < PortalockTest
     end
   end
 
+  def test_a_release_by_another_thread_does_not_end_the_block
+    assert_raises(Portalock::NotHeld) do
+      @lock.synchronize { Thread.new { assert_raises(Portalock::Active) { @lock.release.acquire } }.join }
+    end
+  end
+
   def test_a_block_can_acquire_its_lost_lock_again_after_a_release
     @lock.synchronize do
       lose

@@ -22,7 +22,7 @@ module Portalock
       # in milliseconds, is a little lower, because the call itself takes time.
       @doubtless = (unavailable_timeout * 450).floor
       @mutex = Mutex.new
-      @attempt = @latest = nil
+      @attempt = @latest = @owner = nil
       @holds = false
       @losses = @losses_before = 0
     end
@@ -34,6 +34,7 @@ module Portalock
       @mutex.synchronize do
         busy if @attempt || @latest&.to_be_undone?
         @losses_before = @losses
+        @owner = Fiber.current
         @latest = @attempt = attempt
       end
     end
@@ -58,9 +59,9 @@ module Portalock
       @mutex.synchronize { Native.pl_lock_cancel(@handle.pointer_or_null) if @attempt.equal?(attempt) }
     end
 
-    # Allows the next acquire, although a block of synchronize may still run.
+    # Allows the next acquire during a block of synchronize, if that block itself releases the lock.
     def disown
-      @latest = nil unless @attempt
+      @latest = nil if @owner.equal?(Fiber.current) && !@attempt
     end
 
     # Records that an attempt could not start.

@@ -185,7 +185,7 @@ module Portalock
     # @param timeout [Numeric] how long to wait, in seconds
     # @return [true] the lock was still held after the call began
     # @raise [Timeout] there was no answer in time. The lock may be lost, but the library does not give it up
-    # @raise [Lost] the lock was lost. Every call raises this until the lock is released
+    # @raise [Lost] the lock was lost. Every call raises this until the next release or acquire
     # @raise [NotHeld, Forked, Invalid]
     def verify(timeout: 1)
       pointer = @handle.pointer
