@@ -127,9 +127,9 @@ class PortalockTest < Minitest::Test
     "#{self.class}-#{name}"
   end
 
-  # A lock that another client holds.
+  # A lock that another client holds. The reference keeps the garbage collector from releasing it.
   def held_elsewhere(**options)
-    client.lock(lock_name, **options).acquire
+    client.lock(lock_name, **options).acquire.tap { |lock| (@holders ||= []) << lock }
   end
 
   def eventually(what = "it", seconds: LONG)
