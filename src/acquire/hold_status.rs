@@ -159,6 +159,8 @@ impl HoldStatus {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use super::*;
 
     fn hold_in(place: &'static KnownHold, shares_connections: bool) -> HoldStatus {
@@ -170,7 +172,8 @@ mod tests {
 
     #[test]
     fn the_known_age_is_never_too_small() {
-        let place: &KnownHold = Box::leak(Box::default());
+        static PLACE: LazyLock<KnownHold> = LazyLock::new(KnownHold::default);
+        let place = &*PLACE;
         let status = hold_in(place, false);
         assert!(status.is_held());
         for _ in 0..10 {
@@ -190,7 +193,8 @@ mod tests {
 
     #[test]
     fn nothing_is_noted_after_the_end_of_a_hold() {
-        let place: &KnownHold = Box::leak(Box::default());
+        static PLACE: LazyLock<KnownHold> = LazyLock::new(KnownHold::default);
+        let place = &*PLACE;
         let status = hold_in(place, false);
         assert!(!place.is_held() && status.is_held() && place.is_held());
         status.end();

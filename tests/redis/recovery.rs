@@ -250,28 +250,37 @@ fn a_client_pause_below_the_deadline_costs_no_lock() {
     }
 }
 
-/// A connection that ends right after the reply to a join holds no lock. The relay ends every other connection in this way.
-/// The process may still read the reply before the end has arrived, so not all rounds have to pass.
-#[test]
-fn a_join_whose_connection_has_ended_is_not_granted() {
-    let server = Server::start();
-    let mut ends = false;
+/// Returns the URL of a relay that ends its first connection with the reply to the join of the lock "last".
+#[cfg(target_os = "linux")]
+fn ending_with_a_join(server: &Server) -> String {
+    let mut is_first = true;
     let port = listen("127.0.0.1", server.port(), move |near, far| {
-        ends = !ends;
-        let has_to_end = ends;
+        let has_to_end = std::mem::take(&mut is_first);
         forward(&near, &far, |bytes, to| to.write_all(bytes));
         forward(&far, &near, move |bytes, to| {
-            to.write_all(bytes)?;
-            let is_joined = bytes.windows(9).any(|word| word == b"subscribe");
-            if has_to_end && is_joined { Err(Error::other("the end")) } else { Ok(()) }
+            if !has_to_end || !bytes.windows(4).any(|word| word == b"last") {
+                return to.write_all(bytes);
+            }
+            // The system holds these bytes back, and sends them in one packet with the end.
+            socket2::SockRef::from(&*to).send_with_flags(bytes, libc::MSG_MORE)?;
+            Err(Error::other("the end"))
         });
     });
-    let is_kept = |round: &i32| {
-        let lock = lone_lock(&format!("redis://127.0.0.1:{port}"), &format!("jobs-{round}"));
-        lock.acquire(wait(10_000)).unwrap();
-        lock.release().is_ok()
-    };
-    let kept = (0..20).filter(is_kept).count();
-    // Without the check, each lock on one of these connections is lost at once. Those are half of them.
-    assert!(kept > 13, "{kept} of 20 locks were held until the release");
+    format!("redis://127.0.0.1:{port}")
+}
+
+/// A connection that ends with the reply to a join holds no lock. New and used connections read the reply in different ways.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_join_whose_connection_has_ended_is_not_granted() {
+    let server = Server::start();
+    for joins_before in 0..20 {
+        let client = client(&ending_with_a_join(&server));
+        for name in std::iter::repeat_n("first", joins_before).chain(["last"]) {
+            let lock = lock(&client, name);
+            lock.acquire(wait(10_000)).unwrap();
+            lock.release_wait(LONG).unwrap();
+        }
+        assert!(wait_until(LONG, || server.members("last") == 0));
+    }
 }

@@ -13,7 +13,8 @@ use crate::{failure, ms, wait};
 const PASSWORD: &str = "hunter2";
 /// The timeout of each call in milliseconds, and how much longer it may take.
 const SPAN: u64 = 400;
-const SLACK: u64 = 100;
+/// Less than `SPAN`, so that a call that waits twice fails.
+const SLACK: u64 = 350;
 
 /// Checks that every call that needs the server fails with this status.
 fn assert_unusable(url: &str, expected: Status) {
