@@ -251,7 +251,6 @@ fn a_client_pause_below_the_deadline_costs_no_lock() {
 }
 
 /// Returns the URL of a relay that ends its first connection with the reply to the join of the lock "last".
-#[cfg(target_os = "linux")]
 fn ending_with_a_join(server: &Server) -> String {
     let mut is_first = true;
     let port = listen("127.0.0.1", server.port(), move |near, far| {
@@ -271,7 +270,6 @@ fn ending_with_a_join(server: &Server) -> String {
 
 /// A connection that ends with the reply to a join holds no lock. New and used connections read the reply in different ways.
 #[test]
-#[cfg(target_os = "linux")]
 fn a_join_whose_connection_has_ended_is_not_granted() {
     let server = Server::start();
     for joins_before in 0..20 {
