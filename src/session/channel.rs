@@ -480,6 +480,12 @@ impl ChannelState {
         if is_held { Stake::Hold } else { Stake::Place }
     }
 
+    /// The requests that hold the lock.
+    pub(super) fn holders(&self) -> impl Iterator<Item = &Request> {
+        let last = self.follower().map(|last| &last.request);
+        last.into_iter().chain(&self.readers).filter(|request| request.is_held())
+    }
+
     /// The last membership, if it is on the lock channel.
     pub(super) fn follower(&self) -> Option<&Membership> {
         let last = self.memberships.back()?;
