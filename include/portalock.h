@@ -79,6 +79,11 @@ typedef struct pl_client pl_client;
 typedef struct pl_client_options pl_client_options;
 
 /**
+ * A candidate in an election. Thread-safe.
+ */
+typedef struct pl_election pl_election;
+
+/**
  * An error: a status, a message for people, and whether a retry can help. Never contains a password.
  *
  * The caller that receives an error owns it, and frees it with `pl_error_free`. Errors do not change, so
@@ -101,12 +106,17 @@ typedef struct pl_event pl_event;
 typedef struct pl_holders pl_holders;
 
 /**
+ * Follows who leads an election. It has a connection and a thread. Thread-safe.
+ */
+typedef struct pl_leader_watch pl_leader_watch;
+
+/**
  * A named lock of a client, with its options. It runs at most one acquire at a time. Thread-safe.
  *
  * A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the object again, and
  * `pl_lock_release` ends that new hold. `pl_hold_release` ends only the hold that it is given.
  *
- * Threads that wait for each other need an object each.
+ * Threads that wait for each other need an object each. `pl_semaphore_new` and `pl_lockset_new` make such objects too.
  */
 typedef struct pl_lock pl_lock;
 
@@ -115,6 +125,12 @@ typedef struct pl_lock pl_lock;
  * `pl_lock_new`, and free them. The lock keeps a copy. Thread-safe.
  */
 typedef struct pl_lock_options pl_lock_options;
+
+/**
+ * The locks in use at one moment, in the order of their names. A list does not change, so several threads may read
+ * one at the same time.
+ */
+typedef struct pl_locks pl_locks;
 
 /**
  * The statistics of a client at one moment. They do not change, so several threads may read them at the same
@@ -129,14 +145,64 @@ typedef struct pl_stats pl_stats;
 typedef int32_t pl_status;
 
 /**
- * The type of an event: one of the `PL_EVENT_…` numbers. Later versions may add some.
+ * What a candidate is told: one of the `PL_TERM_…` numbers.
  */
-typedef int32_t pl_event_type;
+typedef int32_t pl_term_type;
 
 /**
  * The reason for a loss: one of the `PL_LOSS_…` numbers.
  */
 typedef int32_t pl_loss_reason;
+
+/**
+ * The beginning or the end of a term, for a callback.
+ */
+typedef struct pl_term {
+  /**
+   * What has happened.
+   */
+  pl_term_type kind;
+  /**
+   * The error of `PL_TERM_FAILED`, `PL_LOST` for `PL_TERM_LOST`, and else `PL_OK`.
+   */
+  pl_status status;
+  /**
+   * The reason of `PL_TERM_LOST`, and else 0.
+   */
+  pl_loss_reason reason;
+  /**
+   * The fencing token of `PL_TERM_BEGAN` with the option `fencing`, and else 0.
+   */
+  uint64_t token;
+  /**
+   * The message for people; empty with `PL_OK`. Lives until the callback returns.
+   */
+  const char *message;
+} pl_term;
+
+/**
+ * The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails.
+ * `call` may call every function. It should return soon: the end of a term is told only after that.
+ */
+typedef struct pl_term_callback {
+  /**
+   * The first argument of both functions.
+   */
+  void *context;
+  /**
+   * Called at the beginning and at the end of each term.
+   */
+  void (*call)(void *context, const struct pl_term *term);
+  /**
+   * Called exactly once, when the library no longer needs the context; may be `NULL`.
+   */
+  void (*drop)(void *context);
+} pl_term_callback;
+
+/**
+ * The type of an event: one of the `PL_EVENT_…` numbers. Later versions may add some.
+ */
+typedef int32_t pl_event_type;
 
 /**
  * A mode in which a lock is wanted or held: one of the `PL_MODE_…` numbers.
@@ -311,10 +377,57 @@ typedef struct pl_log_handler {
 } pl_log_handler;
 
 /**
+ * A lock that has a holder or a waiter. The library makes these records. Do not make or copy one: later versions may
+ * add fields at the end. All pointers live until the list is freed.
+ */
+typedef struct pl_lock_in_use {
+  /**
+   * Its name, without the prefix of the client.
+   */
+  const char *name;
+  /**
+   * The holder that has held it longest, or `NULL` if no holder has answered.
+   */
+  const struct pl_holder *holder;
+  /**
+   * How many clients hold it.
+   */
+  uint64_t holders;
+  /**
+   * How many clients wait for it.
+   */
+  uint64_t waiters;
+  /**
+   * How many members do not answer. Each of them may hold the lock.
+   */
+  uint64_t silent;
+} pl_lock_in_use;
+
+/**
  * One of the statistics: a `PL_STAT_…` number. These begin at 1, have no gaps, and are never reused. Later
  * versions may add some. All values except the gauges only rise.
  */
 typedef int32_t pl_stat;
+
+/**
+ * It is the leader now.
+ */
+#define PL_TERM_BEGAN 1
+
+/**
+ * It has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
+ */
+#define PL_TERM_LOST 2
+
+/**
+ * Its term ends because it resigns. It still leads until the callback has returned.
+ */
+#define PL_TERM_RESIGNED 3
+
+/**
+ * The campaign has ended with an error, for example a timeout or a refused login.
+ */
+#define PL_TERM_FAILED 4
 
 /**
  * An acquire that `pl_lock_acquire_start` or `pl_lock_acquire_begin` started has ended. `pl_event_status`
@@ -629,6 +742,11 @@ typedef int32_t pl_stat;
  */
 #define PL_LOSS_DEMOTED 6
 
+/**
+ * An operator has evicted the holder. No other client gets the lock before the grace is over.
+ */
+#define PL_LOSS_EVICTED 7
+
 
 
 #ifdef __cplusplus
@@ -703,6 +821,89 @@ pl_status pl_client_ping(const struct pl_client *client,
  * events. The descriptor of `pl_client_event_fd` is closed when the last of these locks is freed.
  */
 void pl_client_free(struct pl_client *client);
+
+/**
+ * Campaigns for the lead, which is the lock with this name, and returns at once. After each loss it campaigns again.
+ *
+ * @param client      the client; may be freed before the election
+ * @param name        as in `pl_lock_new`
+ * @param options     the settings, or `NULL` for the defaults; copied. Watchers see the label
+ * @param timeout_ms  the limit for each campaign, as in `pl_lock_acquire`; usually `PL_WAIT_FOREVER`
+ * @param callback    the callback; its `drop` is called also if this function fails
+ * @param election    receives the election before the first callback; free it with `pl_election_free`
+ * @param error       receives the error; may be `NULL`
+ * @return as `pl_lock_new`
+ */
+pl_status pl_election_new(const struct pl_client *client,
+                          const char *name,
+                          const struct pl_lock_options *options,
+                          int64_t timeout_ms,
+                          struct pl_term_callback callback,
+                          struct pl_election **election,
+                          struct pl_error **error);
+
+/**
+ * Returns whether the candidate leads, like `pl_lock_is_held`.
+ */
+bool pl_election_is_leader(const struct pl_election *election);
+
+/**
+ * Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released,
+ * unless the call comes from that callback.
+ */
+void pl_election_resign(struct pl_election *election);
+
+/**
+ * Resigns, and frees an election. Ignores `NULL` and an election that was freed before.
+ */
+void pl_election_free(struct pl_election *election);
+
+/**
+ * Begins to watch who holds the lock with this name, and returns at once. It takes no part in the election.
+ *
+ * @param client  the client; may be freed before the watch
+ * @param name    as in `pl_lock_new`
+ * @param watch   receives the watch; free it with `pl_leader_watch_free`
+ * @param error   receives the error; may be `NULL`
+ * @return as `pl_lock_new`
+ */
+pl_status pl_leader_watch_new(const struct pl_client *client,
+                              const char *name,
+                              struct pl_leader_watch **watch,
+                              struct pl_error **error);
+
+/**
+ * Returns the leader. The first call waits until that is known, and each later one until it has changed. A change is
+ * known within a second.
+ *
+ * @param watch       the watch
+ * @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year), or `PL_WAIT_FOREVER`
+ * @param leader      receives a list with the leader, which is empty if nobody leads; free it with
+ *                    `pl_holders_free`
+ * @param error       receives the error; may be `NULL`
+ * @retval PL_OK         the leader is new
+ * @retval PL_TIMEOUT    there was no change in time
+ * @retval PL_CANCELLED  the watch was cancelled, or another thread has freed it
+ * @retval PL_INVALID    an argument is not valid
+ * @retval PL_FORKED     a parent of this process made the watch
+ * @return any other status says why the server cannot be used. If the error is retryable, it is returned once and
+ *         the watch goes on
+ */
+pl_status pl_leader_watch_next(struct pl_leader_watch *watch,
+                               int64_t timeout_ms,
+                               struct pl_holders **leader,
+                               struct pl_error **error);
+
+/**
+ * Ends a watch. Calls of `pl_leader_watch_next` that are running return `PL_CANCELLED`, and so do later ones. Does
+ * not block.
+ */
+void pl_leader_watch_cancel(struct pl_leader_watch *watch);
+
+/**
+ * Ends and frees a watch. Ignores `NULL` and a watch that was freed before. Does not block.
+ */
+void pl_leader_watch_free(struct pl_leader_watch *watch);
 
 /**
  * Returns the status of an error: `PL_OK` for `NULL`, and `PL_INVALID` for an error that was freed before.
@@ -1312,6 +1513,69 @@ pl_status pl_set_log_handler(pl_log_level level,
                              struct pl_error **error);
 
 /**
+ * Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's
+ * channels are left out. It pings only channels that have the marks of a lock, and changes nothing. Blocks.
+ *
+ * @param client      the client
+ * @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all
+ * @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
+ * @param locks       receives the list; free it with `pl_locks_free`
+ * @param error       receives the error; may be `NULL`
+ * @retval PL_OK       the list is complete
+ * @retval PL_DENIED   the user has no permission to list channels
+ * @retval PL_INVALID  an argument is not valid
+ * @retval PL_FORKED   a parent of this process made the client
+ * @return any other status says why a server cannot be used
+ */
+pl_status pl_list_locks(const struct pl_client *client,
+                        const char *pattern,
+                        int64_t timeout_ms,
+                        struct pl_locks **locks,
+                        struct pl_error **error);
+
+/**
+ * Returns the length of a list; 0 for `NULL`.
+ */
+size_t pl_locks_count(const struct pl_locks *locks);
+
+/**
+ * Returns an entry of a list; `NULL` if `index` is not less than the length. The entry lives until the list is
+ * freed.
+ */
+const struct pl_lock_in_use *pl_locks_at(const struct pl_locks *locks,
+                                         size_t index);
+
+/**
+ * Frees a list. Ignores `NULL` and a list that was freed before.
+ */
+void pl_locks_free(struct pl_locks *locks);
+
+/**
+ * Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
+ * grant. Its other locks stay. Blocks, but does not wait for the grace.
+ *
+ * Members that do not answer are reaped as by `pl_reap_silent`, which can take longer than the timeout.
+ *
+ * @param client      the client
+ * @param name        the name of the lock
+ * @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
+ * @param evicted     receives how many holders were told or reaped, 0 if nobody held the lock; may be `NULL`
+ * @param error       receives the error; may be `NULL`
+ * @retval PL_OK           all holders were told or reaped
+ * @retval PL_DENIED       the user has no permission to list or to end connections
+ * @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
+ * @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
+ * @retval PL_INVALID      an argument is not valid
+ * @retval PL_FORKED       a parent of this process made the client
+ * @return any other status says why the server cannot be used
+ */
+pl_status pl_evict(const struct pl_client *client,
+                   const char *name,
+                   int64_t timeout_ms,
+                   uint32_t *evicted,
+                   struct pl_error **error);
+
+/**
  * Makes client options with the defaults.
  *
  * @param options  receives the options; free them with `pl_client_options_free`
@@ -1560,6 +1824,19 @@ pl_status pl_lock_options_set_grace(struct pl_lock_options *options,
                                     struct pl_error **error);
 
 /**
+ * Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release
+ * does not wait for this time. A loss, or the end of the process, frees the lock before it.
+ *
+ * @param options  the options
+ * @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 0
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_hold_at_least(struct pl_lock_options *options,
+                                            int64_t ms,
+                                            struct pl_error **error);
+
+/**
  * Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
  * connection of a member. A member that announces a longer time gets that.
  *
@@ -1649,6 +1926,67 @@ pl_status pl_lock_options_set_disclose(struct pl_lock_options *options,
  * Frees lock options. Ignores `NULL` and options that were freed before.
  */
 void pl_lock_options_free(struct pl_lock_options *options);
+
+/**
+ * Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
+ * this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
+ *
+ * All functions for locks take the object, but not in shared mode. A fencing token is that of the slot. An acquire
+ * fails with `PL_INVALID` if holders have another number of permits. docs/recipes.md has the details.
+ *
+ * @param client   the client; may be freed before the lock
+ * @param name     as in `pl_lock_new`, with room for `-permits-256` behind it
+ * @param permits  1 to 256
+ * @param options  the settings, or `NULL` for the defaults; copied
+ * @param lock     receives the object; free it with `pl_lock_free`
+ * @param error    receives the error; may be `NULL`
+ * @return as `pl_lock_new`
+ */
+pl_status pl_semaphore_new(const struct pl_client *client,
+                           const char *name,
+                           uint32_t permits,
+                           const struct pl_lock_options *options,
+                           struct pl_lock **lock,
+                           struct pl_error **error);
+
+/**
+ * Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if
+ * no permit is held. Does not block.
+ */
+int32_t pl_lock_slot(const struct pl_lock *lock);
+
+/**
+ * Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets
+ * never deadlock with each other, and do not starve. The loss of one lock is the loss of the set.
+ *
+ * All functions for locks take the object, but not in shared mode: each name has its own mode. The name of the
+ * object is the first name in the order of their bytes.
+ *
+ * @param client   the client; may be freed before the lock
+ * @param names    `count` names as in `pl_lock_new`: 1 to 256 different ones. A repeated name counts once, in the
+ *                 stronger mode
+ * @param modes    `count` modes, `PL_MODE_SHARED` or `PL_MODE_EXCLUSIVE`; `NULL` if all are exclusive
+ * @param count    the length of the arrays
+ * @param options  the settings of each lock, or `NULL` for the defaults; copied
+ * @param lock     receives the object; free it with `pl_lock_free`
+ * @param error    receives the error; may be `NULL`
+ * @return as `pl_lock_new`
+ */
+pl_status pl_lockset_new(const struct pl_client *client,
+                         const char *const *names,
+                         const pl_mode *modes,
+                         size_t count,
+                         const struct pl_lock_options *options,
+                         struct pl_lock **lock,
+                         struct pl_error **error);
+
+/**
+ * Like `pl_lock_fencing_token`, for one name of a lock set. A set has no token as a whole.
+ */
+pl_status pl_lock_fencing_token_of(const struct pl_lock *lock,
+                                   const char *name,
+                                   uint64_t *token,
+                                   struct pl_error **error);
 
 /**
  * Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,

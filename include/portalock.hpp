@@ -45,6 +45,7 @@
 #include <thread>
 #include <type_traits>
 #include <utility>
+#include <vector>
 
 #if __cplusplus >= 202002L && defined(__has_include)
 #if __has_include(<stop_token>)
@@ -406,6 +407,8 @@ enum class loss_reason : pl_loss_reason {
     internal = PL_LOSS_INTERNAL,
     /// The server is no longer the master, says the server itself, a sentinel or the cluster.
     demoted = PL_LOSS_DEMOTED,
+    /// An operator has evicted the holder. No other client gets the lock before the grace is over.
+    evicted = PL_LOSS_EVICTED,
 };
 
 /// The loss of a held lock, for a callback. `message` lives until the callback returns.
@@ -670,6 +673,15 @@ public:
     lock_options &health_check_interval(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_health_check_interval, span);
+        return *this;
+    }
+
+    /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: 0 to a year, 0
+    /// by default. The release does not wait. A loss, or the end of the process, frees the lock before this time.
+    template <class Rep, class Period>
+    lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
+    {
+        set_span(pl_lock_options_set_hold_at_least, span);
         return *this;
     }
 
@@ -1009,6 +1021,8 @@ enum class hold : pl_hold {};
 /// - A held lock can be lost. on_lost(), is_held(), verify() and release() report this, and unlock() does
 ///   not.
 /// - The destructor releases the lock. Any thread can unlock it.
+/// - For several locks use a lock_set. std::scoped_lock and std::lock give each lock up while another one is in
+///   use, and with it their place in its queue. So they can starve.
 class mutex {
 public:
     /// The type of native_handle().
@@ -1385,6 +1399,24 @@ public:
     /// their turns.
     native_handle_type native_handle() const noexcept { return turns_ ? turns_->handle() : nullptr; }
 
+protected:
+    /// Makes the handle with a function of the C interface. `arguments` are those between the client and the options.
+    template <class New, class... Arguments>
+    detail::outcome make_by(New function, pl_client *owner, const lock_options &options, Arguments... arguments) noexcept
+    {
+        detail::outcome wrong = options.wrong();
+        if (!wrong.ok())
+            return wrong;
+        pl_lock *made = nullptr;
+        detail::outcome done = detail::ask(function, owner, arguments..., options.native_handle(), &made);
+        if (!done.ok())
+            return done;
+        turns_.reset(new detail::turnstile(made, options.fail_when_locked_));
+        mode_ = options.mode_;
+        timeout_ms_ = options.timeout_ms_;
+        return done;
+    }
+
 private:
     static pl_acquired_callback nobody() noexcept { return {nullptr, nullptr, nullptr}; }
 
@@ -1607,6 +1639,58 @@ struct reaped {
     std::uint32_t alive = 0;
     /// How many connections were ended.
     std::uint32_t killed = 0;
+};
+
+/// A lock that has a holder or a waiter. This is a view: it lives as long as its `locks`.
+class lock_in_use {
+public:
+    /// Makes a view of an entry of the C interface.
+    explicit lock_in_use(const pl_lock_in_use *raw) noexcept : raw_(raw) {}
+
+    /// Returns its name, without the prefix of the client.
+    std::string_view name() const noexcept { return raw_->name; }
+    /// Returns the holder that has held it longest; nothing if no holder has answered.
+    std::optional<portalock::holder> holder() const noexcept
+    {
+        return raw_->holder ? std::optional(portalock::holder(raw_->holder)) : std::nullopt;
+    }
+    /// Returns how many clients hold it.
+    std::uint64_t holders() const noexcept { return raw_->holders; }
+    /// Returns how many clients wait for it.
+    std::uint64_t waiters() const noexcept { return raw_->waiters; }
+    /// Returns how many members do not answer. Each of them may hold the lock.
+    std::uint64_t silent() const noexcept { return raw_->silent; }
+
+private:
+    const pl_lock_in_use *raw_;
+};
+
+/// The locks in use at one moment, in the order of their names. A range.
+class locks {
+public:
+    /// Makes an empty list.
+    locks() noexcept = default;
+    /// Takes a list of the C interface over.
+    explicit locks(pl_locks *raw) : list_(raw)
+    {
+        for (std::size_t at = 0; at < pl_locks_count(raw); at++)
+            entries_.emplace_back(pl_locks_at(raw, at));
+    }
+
+    /// Returns the length of the list.
+    std::size_t size() const noexcept { return entries_.size(); }
+    /// Returns whether no lock is in use.
+    bool empty() const noexcept { return entries_.empty(); }
+    /// Returns an entry. `index` must be less than size().
+    lock_in_use operator[](std::size_t index) const noexcept { return entries_[index]; }
+    /// Returns an iterator to the first entry.
+    auto begin() const noexcept { return entries_.begin(); }
+    /// Returns an iterator behind the last entry.
+    auto end() const noexcept { return entries_.end(); }
+
+private:
+    detail::owner<pl_locks, pl_locks_free> list_;
+    std::vector<lock_in_use> entries_;
 };
 
 // --- Events ------------------------------------------------------------------------------------------
@@ -1853,6 +1937,38 @@ public:
         return done;
     }
 
+    /// Returns the locks in use whose names fit a pattern of Redis, such as "*"; in a cluster those of all masters.
+    /// Throws errc::denied if the user may not list channels, and why a server cannot be used.
+    locks list(const std::string &pattern, timeout limit) const
+    {
+        pl_locks *found = nullptr;
+        list_into(pattern, limit, &found).check();
+        return locks(found);
+    }
+    /// Returns an empty list after an error, and sets `ec`.
+    locks list(const std::string &pattern, timeout limit, std::error_code &ec) const noexcept
+    {
+        pl_locks *found = nullptr;
+        list_into(pattern, limit, &found).store(ec);
+        return locks(found);
+    }
+
+    /// Ends the holds of a lock, and returns their number. Each holder is told, has its grace before the next grant,
+    /// and keeps its other locks. Throws errc::denied if the user may not end connections. See pl_evict.
+    std::uint32_t evict(const std::string &name, timeout limit) const
+    {
+        std::uint32_t evicted = 0;
+        detail::ask(pl_evict, native_handle(), detail::whole(name), limit.to_c(), &evicted).check();
+        return evicted;
+    }
+    /// Returns 0 after an error, and sets `ec`.
+    std::uint32_t evict(const std::string &name, timeout limit, std::error_code &ec) const noexcept
+    {
+        std::uint32_t evicted = 0;
+        detail::ask(pl_evict, native_handle(), detail::whole(name), limit.to_c(), &evicted).store(ec);
+        return evicted;
+    }
+
     /// Starts the event queue, and returns a descriptor for `poll` and event loops. It is readable as long as
     /// there is an event. Do not read from it, and do not close it: it stays open until the client is
     /// destroyed. The queue has the events of all locks of this client. Beyond 4096 events it keeps only the
@@ -1945,6 +2061,14 @@ private:
             pl_probe_holders, native_handle(), detail::whole(name), limit.to_c(), list);
     }
 
+    detail::outcome list_into(const std::string &pattern, timeout limit, pl_locks **found) const noexcept
+    {
+        // The C interface would take a null pattern for all locks.
+        if (detail::whole(pattern) == nullptr)
+            return detail::outcome(PL_INVALID);
+        return detail::ask(pl_list_locks, native_handle(), pattern.c_str(), limit.to_c(), found);
+    }
+
     detail::outcome reap(
         const std::string &name, timeout limit, portalock::reaped &done) const noexcept
     {
@@ -1958,19 +2082,229 @@ private:
 inline detail::outcome mutex::make(
     const client &owner, const std::string &name, const lock_options &options) noexcept
 {
-    detail::outcome wrong = options.wrong();
-    if (!wrong.ok())
-        return wrong;
-    pl_lock *made = nullptr;
-    detail::outcome done = detail::ask(pl_lock_new, owner.native_handle(), detail::whole(name),
-        options.native_handle(), &made);
-    if (!done.ok())
-        return done;
-    turns_.reset(new detail::turnstile(made, options.fail_when_locked_));
-    mode_ = options.mode_;
-    timeout_ms_ = options.timeout_ms_;
-    return done;
+    return make_by(pl_lock_new, owner.native_handle(), options, detail::whole(name));
 }
+
+// --- Semaphores, lock sets and elections -------------------------------------------------------------
+
+/// One permit of a semaphore: at most `permits` objects with the same name hold at a time, in all processes. It is a
+/// mutex without the shared mode. So threads that want a permit each need an object each.
+///
+/// An acquire throws errc::invalid if holders have another number of permits. A fencing token is that of the slot.
+class semaphore : public mutex {
+public:
+    /// Makes an empty object.
+    semaphore() noexcept = default;
+    /// Makes the object, for 1 to 256 permits. Sends nothing to the server. Throws as the constructor of mutex.
+    semaphore(const client &owner, const std::string &name, std::uint32_t permits, const lock_options &options = {})
+    {
+        make_by(pl_semaphore_new, owner.native_handle(), options, detail::whole(name), permits).check();
+    }
+    /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
+    semaphore(const client &owner, const std::string &name, std::uint32_t permits, const lock_options &options,
+        std::error_code &ec) noexcept
+    {
+        make_by(pl_semaphore_new, owner.native_handle(), options, detail::whole(name), permits).store(ec);
+    }
+
+    /// Returns the slot: 0 to one less than the permits. No other holder has the same. Nothing if it is not held.
+    std::optional<int> slot() const noexcept
+    {
+        const int own = pl_lock_slot(native_handle());
+        return own < 0 ? std::nullopt : std::optional(own);
+    }
+};
+
+/// Several locks, all or none, under one timeout. Sets never deadlock with each other, and do not starve. The loss
+/// of one lock is the loss of the set. It is a mutex without the shared mode: each name has its own mode.
+class lock_set : public mutex {
+public:
+    /// A lock of the set.
+    struct entry {
+        /// Makes an entry.
+        entry(std::string lock_name, portalock::mode wanted = portalock::mode::exclusive)
+            : name(std::move(lock_name)), mode(wanted)
+        {
+        }
+        /// Makes an exclusive entry from a literal.
+        entry(const char *lock_name) : entry(std::string(detail::view(lock_name))) {}
+
+        /// The name of the lock.
+        std::string name;
+        /// Its mode.
+        portalock::mode mode;
+    };
+
+    /// Makes an empty object.
+    lock_set() noexcept = default;
+    /// Makes the object, for 1 to 256 names. A repeated name counts once, in the stronger mode. Sends nothing to the
+    /// server. Throws as the constructor of mutex.
+    lock_set(const client &owner, const std::vector<entry> &entries, const lock_options &options = {})
+    {
+        make_set(owner, entries, options).check();
+    }
+    /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
+    lock_set(const client &owner, const std::vector<entry> &entries, const lock_options &options,
+        std::error_code &ec) noexcept
+    {
+        make_set(owner, entries, options).store(ec);
+    }
+
+    /// Returns the fencing token of one name; nothing if it has none. A set has no token as a whole.
+    std::optional<std::uint64_t> fencing_token_of(const std::string &lock_name) const noexcept
+    {
+        std::uint64_t token = 0;
+        const pl_status status = pl_lock_fencing_token_of(native_handle(), detail::whole(lock_name), &token, nullptr);
+        return status == PL_OK ? std::optional(token) : std::nullopt;
+    }
+
+private:
+    detail::outcome make_set(const client &owner, const std::vector<entry> &entries, const lock_options &options)
+    {
+        std::vector<const char *> names;
+        std::vector<pl_mode> modes;
+        for (const entry &one : entries) {
+            names.push_back(detail::whole(one.name));
+            modes.push_back(static_cast<pl_mode>(one.mode));
+        }
+        return make_by(pl_lockset_new, owner.native_handle(), options, names.data(), modes.data(), names.size());
+    }
+};
+
+/// What a candidate is told.
+enum class term_type : pl_term_type {
+    /// It is the leader now.
+    began = PL_TERM_BEGAN,
+    /// It has lost the lead, and has its grace to stop. It campaigns again when the callable has returned.
+    lost = PL_TERM_LOST,
+    /// Its term ends because it resigns. It still leads until the callable has returned.
+    resigned = PL_TERM_RESIGNED,
+    /// The campaign has ended with an error.
+    failed = PL_TERM_FAILED,
+};
+
+/// The beginning or the end of a term. `message` lives until the callable returns.
+struct term {
+    /// What has happened.
+    term_type type;
+    /// The error of `failed`, errc::lost for `lost`, and else empty.
+    std::error_code code;
+    /// The reason of `lost`.
+    loss_reason reason;
+    /// The fencing token of `began` with the option `fencing`, and else 0.
+    std::uint64_t token;
+    /// The message for people; empty without a code.
+    std::string_view message;
+};
+
+/// A candidate in an election. It campaigns from its construction, and again after each loss. The destructor resigns.
+class election {
+public:
+    /// Makes an empty object.
+    election() noexcept = default;
+    /// Campaigns for the lock with this name, and returns at once. `tell(const portalock::term &)` runs on a thread
+    /// of the election, and should return soon. `limit` is for each campaign. Throws as the constructor of mutex.
+    template <class Callable>
+    election(const client &owner, const std::string &name, const lock_options &options, Callable &&tell,
+        timeout limit = forever)
+    {
+        make(owner, name, options, std::forward<Callable>(tell), limit).check();
+    }
+    /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
+    template <class Callable>
+    election(const client &owner, const std::string &name, const lock_options &options, Callable &&tell,
+        timeout limit, std::error_code &ec) noexcept
+    {
+        make(owner, name, options, std::forward<Callable>(tell), limit).store(ec);
+    }
+
+    /// Returns whether it leads, like mutex::is_held().
+    bool is_leader() const noexcept { return pl_election_is_leader(election_.get()); }
+    /// Ends the campaign, and the term if there is one. Waits until the callable has been told and the lock is
+    /// released, unless the call comes from that callable.
+    void resign() noexcept { pl_election_resign(election_.get()); }
+
+private:
+    template <class Callable> static void call(void *context, const pl_term *raw) noexcept
+    {
+        const term told{static_cast<term_type>(raw->kind), detail::code_of(raw->status),
+            static_cast<loss_reason>(raw->reason), raw->token, detail::view(raw->message)};
+        std::invoke(*static_cast<Callable *>(context), told);
+    }
+
+    template <class Callable>
+    detail::outcome make(
+        const client &owner, const std::string &name, const lock_options &options, Callable &&tell, timeout limit)
+    {
+        detail::outcome wrong = options.wrong();
+        if (!wrong.ok())
+            return wrong;
+        auto told = detail::callback<pl_term_callback>(call<std::decay_t<Callable>>, std::forward<Callable>(tell));
+        return detail::ask(pl_election_new, owner.native_handle(), detail::whole(name), options.native_handle(),
+            limit.to_c(), told, election_.place());
+    }
+
+    /// Owns the handle. The library writes it before the first callback, so the callable can use the object.
+    struct handle {
+        handle() noexcept = default;
+        handle(handle &&other) noexcept : raw(std::exchange(other.raw, nullptr)) {}
+        handle &operator=(handle &&other) noexcept
+        {
+            pl_election_free(std::exchange(raw, std::exchange(other.raw, nullptr)));
+            return *this;
+        }
+        ~handle() { pl_election_free(raw); }
+        pl_election *get() const noexcept { return raw; }
+        pl_election **place() noexcept { return &raw; }
+
+        pl_election *raw = nullptr;
+    } election_;
+};
+
+/// Follows who leads an election, without taking part in it. It has a connection and a thread.
+class leader_watch {
+public:
+    /// Makes an empty object.
+    leader_watch() noexcept = default;
+    /// Begins to watch the lock with this name, and returns at once. Throws as the constructor of mutex.
+    leader_watch(const client &owner, const std::string &name) { make(owner, name).check(); }
+    /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
+    leader_watch(const client &owner, const std::string &name, std::error_code &ec) noexcept
+    {
+        make(owner, name).store(ec);
+    }
+
+    /// Returns a list with the leader, which is empty if nobody leads. The first call waits until that is known, and
+    /// each later one until it has changed. Throws errc::timeout, errc::cancelled, and why the server cannot be used.
+    /// After a retryable error the watch goes on.
+    holders next(timeout limit = forever)
+    {
+        pl_holders *leader = nullptr;
+        detail::ask(pl_leader_watch_next, watch_.get(), limit.to_c(), &leader).check();
+        return holders(leader);
+    }
+    /// Returns an empty list after an error, and sets `ec`.
+    holders next(timeout limit, std::error_code &ec) noexcept
+    {
+        pl_holders *leader = nullptr;
+        detail::ask(pl_leader_watch_next, watch_.get(), limit.to_c(), &leader).store(ec);
+        return holders(leader);
+    }
+
+    /// Ends the watch. Calls of next() that are running fail with errc::cancelled, and so do later ones.
+    void cancel() noexcept { pl_leader_watch_cancel(watch_.get()); }
+
+private:
+    detail::outcome make(const client &owner, const std::string &name) noexcept
+    {
+        pl_leader_watch *made = nullptr;
+        detail::outcome done = detail::ask(pl_leader_watch_new, owner.native_handle(), detail::whole(name), &made);
+        watch_.reset(made);
+        return done;
+    }
+
+    detail::owner<pl_leader_watch, pl_leader_watch_free> watch_;
+};
 
 // --- The process -------------------------------------------------------------------------------------
 

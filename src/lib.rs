@@ -31,6 +31,7 @@ mod keepalive;
 mod memory;
 #[doc(hidden)]
 pub mod protocol;
+mod recipes;
 mod resp;
 mod session;
 #[cfg(feature = "simulation")]
@@ -41,6 +42,7 @@ mod transport;
 
 pub use api::*;
 pub use doctor::{Finding, Severity};
+pub use recipes::{Election, Evicted, LeaderWatch, LockInUse, MAX_PERMITS, MAX_SET_NAMES, Term};
 // For the command, which removes the password from a URL.
 #[doc(hidden)]
 pub use topology::normalize_url;

@@ -129,29 +129,37 @@ type Holder struct {
 	ReapAfter time.Duration
 }
 
-func (k *clientCore) holders(ctx context.Context, name string) ([]Holder, error) {
-	handle, err := k.use()
-	if err != nil {
-		return nil, err
-	}
-	text, err := cString(name)
-	if err != nil {
-		return nil, err
-	}
-	C.free(unsafe.Pointer(text))
-	call := func(patience time.Duration) ([]Holder, error) {
-		text := C.CString(name)
+// askAbout is ask for a function of the client that takes a text and a timeout.
+func askAbout[T any](
+	ctx context.Context, k *clientCore, name string, unless time.Duration,
+	call func(handle *C.pl_client, text *C.char, limit C.int64_t) (T, error),
+) (T, error) {
+	return ask(ctx, name, unless, k.shut, func(patience time.Duration) (none T, err error) {
+		handle, err := k.use()
+		if err != nil {
+			return none, err
+		}
+		text, err := cString(name)
+		if err != nil {
+			return none, err
+		}
 		defer C.free(unsafe.Pointer(text))
+		return call(handle, text, milliseconds(probeTime(patience)))
+	})
+}
+
+func (k *clientCore) holders(ctx context.Context, name string) ([]Holder, error) {
+	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) ([]Holder, error) {
 		var list *C.pl_holders
 		var e *C.pl_error
-		status := C.pl_probe_holders(handle, text, milliseconds(probeTime(patience)), &list, &e)
+		status := C.pl_probe_holders(handle, text, limit, &list, &e)
 		if err := failure(status, e); err != nil {
 			return nil, err
 		}
 		defer C.pl_holders_free(list)
 		return holderList(list), nil
 	}
-	return ask(ctx, name, time.Second, k.shut, call)
+	return askAbout(ctx, k, name, time.Second, call)
 }
 
 // probeTime is a little shorter than patience, so that the error for silent members comes before the context
@@ -164,17 +172,20 @@ func holderList(list *C.pl_holders) []Holder {
 	count := C.pl_holders_count(list)
 	holders := make([]Holder, 0, count)
 	for i := C.size_t(0); i < count; i++ {
-		raw := C.pl_holders_at(list, i)
-		holder := Holder{
-			ID: C.GoString(raw.id), Mode: Mode(raw.mode), Wants: Mode(raw.wants),
-			State: State(raw.state), Legacy: bool(raw.legacy), Foreign: bool(raw.foreign),
-			Host: C.GoString(raw.host), Label: C.GoString(raw.label), PID: int64(raw.pid),
-		}
-		if raw.since_ms >= 0 {
-			holder.Since = time.UnixMilli(int64(raw.since_ms))
-		}
-		holder.ReapAfter, _ = duration(raw.reap_after_ms)
-		holders = append(holders, holder)
+		holders = append(holders, holderOf(C.pl_holders_at(list, i)))
 	}
 	return holders
+}
+
+func holderOf(raw *C.pl_holder) Holder {
+	holder := Holder{
+		ID: C.GoString(raw.id), Mode: Mode(raw.mode), Wants: Mode(raw.wants),
+		State: State(raw.state), Legacy: bool(raw.legacy), Foreign: bool(raw.foreign),
+		Host: C.GoString(raw.host), Label: C.GoString(raw.label), PID: int64(raw.pid),
+	}
+	if raw.since_ms >= 0 {
+		holder.Since = time.UnixMilli(int64(raw.since_ms))
+	}
+	holder.ReapAfter, _ = duration(raw.reap_after_ms)
+	return holder
 }

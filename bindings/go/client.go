@@ -169,18 +169,24 @@ func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 //
 // Two Mutexes with the same name exclude each other, as if they were in different processes.
 func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
+	text, err := cString(name)
+	if err != nil {
+		return nil, err
+	}
+	defer C.free(unsafe.Pointer(text))
+	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+		return C.pl_lock_new(k, text, o, l, e)
+	})
+}
+
+func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex, error) {
 	defer runtime.KeepAlive(c)
 	s, err := settings(options)
 	if err != nil {
 		return nil, err
 	}
 	defer C.pl_lock_options_free(s.raw)
-	text, err := cString(name)
-	if err != nil {
-		return nil, err
-	}
-	defer C.free(unsafe.Pointer(text))
-	core, err := c.core.add(text, name, s)
+	core, err := c.core.add(s, construct)
 	if err != nil {
 		return nil, err
 	}

@@ -38,8 +38,11 @@ type event struct {
 	words  string
 }
 
+// constructor calls a function of the library that makes a lock object.
+type constructor func(*C.pl_client, *C.pl_lock_options, **C.pl_lock, **C.pl_error) C.pl_status
+
 // add makes a lock. Its events carry the tag of the lock.
-func (k *clientCore) add(text *C.char, name string, s *mutexSettings) (*mutexCore, error) {
+func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.handle == nil {
@@ -47,12 +50,12 @@ func (k *clientCore) add(text *C.char, name string, s *mutexSettings) (*mutexCor
 	}
 	var handle *C.pl_lock
 	var e *C.pl_error
-	if err := failure(C.pl_lock_new(k.handle, text, s.raw, &handle, &e), e); err != nil {
+	if err := failure(construct(k.handle, s.raw, &handle, &e), e); err != nil {
 		return nil, err
 	}
 	k.lastTag++
 	C.set_tag(handle, C.uintptr_t(k.lastTag))
-	mutex := newMutexCore(k, handle, k.lastTag, name, s.timeout)
+	mutex := newMutexCore(k, handle, k.lastTag, C.GoString(C.pl_lock_name(handle)), s.timeout)
 	k.mutexes[k.lastTag] = mutex
 	return mutex, nil
 }

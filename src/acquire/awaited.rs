@@ -4,20 +4,30 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
-use super::acquire::{Acquire, cancelled_error};
-use super::started::{StartedAcquire, start};
+use super::acquire::cancelled_error;
+use super::hold_id::HoldId;
+use super::lockable::{CancelNow, Lockable};
 use crate::base::error::Result;
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
+use crate::base::options::Wait;
+use crate::protocol::Mode;
 
-/// Runs an acquire to its end. Dropping the future ends it at once, but does not release a grant.
-pub(crate) async fn run_async(acquire: Acquire) -> Result<()> {
-    let generation = acquire.core.generation();
+/// Starts an acquire, and returns the future of its end. Dropping the future ends it at once, but does not release a
+/// grant.
+pub(crate) fn start_async(
+    core: Arc<dyn Lockable>,
+    mode: Mode,
+    wait: Wait,
+) -> Result<(HoldId, impl Future<Output = Result<()>>)> {
+    let generation = core.generation();
     let state = Arc::new(Mutex::new(State::Waiting(Waker::noop().clone())));
     let sender = Sender(state.clone());
-    let started = start(acquire, Some(Box::new(move |outcome| sender.send(outcome.clone()))))?;
-    let _cancel = CancelOnDrop { started, generation };
-    poll_fn(|context| {
+    let (hold, cancel) =
+        core.start(mode, wait, Some(Box::new(move |outcome| sender.send(outcome.clone()))))?;
+    let cancel = CancelOnDrop { cancel, generation };
+    let end = poll_fn(move |context| {
+        let _lives_as_long = &cancel;
         generation.check()?;
         match &mut *lock(&state) {
             State::Ended(outcome) => Poll::Ready(outcome.clone()),
@@ -26,8 +36,8 @@ pub(crate) async fn run_async(acquire: Acquire) -> Result<()> {
                 Poll::Pending
             }
         }
-    })
-    .await
+    });
+    Ok((hold, end))
 }
 
 enum State {
@@ -57,14 +67,14 @@ impl Drop for Sender {
 }
 
 struct CancelOnDrop {
-    started: Arc<StartedAcquire>,
+    cancel: CancelNow,
     generation: Generation,
 }
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         if self.generation.is_ours() {
-            self.started.cancel_now();
+            (self.cancel)();
         }
     }
 }

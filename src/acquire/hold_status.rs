@@ -40,6 +40,11 @@ impl HoldStatus {
         self.is_held.store(true, Ordering::Release);
     }
 
+    /// The time since the latest grant.
+    pub(super) fn age(&self) -> Duration {
+        self.granted.age()
+    }
+
     pub(super) fn end(&self) {
         self.is_held.store(false, Ordering::Release);
     }

@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use super::callbacks::CallbackSlot;
@@ -12,6 +12,7 @@ use super::expected_line::ExpectedLine;
 use super::hold_id::{HoldId, LostHolds};
 use super::hold_status::HoldStatus;
 use super::holder_info;
+use super::late_leave::LateLeaves;
 use super::lock_state::{Acquiring, Attempt, Held, LockState};
 use super::process_holds::ProcessHold;
 use crate::base::error::{Result, Status};
@@ -22,7 +23,7 @@ use crate::base::options::LockOptions;
 use crate::keepalive::{Connection, Pool};
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{HolderId, Names};
-use crate::session::{AttemptId, RequestEvent, RequestObserver};
+use crate::session::{AttemptId, Eviction, RequestEvent, RequestObserver};
 
 /// The shared part of one lock object.
 pub(crate) struct LockCore {
@@ -34,6 +35,8 @@ pub(crate) struct LockCore {
     pub(crate) lost: CallbackSlot<Loss>,
     /// Called at the end of a started acquire.
     pub(super) acquired: CallbackSlot<Result<()>>,
+    /// Takes the events in place of the queue, if the lock is a part of a composite.
+    pub(super) whole: Option<Box<dyn Fn(EventKind) + Send + Sync>>,
     pub(super) tag: AtomicUsize,
     pub(super) closed: AtomicBool,
     /// Whether the state is `Held`.
@@ -68,6 +71,9 @@ pub(super) struct Inner {
     /// Losses whose reports wait for that of the grant.
     delayed_losses: Vec<Loss>,
     pub(super) lost_holds: LostHolds,
+    pub(super) late_leaves: LateLeaves,
+    /// Alive while a witness of an eviction is open.
+    pub(super) witness: Weak<()>,
 }
 
 /// Learns of changes of a lock's state.
@@ -115,6 +121,7 @@ impl LockCore {
             options,
             lost: CallbackSlot::default(),
             acquired: CallbackSlot::default(),
+            whole: None,
             tag: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             latest_hold: AtomicU64::new(0),
@@ -256,7 +263,9 @@ impl LockCore {
 
     /// Adds an event to the client's queue, if the application uses it.
     pub(super) fn report(&self, kind: EventKind) {
-        if let Some(events) = self.events.get() {
+        if let Some(whole) = &self.whole {
+            whole(kind);
+        } else if let Some(events) = self.events.get() {
             let name = self.name().to_owned();
             let tag = self.tag.load(Ordering::Relaxed);
             events.push(Event { kind, name, tag }, &self.closed);
@@ -378,6 +387,14 @@ impl RequestObserver for LockCore {
 
     fn holder_info(&self) -> Option<HolderInfo> {
         holder_info::of(&self.options)
+    }
+
+    fn asked_to_evict(&self, eviction: Eviction) {
+        self.open_witness(eviction);
+    }
+
+    fn evict(&self, attempt: AttemptId) {
+        self.end_by_eviction(attempt);
     }
 }
 

@@ -4,6 +4,7 @@
 //! carries over to the next acquire what the previous ones have seen. `lock_state` is the state of a lock
 //! object. `lock_core` shares that state between the lock's handle, its acquires and its connection. `release` checks
 //! and ends a hold. Losses and results go to `callbacks`, or to the queue in `events`.
+//! `composite` makes one lock object of several, and `lockable` is what both kinds have in common.
 //!
 //! This folder may use `keepalive`, which provides the connections, and types of `session`, `transport` and `protocol`.
 //! It opens no socket.
@@ -12,32 +13,37 @@
 
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod acquire;
+mod alarm;
 mod arrival;
 mod awaited;
 mod callbacks;
+mod composite;
 mod events;
+mod eviction;
 mod expected_line;
 mod hold_id;
 mod hold_status;
 mod holder_info;
+mod late_leave;
 mod lock_core;
 mod lock_state;
+mod lockable;
 mod process_holds;
 mod random;
 mod release;
 mod retry;
 mod started;
 
-pub(crate) use acquire::Acquire;
-pub(crate) use awaited::run_async;
+pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};
+pub(crate) use composite::{Composite, Count, Granted, Limit, Part, Recipe};
 pub use events::{Event, EventKind, MAX_EVENTS};
 pub(crate) use events::{EventQueue, Events};
 #[cfg(feature = "simulation")]
 pub use expected_line::ExpectedLine;
 pub(crate) use hold_id::HoldId;
 pub(crate) use lock_core::LockCore;
+pub(crate) use lockable::Lockable;
 pub use retry::worth_another;
 #[cfg(feature = "simulation")]
 pub use retry::{Next, RetryPolicy};
-pub(crate) use started::{start, start_here};

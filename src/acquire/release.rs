@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::alarm::Alarm;
 use super::hold_id::HoldId;
+use super::late_leave::LateLeave;
 use super::lock_core::{Inner, LockCore};
 use super::lock_state::{LockState, Releasing, lost_error, not_held_error};
 use crate::base::error::{Error, Result, Status};
@@ -42,25 +44,12 @@ impl LockCore {
         }
     }
 
-    /// Runs a check of the lock object, and returns the result for one hold.
-    pub(crate) fn check_hold(
-        &self,
-        hold: HoldId,
-        check: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
-        let outcome = self.is_latest(Some(hold)).then(check);
-        if let Some(loss) = self.inner().lost_holds.get(hold) {
-            return Err(lost_error(loss));
-        }
-        outcome.filter(|_| self.is_latest(Some(hold))).unwrap_or_else(|| Err(not_held_error()))
-    }
-
     fn is_latest(&self, only: Option<HoldId>) -> bool {
         only.is_none_or(|hold| hold == self.latest_hold())
     }
 
     /// The connection of a held lock, and the attempt that has acquired it.
-    fn hold(&self) -> Result<(Arc<Connection>, AttemptId)> {
+    pub(super) fn hold(&self) -> Result<(Arc<Connection>, AttemptId)> {
         let inner = self.inner();
         match &inner.state {
             LockState::Held(held) => Ok((held.connection.clone(), inner.latest)),
@@ -141,10 +130,41 @@ impl LockCore {
         ask: Ask,
         until: impl Fn(Instant) -> Instant,
     ) -> Result<()> {
-        self.leave(only, ask, until).map_err(|error| {
+        let outcome = match self.least_hold_ends() {
+            Some(end) => self.release_late(only, ask, end),
+            None => self.leave(only, ask, until),
+        };
+        outcome.map_err(|error| {
             let loss = only.and_then(|hold| self.inner().lost_holds.take(hold));
             loss.as_ref().map_or(error, lost_error)
         })
+    }
+
+    /// Until when `hold_at_least` keeps the present hold. `None` if that time is over.
+    fn least_hold_ends(&self) -> Option<Instant> {
+        if self.options.hold_at_least.is_zero() {
+            return None;
+        }
+        self.options.least_hold_ends(Instant::now().checked_sub(self.hold.age())?)
+    }
+
+    /// Ends the hold for the program, and keeps the lock until `end`.
+    fn release_late(&self, only: Option<HoldId>, ask: Ask, end: Instant) -> Result<()> {
+        let held = if let Ask::Never = ask { Ok(()) } else { self.check() };
+        self.leave_at(only, end).and(held)
+    }
+
+    /// Frees the lock object at once, and leaves the lock channel at this time.
+    pub(super) fn leave_at(&self, only: Option<HoldId>, time: Instant) -> Result<()> {
+        let (connection, attempt) = self.begin_release(only)?;
+        let outcome = self.end_release(attempt, Ok(()), Ask::Never);
+        self.inner().late_leaves.add(self.late_leave(connection, attempt), time);
+        outcome
+    }
+
+    pub(super) fn late_leave(&self, connection: Arc<Connection>, attempt: AttemptId) -> LateLeave {
+        let (pool, names) = (self.pool.clone(), self.names.clone());
+        LateLeave { pool, names, connection, attempt, alarm: Alarm::default() }
     }
 
     fn leave(

@@ -2,8 +2,7 @@
 
 use std::cell::Cell;
 use std::os::fd::RawFd;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::holders::{self, Holder, Member, Reaped, UnknownSubscribers};
@@ -22,8 +21,9 @@ use crate::topology::Target;
 /// Clones are cheap and share the connections. All threads can use the same client.
 #[derive(Clone, Debug)]
 pub struct Client {
-    pool: Arc<Pool>,
-    events: Arc<EventQueue>,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) events: Arc<EventQueue>,
+    sharing: Arc<OnceLock<Arc<Pool>>>,
 }
 
 impl Client {
@@ -44,7 +44,8 @@ impl Client {
     /// * `Unsupported`: the scheme is unknown.
     /// * `Forked`: a parent of this process already uses this `memory://` name.
     pub fn new(url: &str, options: ClientOptions) -> Result<Self> {
-        Ok(Self { pool: Arc::new(Pool::new(url, options)?), events: Arc::default() })
+        let pool = Arc::new(Pool::new(url, options)?);
+        Ok(Self { pool, events: Arc::default(), sharing: Arc::default() })
     }
 
     /// Sets the password, and the user unless that is `None`. New connections use them. Open connections log in
@@ -76,13 +77,6 @@ impl Client {
     pub fn lock(&self, name: &str, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
         let names = Arc::new(self.names_of(name)?);
-        let terms = options.terms();
-        if terms.believed_for().is_none_or(|believed| believed > terms.reap_after()) {
-            static IS_SAID: AtomicBool = AtomicBool::new(false);
-            if !IS_SAID.swap(true, Ordering::Relaxed) {
-                log::warn!(channel = name; "with these options a holder that is cut off may learn it after the next grant: set session_timeout");
-            }
-        }
         Ok(Lock::new(LockCore::new(self.pool.clone(), self.events.clone(), names, options)))
     }
 
@@ -187,6 +181,16 @@ impl Client {
     /// Fails with `Forked` if a parent of this process made the client.
     pub(crate) fn check_process(&self) -> Result<()> {
         self.pool.generation().check()
+    }
+
+    /// Returns the pool whose locks share connections, whatever the options of the client say.
+    pub(crate) fn sharing_pool(&self) -> &Arc<Pool> {
+        self.sharing.get_or_init(|| self.pool.sharing())
+    }
+
+    /// Returns the same client, whose locks put nothing into its event queue.
+    pub(crate) fn without_events(&self) -> Self {
+        Self { events: Arc::default(), ..self.clone() }
     }
 
     /// Returns the target of the URL.

@@ -4,7 +4,7 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use super::lock::Lock;
-use crate::acquire::{Acquire, HoldId, run_async};
+use crate::acquire::{HoldId, start_async};
 use crate::base::error::Result;
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::protocol::Mode;
@@ -24,13 +24,13 @@ pub struct Hold<'a> {
 impl Lock {
     /// Like [`acquire`](Self::acquire), with the same errors, but returns a guard.
     pub fn hold(&self, wait: Wait) -> Result<Hold<'_>> {
-        self.hold_mode(self.core.options.mode, wait)
+        self.hold_mode(self.core.options().mode, wait)
     }
 
     /// Like [`hold`](Self::hold), in the given mode.
     pub fn hold_mode(&self, mode: Mode, wait: Wait) -> Result<Hold<'_>> {
-        let (acquire, hold) = self.begin_hold(mode, wait)?;
-        acquire.run().map(|()| hold)
+        self.check_process()?;
+        Ok(Hold { lock: self, id: self.core.clone().acquire(mode, wait)? })
     }
 
     /// Like [`hold`](Self::hold), but can be awaited, on any runtime. The acquire begins at the first poll.
@@ -40,22 +40,17 @@ impl Lock {
     ///
     /// The callback thread wakes the task. So a slow callback delays it, and a callback must not block on it.
     pub async fn hold_async(&self, wait: Wait) -> Result<Hold<'_>> {
-        self.hold_mode_async(self.core.options.mode, wait).await
+        self.hold_mode_async(self.core.options().mode, wait).await
     }
 
     /// Like [`hold_async`](Self::hold_async), in the given mode.
     pub async fn hold_mode_async(&self, mode: Mode, wait: Wait) -> Result<Hold<'_>> {
-        // If this future is dropped, the acquire ends first. Then the guard releases what it has got.
-        let (acquire, hold) = self.begin_hold(mode, wait)?;
-        run_async(acquire).await?;
-        Ok(hold)
-    }
-
-    fn begin_hold(&self, mode: Mode, wait: Wait) -> Result<(Acquire, Hold<'_>)> {
         self.check_process()?;
-        let acquire = Acquire::begin(&self.core, mode, wait)?;
-        let id = acquire.hold;
-        Ok((acquire, Hold { lock: self, id }))
+        let (id, end) = start_async(self.core.clone(), mode, wait)?;
+        // If this future is dropped, the acquire ends first. Then the guard releases what it has got.
+        let hold = Hold { lock: self, id };
+        end.await?;
+        Ok(hold)
     }
 
     /// The number of the latest acquire, for C. 0 if there was none.
@@ -90,16 +85,21 @@ impl<'a> Hold<'a> {
         self.lock.fencing_token().filter(|_| self.is_latest())
     }
 
+    /// Like [`Lock::slot`], for this hold. `None` after a loss.
+    pub fn slot(&self) -> Option<u32> {
+        self.lock.slot().filter(|_| self.is_latest())
+    }
+
     /// Like [`Lock::check`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn check(&self) -> Result<()> {
         self.lock.check_process()?;
-        self.lock.core.check_hold(self.id, || self.lock.check())
+        self.lock.core.check_hold(self.id, &|| self.lock.check())
     }
 
     /// Like [`Lock::verify`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
         self.lock.check_process()?;
-        self.lock.core.check_hold(self.id, || self.lock.verify(timeout))
+        self.lock.core.check_hold(self.id, &|| self.lock.verify(timeout))
     }
 
     /// Like [`Lock::release`], for this hold. So it blocks if the server has been silent for a while.

@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::acquire::{self, Acquire, AcquiredCallback, LockCore, LostCallback};
+use crate::acquire::{AcquiredCallback, Lockable, LostCallback};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::protocol::Mode;
@@ -15,8 +16,10 @@ use crate::protocol::Mode;
 /// [`release`](Self::release) ends that new hold. The guard of [`hold`](Self::hold) ends only its own.
 ///
 /// The object runs one acquire at a time. Threads or tasks that wait for each other need an object each.
+///
+/// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of this type too.
 pub struct Lock {
-    pub(super) core: Arc<LockCore>,
+    pub(super) core: Arc<dyn Lockable>,
 }
 
 impl fmt::Debug for Lock {
@@ -26,13 +29,20 @@ impl fmt::Debug for Lock {
 }
 
 impl Lock {
-    pub(crate) fn new(core: LockCore) -> Self {
-        let channel = core.names.channel();
+    pub(crate) fn new(core: impl Lockable + 'static) -> Self {
+        let channel = core.name();
         if channel.ends_with('\r') {
             log::warn!(
                 target: "portalock::setup", channel;
                 "the name ends in a carriage return, so it is another lock than the name without it: check for Windows line ends"
             );
+        }
+        let terms = core.options().terms();
+        if terms.believed_for().is_none_or(|believed| believed > terms.reap_after()) {
+            static IS_SAID: AtomicBool = AtomicBool::new(false);
+            if !IS_SAID.swap(true, Ordering::Relaxed) {
+                log::warn!(channel; "with these options a holder that is cut off may learn it after the next grant: set session_timeout");
+            }
         }
         Self { core: Arc::new(core) }
     }
@@ -48,13 +58,13 @@ impl Lock {
     /// * `Cancelled`: [`cancel`](Self::cancel) or [`close`](Self::close) ended the acquire.
     /// * Any other status says why the server could not be used.
     pub fn acquire(&self, wait: Wait) -> Result<()> {
-        self.acquire_mode(self.core.options.mode, wait)
+        self.acquire_mode(self.core.options().mode, wait)
     }
 
     /// Acquires the lock in the given mode. Otherwise like [`acquire`](Self::acquire).
     pub fn acquire_mode(&self, mode: Mode, wait: Wait) -> Result<()> {
         self.core.generation().check()?;
-        Acquire::begin(&self.core, mode, wait)?.run()
+        self.core.clone().acquire(mode, wait).map(drop)
     }
 
     /// Makes one attempt to acquire the lock: `acquire(Wait::Once)`.
@@ -78,7 +88,8 @@ impl Lock {
         wait: Wait,
         done: Option<AcquiredCallback>,
     ) -> Result<()> {
-        acquire::start(self.begin(mode, wait, done.is_some())?, done).map(drop)
+        let mode = self.check_start(mode, done.is_some())?;
+        self.core.clone().start(mode, wait, done).map(drop)
     }
 
     /// Starts an acquire, and waits up to 3 ms for its end. Returns `true` if the lock is held. `false` means
@@ -93,17 +104,17 @@ impl Lock {
     /// * As [`acquire`](Self::acquire), if the acquire fails within that time.
     /// * `Invalid`: there is no event queue.
     pub fn begin_acquire(&self, mode: Option<Mode>, wait: Wait) -> Result<bool> {
-        acquire::start_here(self.begin(mode, wait, false)?)
+        self.core.clone().start_here(self.check_start(mode, false)?, wait)
     }
 
-    fn begin(&self, mode: Option<Mode>, wait: Wait, called_back: bool) -> Result<Acquire> {
+    /// Checks that an acquire can report its end, and returns its mode.
+    fn check_start(&self, mode: Option<Mode>, called_back: bool) -> Result<Mode> {
         self.core.generation().check()?;
-        if !called_back && self.core.events.get().is_none() {
+        if !called_back && self.core.events().get().is_none() {
             let text = "there is neither a callback nor an event queue for the result";
             return Err(Error::new(Status::Invalid, text));
         }
-        let mode = mode.unwrap_or(self.core.options.mode);
-        Acquire::begin(&self.core, mode, wait)
+        Ok(mode.unwrap_or(self.core.options().mode))
     }
 
     /// Closes the lock. Releases it if it is held, cancels an acquire that is running, and refuses further
@@ -207,7 +218,7 @@ impl Lock {
     /// A connection that is reset, or a server that restarts, ends the hold earlier.
     pub fn certain_for(&self) -> Option<Duration> {
         let age = self.verified_age().filter(|_| self.is_held())?;
-        Some(self.core.options.terms().certain_for().saturating_sub(age))
+        Some(self.core.options().terms().certain_for().saturating_sub(age))
     }
 
     /// Sets a number that the events of this lock contain. The library does not use it. It is 0 at first.
@@ -219,7 +230,20 @@ impl Lock {
     /// grant before. Returns `None` if the option `fencing` is not set.
     pub fn fencing_token(&self) -> Option<u64> {
         self.core.generation().check().ok()?;
-        self.core.fencing_token()
+        self.core.fencing_token(None)
+    }
+
+    /// Returns the fencing token for one name of a [lock set](crate::Client::lock_set), which has none as a whole.
+    /// `None` if that name is not held exclusively, or if the option `fencing` is not set.
+    pub fn fencing_token_of(&self, name: &str) -> Option<u64> {
+        self.core.generation().check().ok()?;
+        self.core.fencing_token(Some(name))
+    }
+
+    /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than its permits. No
+    /// other holder has the same. `None` if no permit is held.
+    pub fn slot(&self) -> Option<u32> {
+        self.core.slot()
     }
 
     /// Returns the name of the lock.
@@ -254,10 +278,10 @@ impl Lock {
     /// the old callback.
     pub fn on_lost(&self, callback: Option<LostCallback>) {
         if self.core.generation().is_ours() {
-            self.core.lost.set(callback);
+            self.core.lost().set(callback);
             // Otherwise the last owner of a closed lock would drop it, and that can be the keep-alive thread.
             if self.core.is_closed() {
-                self.core.lost.set(None);
+                self.core.lost().set(None);
             }
         }
     }

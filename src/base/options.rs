@@ -1,7 +1,7 @@
 //! The settings of clients and locks, with their ranges.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::error::{Error, Result, Status};
 use crate::protocol::{Mode, Terms};
@@ -210,6 +210,7 @@ pub struct LockOptions {
     has_older_times: bool,
     session_timeout: Option<Duration>,
     grace: Option<Duration>,
+    pub(crate) hold_at_least: Duration,
     pub(crate) fencing: bool,
     pub(crate) label: Option<String>,
     pub(crate) disclose: bool,
@@ -227,6 +228,7 @@ impl Default for LockOptions {
             has_older_times: false,
             session_timeout: None,
             grace: None,
+            hold_at_least: Duration::ZERO,
             fencing: false,
             label: None,
             disclose: true,
@@ -331,6 +333,24 @@ impl LockOptions {
     pub fn fail_when_locked(&mut self, yes: bool) -> &mut Self {
         self.fail_when_locked = yes;
         self
+    }
+
+    /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: zero to a year. The
+    /// default is zero. The release does not wait for this time. A loss, or the end of the process, frees the lock
+    /// before it.
+    pub fn hold_at_least(&mut self, span: Duration) -> Result<&mut Self> {
+        self.hold_at_least = bounded("hold_at_least", span)?;
+        Ok(self)
+    }
+
+    /// Until when a hold from this time has to last. `None` if that is over.
+    pub(crate) fn least_hold_ends(&self, since: Instant) -> Option<Instant> {
+        Some(since + self.hold_at_least).filter(|end| Instant::now() < *end)
+    }
+
+    /// The time that the program has after a loss. Zero without a session timeout.
+    pub(crate) fn grace_period(&self) -> Duration {
+        self.terms().reap_after().saturating_sub(self.terms().certain_for())
     }
 
     /// Sets the mode of acquires that do not name one. The default is exclusive.

@@ -52,7 +52,7 @@ pub struct pl_holder {
 
 /// A list, and the strings that it points to.
 pub struct HolderList {
-    entries: Vec<pl_holder>,
+    pub(super) entries: Vec<pl_holder>,
     _strings: Vec<CString>,
 }
 
@@ -64,7 +64,7 @@ unsafe impl Sync for HolderList {}
 opaque!(pl_holders, HolderList, 6);
 
 impl HolderList {
-    fn new(holders: Vec<Holder>) -> Self {
+    pub(super) fn new(holders: Vec<Holder>) -> Self {
         let mut strings = Vec::new();
         let entries = holders.into_iter().map(|holder| entry(holder, &mut strings)).collect();
         Self { entries, _strings: strings }

@@ -20,7 +20,7 @@ use crate::protocol::Mode;
 /// A hold belongs to the object, and not to a thread. After a loss, any thread can acquire the object again, and
 /// `pl_lock_release` ends that new hold. `pl_hold_release` ends only the hold that it is given.
 ///
-/// Threads that wait for each other need an object each.
+/// Threads that wait for each other need an object each. `pl_semaphore_new` and `pl_lockset_new` make such objects too.
 pub struct pl_lock {
     _private: (),
 }
@@ -58,14 +58,16 @@ pub extern "C" fn pl_lock_new(
     guard(error, || {
         check_place("lock", lock)?;
         let name = text("the name", name)?;
-        let made = get(client)?.lock(name, lock_options(options)?)?;
-        let data = AtomicPtr::default();
-        let handle = make(LockHandle { lock: made, name: c_string(name), data });
-        // Events have the handle as the tag of the lock.
-        let made = get::<pl_lock>(handle)?;
-        made.lock.set_tag(handle as usize);
-        put("lock", lock, handle)
+        put("lock", lock, handle_of(get(client)?.lock(name, lock_options(options)?)?)?)
     })
+}
+
+/// Makes the handle of a lock object.
+pub(super) fn handle_of(lock: Lock) -> Result<*mut pl_lock> {
+    let handle = make(LockHandle { name: c_string(lock.name()), lock, data: AtomicPtr::default() });
+    // Events have the handle as the tag of the lock.
+    get::<pl_lock>(handle)?.lock.set_tag(handle as usize);
+    Ok(handle)
 }
 
 fn acquire(

@@ -8,6 +8,7 @@
 
 mod boundary;
 mod client;
+mod election;
 mod error;
 mod event;
 mod handle;
@@ -15,17 +16,22 @@ mod hold;
 mod holders;
 mod lock;
 mod log;
+mod operator;
 mod options;
+mod recipes;
 mod shield;
 mod stats;
 mod status;
 
 pub use client::*;
+pub use election::*;
 pub use error::*;
 pub use hold::*;
 pub use holders::*;
 pub use lock::*;
 pub use log::*;
+pub use operator::*;
 pub use options::*;
+pub use recipes::*;
 pub use stats::*;
 pub use status::*;

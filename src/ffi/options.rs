@@ -407,6 +407,22 @@ pub extern "C" fn pl_lock_options_set_grace(
     set_lock(options, error, |options| options.grace(span("the grace", ms)?).map(drop))
 }
 
+/// Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release
+/// does not wait for this time. A loss, or the end of the process, frees the lock before it.
+///
+/// @param options  the options
+/// @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 0
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_hold_at_least(
+    options: *mut pl_lock_options,
+    ms: i64,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| options.hold_at_least(span("hold_at_least", ms)?).map(drop))
+}
+
 /// Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
 /// connection of a member. A member that announces a longer time gets that.
 ///

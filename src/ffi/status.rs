@@ -99,6 +99,8 @@ pub const PL_LOSS_UNRESPONSIVE: pl_loss_reason = 4;
 pub const PL_LOSS_INTERNAL: pl_loss_reason = 5;
 /// The server is no longer the master, says the server itself, a sentinel or the cluster.
 pub const PL_LOSS_DEMOTED: pl_loss_reason = 6;
+/// An operator has evicted the holder. No other client gets the lock before the grace is over.
+pub const PL_LOSS_EVICTED: pl_loss_reason = 7;
 
 /// Returns the name of a status, such as `"PL_TIMEOUT"`; `"PL_UNKNOWN"` for an unknown number. The string
 /// lives forever. Thread-safe.

@@ -19,12 +19,13 @@ mod thread;
 mod timers;
 mod uptime;
 mod waker;
+mod witness;
 
 pub(crate) use connection::Connection;
 pub(crate) use connection::caller::{Service, Waiter};
 pub(crate) use credentials::LoginRetry;
 pub(crate) use dispatch::{dispatch, on_dispatch_thread};
 pub(crate) use pool::Pool;
-pub(crate) use thread::{KeepAlive, Task, Timer};
+pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
 pub(crate) use uptime::{AtomicUptime, uptime};
 pub(crate) use waker::Waker;

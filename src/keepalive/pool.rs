@@ -33,6 +33,8 @@ pub(crate) struct Pool {
     monitor: Option<Arc<MasterMonitor>>,
     credentials: Arc<Credentials>,
     counters: Arc<Counters>,
+    /// The pool whose target, credentials and counters these are, if it is another one.
+    origin: Option<Arc<Pool>>,
 }
 
 enum Connections {
@@ -67,6 +69,24 @@ impl Pool {
             options,
             generation: Generation::now(),
             counters: Arc::default(),
+            origin: None,
+        })
+    }
+
+    /// A pool for the same client, whose locks share connections.
+    pub(crate) fn sharing(self: &Arc<Self>) -> Arc<Self> {
+        if self.is_shared() {
+            return self.clone();
+        }
+        Arc::new(Self {
+            target: self.target.clone(),
+            options: self.options.clone(),
+            generation: self.generation,
+            connections: Connections::Shared(SharedConnections::default()),
+            monitor: self.monitor.clone(),
+            credentials: self.credentials.clone(),
+            counters: self.counters.clone(),
+            origin: Some(self.clone()),
         })
     }
 
@@ -271,8 +291,10 @@ impl Drop for Pool {
         if !self.generation.is_ours() {
             return;
         }
-        self.credentials.end();
-        self.monitor.iter().for_each(|monitor| monitor.end());
+        if self.origin.is_none() {
+            self.credentials.end();
+            self.monitor.iter().for_each(|monitor| monitor.end());
+        }
         match &self.connections {
             Connections::Shared(shared) => shared.retire(),
             Connections::Idle(idle) => lock(idle).drain(..).for_each(|other| other.retire()),

@@ -246,7 +246,7 @@ impl Timer {
 
     /// Makes the timer fire by this time. It can fire earlier: if threads acquire and release locks all the time, a call
     /// of the task that finds nothing to do costs less than a change of the timer for each of them.
-    pub(super) fn bring_forward(&mut self, at: Option<Instant>) {
+    pub(crate) fn bring_forward(&mut self, at: Option<Instant>) {
         if at.is_some_and(|at| self.at.is_none_or(|set| at < set)) {
             self.set(at);
         }

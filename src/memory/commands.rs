@@ -1,6 +1,7 @@
 //! Executes the commands that this library sends, in the same way as Redis.
 
 use super::frame::{Frame, bulk};
+use super::glob;
 use super::state::{Session, State};
 use crate::resp::{CALL_FIRST, EXACT_PING, WRITERS_PING};
 
@@ -30,6 +31,10 @@ impl State {
             (b"PING", []) => Frame::Simple("PONG"),
             (b"PUBLISH", [channel, payload]) => Frame::Number(self.publish(channel, payload)),
             (b"PUBSUB", [b"NUMSUB", channels @ ..]) => self.count(channels),
+            (b"PUBSUB", [b"CHANNELS", pattern]) => {
+                let found = self.channels.keys().filter(|channel| glob::matches(pattern, channel));
+                Frame::List(found.map(|channel| bulk(channel.clone())).collect())
+            }
             (b"INCR", [key]) => self.increment(key),
             (b"EVAL", [script, b"0", channel, payload]) if *script == EXACT_PING.as_bytes() => {
                 self.publish(channel, payload);

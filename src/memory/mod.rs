@@ -10,6 +10,7 @@ mod commands;
 #[cfg(feature = "simulation")]
 mod connection;
 mod frame;
+mod glob;
 mod known;
 mod state;
 

@@ -8,6 +8,7 @@
 mod confirmation;
 mod contender;
 mod deadline;
+pub mod eviction;
 mod id;
 mod message;
 mod mutant;

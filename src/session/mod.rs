@@ -20,11 +20,12 @@ mod reading;
 mod request;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
+mod side_requests;
 mod timers;
 
 pub(crate) use attempts::Ask;
 pub use channel::Stopped;
 pub(crate) use membership::Membership;
 pub use request::RequestEvent;
-pub(crate) use request::{AttemptId, Request, RequestObserver};
-pub(crate) use session::Session;
+pub(crate) use request::{AttemptId, Eviction, Request, RequestObserver};
+pub(crate) use session::{Counted, Session};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::session::Session;
 use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::Names;
+use crate::protocol::{Names, eviction};
 use crate::resp::{Answer, ConnectionError, Frame, Owner, Purpose, RespStream};
 use crate::transport::Transport;
 
@@ -120,6 +120,10 @@ impl<T: Transport> Session<T> {
             self.change(&names, |channel, stream, ended| {
                 channel.answered(serial, answer, now, stream, ended);
             });
+        } else if let Answer::Followed(followed) = answer
+            && let Some(then) = self.counts.pop_front()
+        {
+            then(followed);
         }
     }
 
@@ -130,6 +134,9 @@ impl<T: Transport> Session<T> {
             return;
         }
         if let Some(names) = self.channels.lock_of(channel) {
+            if payload == eviction::REQUEST.as_bytes() {
+                return self.asked_to_evict(&names, channel);
+            }
             self.change(&names, |state, stream, _| {
                 state.received((channel, payload), number, now, stream);
             });

@@ -61,6 +61,17 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn confirm(&self, at: Time);
     /// What other clients can learn about the acquire, except the time. `None` if they learn nothing.
     fn holder_info(&self) -> Option<HolderInfo>;
+    /// Reports that somebody asks for an eviction. That alone proves no right to it.
+    fn asked_to_evict(&self, _eviction: Eviction) {}
+    /// Ends the hold of this attempt by an eviction. Unlike the others, it is called without the mutex.
+    fn evict(&self, _attempt: AttemptId) {}
+}
+
+/// The holds of one lock on one connection that somebody wants to end.
+pub(crate) struct Eviction {
+    /// The id in the name of the connection.
+    pub(crate) connection: u128,
+    pub(crate) holds: Vec<(Arc<dyn RequestObserver>, AttemptId)>,
 }
 
 /// The part of a membership that belongs to one acquire.
@@ -155,6 +166,10 @@ impl Request {
 
     pub(super) fn attempt(&self) -> AttemptId {
         self.attempt
+    }
+
+    pub(super) fn observed_by(&self) -> (Arc<dyn RequestObserver>, AttemptId) {
+        (self.observer.clone(), self.attempt)
     }
 
     pub(super) fn notify(&self, event: RequestEvent) {

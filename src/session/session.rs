@@ -1,6 +1,7 @@
 //! The state of one connection, from its beginning to its end. On an unshared connection, one lock at a time joins,
 //! waits or holds. A shared connection has many locks.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,9 @@ use crate::base::loss::LossReason;
 use crate::protocol::{Deadline, Names, SharedConnectionId, Terms, Time};
 use crate::resp::{Commands, ConnectionError, RespStream, Server};
 use crate::transport::Transport;
+
+/// Learns which channels have subscribers. It is called while the connection's mutex is locked.
+pub(crate) type Counted = Box<dyn FnOnce(Vec<bool>) + Send>;
 
 /// The state of one connection.
 pub(crate) struct Session<T> {
@@ -32,6 +36,8 @@ pub(crate) struct Session<T> {
     pub(super) messages: u32,
     /// When reading stopped before the socket was empty.
     pub(super) unread: Option<Instant>,
+    /// Who waits for the counts that no membership has asked for, in their order.
+    pub(super) counts: VecDeque<Counted>,
 }
 
 impl<T: Transport> Session<T> {
@@ -59,6 +65,7 @@ impl<T: Transport> Session<T> {
             channels: Channels::default(),
             messages: 0,
             unread: None,
+            counts: VecDeque::new(),
         }
     }
 

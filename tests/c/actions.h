@@ -251,6 +251,8 @@ static void look(uint64_t *dice)
     ONE_OF(set, pl_lock_holder_id(lock, id, sizeof id, &error));
     ONE_OF(set, pl_lock_client_name(lock, name, sizeof name, &error));
     ONE_OF(set, pl_lock_fencing_token(lock, &token, &error));
+    ONE_OF(set, pl_lock_fencing_token_of(lock, any_name(dice), &token, &error));
+    CHECK(pl_lock_slot(lock) >= -1 && pl_lock_slot(lock) < 2);
 }
 
 static pl_lock *new_lock(uint64_t *dice)
@@ -265,9 +267,17 @@ static pl_lock *new_lock(uint64_t *dice)
         ANSWERS(PL_OK, pl_lock_options_set_session_timeout(options, 400 + below(dice, 600), &error));
         ANSWERS(PL_OK, pl_lock_options_set_grace(options, below(dice, 100), &error));
     }
+    ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, below(dice, 8) ? 0 : 20, &error));
     /* Another thread may free the client at any moment. Then the next one is tried. */
-    while (!lock)
-        ONE_OF(ALWAYS, pl_lock_new(any_client(dice), any_name(dice), options, &lock, &error));
+    while (!lock) {
+        const pl_client *client = any_client(dice);
+        const pl_mode modes[] = {PL_MODE_EXCLUSIVE, PL_MODE_SHARED};
+        switch (below(dice, 6)) {
+        case 0: ONE_OF(ALWAYS, pl_semaphore_new(client, "permits", 2, options, &lock, &error)); break;
+        case 1: ONE_OF(ALWAYS, pl_lockset_new(client, NAMES, modes, 2, options, &lock, &error)); break;
+        default: ONE_OF(ALWAYS, pl_lock_new(client, any_name(dice), options, &lock, &error));
+        }
+    }
     pl_lock_options_free(options);
     return lock;
 }
@@ -314,6 +324,60 @@ static void reap(uint64_t *dice)
     uint32_t alive, killed;
     ONE_OF(ALWAYS | NETWORK | MAY(PL_TIMEOUT),
            pl_reap_silent(client, any_name(dice), 1 + soon(dice), &alive, &killed, &error));
+}
+
+static void list(uint64_t *dice)
+{
+    pl_locks *found = NULL;
+    ONE_OF(ALWAYS | NETWORK, pl_list_locks(any_client(dice), NULL, soon(dice), &found, &error));
+    for (size_t i = 0; i < pl_locks_count(found); i++)
+        CHECK((pl_locks_at(found, i)->holder == NULL) == (pl_locks_at(found, i)->holders == 0));
+    pl_locks_free(found);
+}
+
+static void evict(uint64_t *dice)
+{
+    uint32_t evicted;
+    ONE_OF(ALWAYS | NETWORK | MAY(PL_UNCLEAR),
+           pl_evict(any_client(dice), any_name(dice), 100 + soon(dice), &evicted, &error));
+}
+
+static void on_term(void *context, const pl_term *term)
+{
+    struct watcher *watcher = context;
+    CHECK(atomic_load(&watcher->alive) == ALIVE);
+    CHECK((term->message[0] == '\0') == (term->status == PL_OK));
+}
+
+static void campaign(uint64_t *dice)
+{
+    struct watcher *watcher = malloc(sizeof *watcher);
+    atomic_init(&watcher->alive, ALIVE);
+    atomic_fetch_add(&callbacks_set, 1);
+    pl_term_callback callback = {watcher, on_term, on_drop};
+    pl_election *election = NULL;
+    ONE_OF(ALWAYS, pl_election_new(any_client(dice), any_name(dice), NULL, soon(dice), callback,
+                                   &election, &error));
+    check_sleep(soon(dice));
+    if (below(dice, 2)) {
+        pl_election_resign(election);
+        CHECK(!pl_election_is_leader(election));
+    }
+    pl_election_free(election);
+}
+
+static void watch_leader(uint64_t *dice)
+{
+    pl_leader_watch *watch = NULL;
+    pl_holders *leader = NULL;
+    ONE_OF(ALWAYS, pl_leader_watch_new(any_client(dice), any_name(dice), &watch, &error));
+    if (below(dice, 4) == 0)
+        pl_leader_watch_cancel(watch);
+    ONE_OF(ALWAYS | NETWORK | MAY(PL_TIMEOUT) | MAY(PL_CANCELLED),
+           pl_leader_watch_next(watch, soon(dice), &leader, &error));
+    CHECK(pl_holders_count(leader) <= 1);
+    pl_holders_free(leader);
+    pl_leader_watch_free(watch);
 }
 
 static void ping(uint64_t *dice)
@@ -394,6 +458,10 @@ static const struct action {
     {2, "replace a client", replace_client},
     {3, "ask who holds", probe},
     {1, "reap the silent", reap},
+    {1, "list the locks", list},
+    {1, "evict", evict},
+    {1, "campaign", campaign},
+    {1, "watch the leader", watch_leader},
     {2, "ping the server", ping},
     {1, "set credentials", set_credentials},
     {3, "read the numbers", read_stats},

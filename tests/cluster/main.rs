@@ -14,6 +14,7 @@ mod doctor;
 mod exclusion;
 mod partition;
 mod plain_url;
+mod recipes;
 mod shared;
 #[cfg(feature = "tls")]
 mod tls;

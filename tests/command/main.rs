@@ -18,6 +18,7 @@ mod orphans;
 mod pages;
 mod process;
 mod pty;
+mod recipes;
 mod run;
 mod secrets;
 mod setup;

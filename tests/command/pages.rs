@@ -8,7 +8,8 @@ use crate::portalock;
 use crate::support::program::root;
 use crate::support::{Server, skip};
 
-const SUBCOMMANDS: [&str; 5] = ["run", "holders", "wait", "reap", "doctor"];
+const SUBCOMMANDS: [&str; 8] =
+    ["run", "holders", "list", "leader", "wait", "reap", "evict", "doctor"];
 
 /// A file that the build has generated.
 fn asset(name: &str) -> String {

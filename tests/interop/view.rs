@@ -9,7 +9,7 @@ use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
 #[test]
-fn holders_describes_the_members_of_every_portalocker() {
+fn holders_and_the_list_describe_the_members_of_every_portalocker() {
     let server = Server::start();
     for version in ALL {
         let name = version.number();
@@ -23,6 +23,9 @@ fn holders_describes_the_members_of_every_portalocker() {
         assert_eq!(holder.legacy, version == Version::V3_2_0);
         assert_eq!(holder.elected.is_some(), version >= Version::V4_4_2);
         assert_eq!(holder.id.len() == 32, !holder.legacy, "{}", holder.id);
+        let operator = client(&server.tcp_url());
+        assert_eq!(operator.list(name, LONG).unwrap()[0].holders, found);
+        assert_eq!(operator.evict(name, LONG).unwrap_err().status(), Status::Unsupported);
         if version.has_readers() {
             theirs.expect("r", "released");
             theirs.expect("s", "got s");

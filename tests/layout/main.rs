@@ -8,7 +8,7 @@ use std::path::Path;
 use sources::{Arrow, arrows};
 
 /// Each layer, by its modules at the top of `src`, and those that it may use. What is not in here may use everything.
-const LAYERS: [(&str, &str); 11] = [
+const LAYERS: [(&str, &str); 12] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
@@ -19,6 +19,7 @@ const LAYERS: [(&str, &str); 11] = [
     ("keepalive", "session topology resp transport protocol base"),
     ("acquire", "keepalive session transport protocol base"),
     ("api", "acquire keepalive topology resp protocol base"),
+    ("recipes", "api acquire keepalive topology resp protocol base"),
     ("doctor", "api topology resp transport protocol base"),
 ];
 

@@ -95,6 +95,11 @@ fn the_header_works_without_exceptions_with_clang() {
 }
 
 #[test]
+fn semaphores_sets_and_elections_keep_exclusion() {
+    run_program(GCC, "c++17", STRICT, "tests/cpp/recipes.cpp");
+}
+
+#[test]
 fn a_child_cannot_use_inherited_objects() {
     run_program(GCC, "c++20", &[], "tests/cpp/fork.cpp");
 }

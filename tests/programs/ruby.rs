@@ -55,6 +55,11 @@ fn memory_locks_need_no_server() {
 }
 
 #[test]
+fn semaphores_sets_and_elections_keep_exclusion() {
+    passes("test_recipes.rb");
+}
+
+#[test]
 fn credentials_can_change() {
     passes("test_credentials.rb");
 }

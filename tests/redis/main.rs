@@ -41,6 +41,7 @@ mod pauses;
 mod proxy;
 mod readers;
 mod reaping;
+mod recipes;
 mod recovery;
 mod release;
 mod replicas;

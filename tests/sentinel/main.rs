@@ -14,6 +14,7 @@ mod cut_off;
 mod exclusion;
 mod failover;
 mod finding;
+mod recipes;
 #[cfg(feature = "tls")]
 mod tls;
 

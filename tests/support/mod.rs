@@ -16,6 +16,7 @@ pub mod overlap;
 pub mod peers;
 pub mod process;
 pub mod program;
+pub mod recipes;
 pub mod relay;
 pub mod sentinel;
 pub mod tls;

@@ -16,7 +16,11 @@ require_relative "portalock/gate"
 require_relative "portalock/inbox"
 require_relative "portalock/pump"
 require_relative "portalock/hold"
+require_relative "portalock/maker"
 require_relative "portalock/lock"
+require_relative "portalock/semaphore"
+require_relative "portalock/term"
+require_relative "portalock/recipes"
 require_relative "portalock/client"
 
 # Distributed locks over a Redis server. A lock is held by a live subscription. If the process of the holder

@@ -91,6 +91,18 @@ pub enum Command {
     /// describes itself, and its times are by its own clock. This takes no place in the queue.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
+    /// Show all locks that are in use
+    ///
+    /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster those of all
+    /// masters. It pings only channels that have the marks of a lock.
+    #[command(after_long_help = pages::LIST.text())]
+    List(List),
+    /// Show who leads an election
+    ///
+    /// Prints the label, the host and the process of the leader, which is the holder of the lock. Any number of
+    /// clients can watch: together they ask the leader as often as one does.
+    #[command(after_long_help = pages::LEADER.text())]
+    Leader(Leader),
     /// Wait until a lock is free, without taking it
     ///
     /// Checks at least once a second, until no client holds the lock or waits for it. Another client may have the
@@ -106,6 +118,12 @@ pub enum Command {
     /// A silent member first gets the session timeout and grace that it announces, so that it has stopped its work.
     #[command(after_long_help = pages::REAP.text())]
     Reap(Reap),
+    /// End the hold of a job that hangs
+    ///
+    /// Tells each holder that it has lost the lock. It has its grace before the next client gets the lock, and keeps
+    /// its other locks. A holder that does not answer is reaped. The user needs the right to CLIENT KILL.
+    #[command(after_long_help = pages::EVICT.text())]
+    Evict(Evict),
     /// Check a server for problems that endanger locks
     ///
     /// Checks the kind of server, its settings, the permissions of the user, and the time of a round trip. For each
@@ -124,6 +142,24 @@ pub struct Run {
     /// Hold the lock together with others that use -s
     #[arg(short, long, overrides_with = "exclusive", help_heading = "Lock")]
     pub shared: bool,
+    /// Hold one of N permits of a semaphore, 1 to 256; PORTALOCK_SLOT says which
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(conflicts_with_all = ["shared", "with", "with_shared"], help_heading = "Lock")]
+    pub permits: Option<u32>,
+    /// Hold this lock too, alone: all locks or none, without a deadlock; can be repeated
+    #[arg(long, value_name = "NAME", help_heading = "Lock")]
+    pub with: Vec<String>,
+    /// Like --with, together with other readers
+    #[arg(long, value_name = "NAME", help_heading = "Lock")]
+    pub with_shared: Vec<String>,
+    /// Keep the lock until this time after the grant, even if the command ends earlier
+    ///
+    /// With -n, a short job that several hosts start at about the same time runs once. portalock ends after this time.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Lock")]
+    pub hold_at_least: Option<Duration>,
+    /// After a loss, wait for the lock again and start the command anew; its own end resigns
+    #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
+    pub campaign: bool,
     /// Do not wait, whatever -w says. If another client holds the lock, end with the conflict exit code
     #[arg(short, long, visible_alias = "nb", help_heading = "Lock")]
     pub nonblock: bool,
@@ -192,6 +228,16 @@ impl Run {
         if self.nonblock { Some(Duration::ZERO) } else { self.wait }
     }
 
+    /// The names of all locks of the run.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.name).chain(&self.with).chain(&self.with_shared)
+    }
+
+    /// Whether the run holds exactly the lock with its name.
+    pub fn is_plain(&self) -> bool {
+        self.permits.is_none() && self.names().count() == 1
+    }
+
     /// Why portalock refuses an option of flock(1), if one is used.
     pub fn refusal(&self) -> Option<&'static str> {
         if self.unlock {
@@ -230,6 +276,43 @@ pub struct Holders {
     pub watch: bool,
     /// How long members have to answer
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = positive_seconds)]
+    pub timeout: Duration,
+}
+
+/// The arguments of `portalock list`.
+#[derive(Debug, Args)]
+pub struct List {
+    /// The names to show: a pattern of Redis, with *, ?, [a-z] and \
+    #[arg(default_value = "*")]
+    pub pattern: String,
+    /// Print one line of JSON, an array with an object for each lock
+    #[arg(long)]
+    pub json: bool,
+    /// How long the whole list may take
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = positive_seconds)]
+    pub timeout: Duration,
+}
+
+/// The arguments of `portalock leader`.
+#[derive(Debug, Args)]
+pub struct Leader {
+    /// The lock of the election
+    pub name: String,
+    /// Print JSON, an object on one line
+    #[arg(long)]
+    pub json: bool,
+    /// Print a line at each change until interrupted
+    #[arg(long)]
+    pub watch: bool,
+}
+
+/// The arguments of `portalock evict`.
+#[derive(Debug, Args)]
+pub struct Evict {
+    /// The lock
+    pub name: String,
+    /// How long holders have to confirm
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = positive_seconds)]
     pub timeout: Duration,
 }
 

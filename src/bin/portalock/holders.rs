@@ -157,20 +157,8 @@ fn unknown_as_json(unknown_subscribers: &UnknownSubscribers) -> Value {
     json!({"count": unknown_subscribers.count, "candidates": candidates})
 }
 
-fn member_as_json(Member { holder: one, database, .. }: &Member) -> Value {
-    json!({
-        "id": one.id,
-        "state": member::state(one.state),
-        "mode": one.mode.map(member::mode),
-        "wants": one.wants.map(member::mode),
-        "host": one.host,
-        "pid": one.pid,
-        "label": one.label,
-        "since_ms": one.since_ms,
-        "foreign": one.foreign,
-        "legacy": one.legacy,
-        "elected": one.elected,
-        "database": database,
-        "reap_after_ms": one.reap_after().map(|time| time.as_millis()),
-    })
+fn member_as_json(Member { holder, database, .. }: &Member) -> Value {
+    let mut fields = member::as_json(holder);
+    fields["database"] = json!(database);
+    fields
 }

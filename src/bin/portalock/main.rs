@@ -2,9 +2,12 @@
 
 mod arguments;
 mod doctor;
+mod evict;
 mod exit;
 mod failure;
 mod holders;
+mod leader;
+mod list;
 mod logging;
 mod member;
 mod news;
@@ -26,7 +29,7 @@ use clap::Parser;
 use clap::error::{ContextValue, ErrorKind};
 
 use arguments::{Arguments, Command};
-use failure::Outcome;
+use failure::{Failure, Outcome};
 
 fn main() {
     logging::start();
@@ -47,6 +50,13 @@ fn main() {
 }
 
 fn perform(arguments: &Arguments) -> Outcome {
+    if let Command::Run(arguments::Run { campaign: true, .. }) = arguments.command
+        && arguments.server.url_file.as_ref().is_some_and(|file| !file.is_file())
+    {
+        let why =
+            "--campaign reads the URL again for each campaign, so --url-file has to name a file";
+        return Err(Failure::new(exit::USAGE, why));
+    }
     let url = server::url(arguments)?;
     // The process ends after this, and the system closes the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);
@@ -54,9 +64,12 @@ fn perform(arguments: &Arguments) -> Outcome {
         Command::Run(run) => {
             // SAFETY: threads begin with the client, or with the first message.
             let guard = unsafe { run::Guard::start(run, &url) }?;
-            run::run(&*client()?, &guard, run)
+            run::run(&*client()?, guard, run)
         }
         Command::Holders(holders) => holders::holders(&*client()?, holders),
+        Command::List(list) => list::list(&*client()?, list),
+        Command::Leader(leader) => leader::leader(&*client()?, leader),
+        Command::Evict(evict) => evict::evict(&*client()?, evict),
         Command::Wait(wait) => wait::wait(&*client()?, wait),
         Command::Reap(reap) => reap::reap(&*client()?, reap),
         Command::Doctor(doctor) => doctor::doctor(&*client()?, doctor),

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use portalock::{Holder, Mode, State};
+use serde_json::{Value, json};
 
 use crate::output::plain;
 
@@ -49,6 +50,24 @@ pub fn mode(mode: Mode) -> &'static str {
         Mode::Exclusive => "exclusive",
         Mode::Shared => "shared",
     }
+}
+
+/// The fields of a member.
+pub fn as_json(one: &Holder) -> Value {
+    json!({
+        "id": one.id,
+        "state": state(one.state),
+        "mode": one.mode.map(mode),
+        "wants": one.wants.map(mode),
+        "host": one.host,
+        "pid": one.pid,
+        "label": one.label,
+        "since_ms": one.since_ms,
+        "foreign": one.foreign,
+        "legacy": one.legacy,
+        "elected": one.elected,
+        "reap_after_ms": one.reap_after().map(|time| time.as_millis()),
+    })
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ pub struct Inbox {
     outbox: Outbox,
     /// The events that have come and were not returned yet.
     arrived: VecDeque<News>,
+    was_asked_to_end: bool,
 }
 
 /// Sends events from another thread.
@@ -79,6 +80,7 @@ impl Inbox {
             receiver,
             outbox: Outbox { sender, waker },
             arrived: VecDeque::new(),
+            was_asked_to_end: false,
         })
     }
 
@@ -87,11 +89,17 @@ impl Inbox {
         self.outbox.clone()
     }
 
+    /// Whether an event so far was a signal that ends the run.
+    pub fn was_asked_to_end(&self) -> bool {
+        self.was_asked_to_end
+    }
+
     /// Waits for the next event. Returns `None` if there is none by that time.
     pub fn next(&mut self, until: Option<Instant>) -> Option<News> {
         loop {
             self.collect();
             if let Some(news) = self.arrived.pop_front() {
+                self.was_asked_to_end |= matches!(&news, News::Signal(notice) if notice.is_end());
                 return Some(news);
             }
             if until.is_some_and(|until| until <= Instant::now()) {

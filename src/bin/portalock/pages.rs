@@ -90,6 +90,10 @@ pub const RUN: Page = Page {
             "PORTALOCK_FENCING_TOKEN",
             "set for the command with --fence-env: the fencing token; otherwise removed",
         ),
+        (
+            "PORTALOCK_SLOT",
+            "set for the command with --permits: its slot, from 0; otherwise removed",
+        ),
         ("SHELL", "the shell for -c; the default is /bin/sh"),
         LOG,
     ],
@@ -102,6 +106,11 @@ pub const RUN: Page = Page {
             "portalock run -w 2.5 -E 75 db -c 'pg_dump shop >shop.sql'",
             "wait at most 2.5 s for the lock, then end with status 75",
         ),
+        (
+            "portalock run --permits 4 gpu -- ./train.sh",
+            "run at most four at a time, each with a slot",
+        ),
+        ("portalock run --with audit ledger -- ./close.sh", "hold two locks, both or none"),
         ("portalock run -s cache -- ./read.sh", "read together with other readers"),
         (
             "portalock run --fence-env store -- ./write.sh",
@@ -130,6 +139,37 @@ pub const HOLDERS: Page = Page {
             "print the hosts of the members",
         ),
     ],
+};
+
+/// The page of `portalock list`.
+pub const LIST: Page = Page {
+    exits: &[(exit::OK, "the list is complete")],
+    environment: &[URL, LOG],
+    examples: &[
+        ("portalock list 'reports:*'", "show the locks whose names begin with reports:"),
+        ("portalock list --json | jq '.[] | select(.waiters > 0)'", "print the locks with waiters"),
+    ],
+};
+
+/// The page of `portalock leader`.
+pub const LEADER: Page = Page {
+    exits: &[(exit::OK, "there is a leader"), (exit::CONFLICT, "nobody leads")],
+    environment: &[URL, LOG],
+    examples: &[
+        ("portalock leader scheduler", "show who leads"),
+        ("portalock leader --watch --json scheduler", "print a line of JSON at each change"),
+    ],
+};
+
+/// The page of `portalock evict`.
+pub const EVICT: Page = Page {
+    exits: &[
+        (exit::OK, "each holder was told, or was silent and is reaped"),
+        (exit::CONFLICT, "nobody holds the lock"),
+        (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber stays"),
+    ],
+    environment: &[URL, LOG],
+    examples: &[("portalock evict nightly-report", "take the lock from a job that hangs")],
 };
 
 /// The page of `portalock wait`.
@@ -189,8 +229,16 @@ pub const DOCTOR: Page = Page {
 
 /// The pages of the subcommands. Only the build script uses this list.
 #[allow(dead_code)]
-pub const SUBCOMMANDS: &[(&str, &Page)] =
-    &[("run", &RUN), ("holders", &HOLDERS), ("wait", &WAIT), ("reap", &REAP), ("doctor", &DOCTOR)];
+pub const SUBCOMMANDS: &[(&str, &Page)] = &[
+    ("run", &RUN),
+    ("holders", &HOLDERS),
+    ("list", &LIST),
+    ("leader", &LEADER),
+    ("wait", &WAIT),
+    ("reap", &REAP),
+    ("evict", &EVICT),
+    ("doctor", &DOCTOR),
+];
 
 impl Page {
     /// All exit statuses of the subcommand, in rising order.

@@ -1,4 +1,4 @@
-//! Prints the members of a lock as a table.
+//! Prints tables, such as that of the members of a lock.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -15,22 +15,34 @@ const NONE: &str = "-";
 
 /// The table, in the order of `members`. `now_ms` is the time by this host's clock.
 pub fn of(members: &[Member], now_ms: u64) -> String {
-    let mut rows = vec![HEADINGS.map(str::to_owned)];
-    rows.extend(members.iter().map(|member| row(member, now_ms)));
-    let wide = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
-    let widths: Vec<_> = (0..HEADINGS.len()).map(wide).collect();
-    rows.iter().map(|row| line(row, &widths)).collect()
+    aligned("  ", HEADINGS, members.iter().map(|member| row(member, now_ms)))
 }
 
-fn line(row: &[String], widths: &[usize]) -> String {
+/// Any table. Each line begins with `indent`.
+pub fn aligned<const N: usize>(
+    indent: &str,
+    headings: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let rows: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
+    let wide = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
+    let widths: Vec<_> = (0..N).map(wide).collect();
+    rows.iter().map(|row| line(indent, row, &widths)).collect()
+}
+
+fn line(indent: &str, row: &[String], widths: &[usize]) -> String {
     let cell =
-        |(text, width): (&String, &usize)| format!("  {text}{}", " ".repeat(width - text.width()));
+        |(text, width): (&String, &usize)| format!("{text}{}  ", " ".repeat(width - text.width()));
     let cells: String = row.iter().zip(widths).map(cell).collect();
-    format!("{}\n", cells.trim_end())
+    format!("{indent}{}\n", cells.trim_end())
+}
+
+/// The cell for a value that may be missing.
+pub fn or_none(text: Option<String>) -> String {
+    text.unwrap_or_else(|| NONE.to_owned())
 }
 
 fn row(Member { holder: one, database, .. }: &Member, now_ms: u64) -> [String; 9] {
-    let or_none = |text: Option<String>| text.unwrap_or_else(|| NONE.to_owned());
     let seconds = |time: Duration| span(Duration::from_secs(time.as_secs()));
     [
         member::state(one.state).to_owned(),

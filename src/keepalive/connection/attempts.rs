@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::{Connection, Rest, ServedBy};
 use crate::base::error::Result;
 use crate::protocol::{Names, Stop};
-use crate::session::{Ask, AttemptId, Membership, Stopped};
+use crate::session::{Ask, AttemptId, Counted, Membership, Stopped};
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
 const REST: Duration = Duration::from_millis(250);
@@ -64,6 +64,15 @@ impl Connection {
         core.rest = Rest::No;
         let now = core.now();
         core.session.verify(names, now);
+        self.update(&mut core);
+    }
+
+    /// Asks which of these channels have subscribers.
+    pub(crate) fn count_channels(&self, names: &Names, channels: &[String], then: Counted) {
+        let mut core = self.lock();
+        core.rest = Rest::No;
+        let now = core.now();
+        core.session.count(names, channels, then, now);
         self.update(&mut core);
     }
 

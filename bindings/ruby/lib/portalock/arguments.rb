@@ -13,7 +13,7 @@ module Portalock
     # The settings with a time.
     SPANS = %i[
       connect_timeout keepalive session_timeout grace check_interval unavailable_timeout health_check_interval
-      idle_timeout
+      idle_timeout hold_at_least
     ].freeze
 
     class << self

@@ -6,6 +6,8 @@ module Portalock
   #
   # After a fork, a client also works in the child, with new connections and new statistics.
   class Client
+    include Recipes
+
     # Makes a client. Does not connect yet.
     #
     # @param url [String] +redis://[user[:password]@]host[:port][/db]+, with special characters
@@ -58,6 +60,8 @@ module Portalock
     # @param fail_when_locked [Boolean] give up as soon as another holder or waiter is seen. After trouble
     #   with the server the acquire still tries again until the time is up
     # @param fencing [Boolean] give every exclusive grant a fencing token: {Lock#fencing_token}
+    # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
+    #   closed earlier. The release does not wait. The end of the process frees the lock. The default is 0
     # @param label [String] a text for people who ask who holds the lock: at most 256 bytes
     # @param disclose [Boolean] show these people the host, the process, the label and the time. The default
     #   is true
@@ -78,11 +82,12 @@ module Portalock
     # @raise [TypeError] an argument has a wrong type
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
-             session_timeout: nil, grace: nil, &block)
+             session_timeout: nil, grace: nil, hold_at_least: nil, &block)
       made = Lock.new(
         self, name,
         mode: (Arguments.mode(shared) unless shared.nil?),
         timeout: (Arguments.timeout(timeout) unless timeout == :default),
+        hold_at_least: hold_at_least,
         fail_when_locked: fail_when_locked, fencing: fencing, label: label, disclose: disclose,
         check_interval: check_interval, unavailable_timeout: unavailable_timeout,
         health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace

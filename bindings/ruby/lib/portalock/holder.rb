@@ -40,16 +40,16 @@ module Portalock
         timeout = Arguments.milliseconds(seconds)
         name = Arguments.text(name, "the name")
         Native.aside do
-          list = Native.fetch(:pl_probe_holders, :pointer, client, name, timeout)
-          begin
-            Array.new(Native.pl_holders_count(list)) { |i| from(Native.pl_holders_at(list, i)) }
-          ensure
-            Native.pl_holders_free(list)
-          end
+          take(Native.fetch(:pl_probe_holders, :pointer, client, name, timeout))
         end
       end
 
-      private
+      # Converts and frees a list of the library.
+      def take(list)
+        Array.new(Native.pl_holders_count(list)) { |i| from(Native.pl_holders_at(list, i)) }
+      ensure
+        Native.pl_holders_free(list)
+      end
 
       def from(record)
         pid = record[:pid]
@@ -66,7 +66,7 @@ module Portalock
   end
 
   # The loss of a held lock. +reason+ is +:disconnected+, +:unsubscribed+, +:protocol+, +:unresponsive+,
-  # +:internal+, +:demoted+ or +:unknown+. +message+ is a text for people.
+  # +:internal+, +:demoted+, +:evicted+ or +:unknown+. +message+ is a text for people.
   Loss = Struct.new(:reason, :message) do
     # @return [String]
     def to_s
@@ -78,7 +78,7 @@ module Portalock
   class Loss
     REASONS = {
       1 => :disconnected, 2 => :unsubscribed, 3 => :protocol, 4 => :unresponsive, 5 => :internal,
-      6 => :demoted
+      6 => :demoted, 7 => :evicted
     }.freeze
     private_constant :REASONS
 

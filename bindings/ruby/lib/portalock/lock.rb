@@ -23,7 +23,8 @@ module Portalock
 
     # @api private
     def initialize(client, name, settings)
-      @name = Arguments.text(name, "the name").dup.freeze
+      @maker = name.is_a?(Maker) ? name : Maker.plain(name)
+      @name = @maker.name.dup.freeze
       # This reference keeps the client from being garbage collected before its locks.
       @client = client
       @settings = settings
@@ -187,6 +188,23 @@ module Portalock
       token
     end
 
+    # Like {#fencing_token}, for one name of a lock set. A set has no token as a whole.
+    #
+    # @param name [String, Symbol]
+    # @return [Integer]
+    def fencing_token_of(name)
+      raise NotHeld, "this thread has lost the lock" if @inbox.gate.loss_of(Turn.owner)
+
+      Native.fetch(:pl_lock_fencing_token_of, :uint64, holder_pointer, Arguments.text(name, "the name"))
+    end
+
+    # @return [Integer, nil] the slot, if this is a permit of a {Semaphore} that is held: 0 to one less than the
+    #   permits. No other holder has the same
+    def slot
+      own = Native.pl_lock_slot(@handle.pointer_or_null)
+      own unless own.negative? || @inbox.gate.passed?
+    end
+
     # @return [String] the holder id of the acquire that is running or that got the lock: 32 hex digits
     # @raise [NotHeld] the lock is not held and not being acquired
     # @raise [Invalid]
@@ -282,7 +300,7 @@ module Portalock
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle
       pointer = Arguments.options(:lock, @settings) do |options|
-        Native.fetch(:pl_lock_new, :pointer, @client.pointer, @name, options)
+        @maker.make(@client.pointer, options)
       end
       inbox = Inbox.new(Handle.new(pointer, :pl_lock_free, @name), @settings)
       inbox.on_lost = @inbox&.on_lost

@@ -38,6 +38,11 @@ module Portalock
              :since_ms, :int64, :reap_after_ms, :int64
     end
 
+    # The pl_lock_in_use of the C library.
+    class LockRecord < FFI::Struct
+      layout :name, :string, :holder, :pointer, :holders, :uint64, :waiters, :uint64, :silent, :uint64
+    end
+
     # Attaches a function that can fail. Functions that block release the GVL.
     def self.fallible(name, arguments, **options)
       attach_function name, arguments + [:pointer], :int32, **options
@@ -107,6 +112,7 @@ module Portalock
     fallible :pl_lock_options_set_health_check_interval, %i[pointer int64]
     fallible :pl_lock_options_set_fencing, %i[pointer bool]
     fallible :pl_lock_options_set_fail_when_locked, %i[pointer bool]
+    fallible :pl_lock_options_set_hold_at_least, %i[pointer int64]
     fallible :pl_lock_options_set_label, %i[pointer string]
     fallible :pl_lock_options_set_disclose, %i[pointer bool]
     attach_function :pl_lock_options_free, [:pointer], :void
@@ -115,6 +121,19 @@ module Portalock
     attach_function :pl_holders_count, [:pointer], :size_t
     attach_function :pl_holders_at, %i[pointer size_t], HolderRecord.by_ref
     attach_function :pl_holders_free, [:pointer], :void
+
+    fallible :pl_semaphore_new, %i[pointer string uint32 pointer pointer]
+    attach_function :pl_lock_slot, [:pointer], :int32
+    fallible :pl_lockset_new, %i[pointer pointer pointer size_t pointer pointer]
+    fallible :pl_lock_fencing_token_of, %i[pointer string pointer]
+    fallible :pl_leader_watch_new, %i[pointer string pointer]
+    fallible :pl_leader_watch_next, %i[pointer int64 pointer], blocking: true
+    attach_function :pl_leader_watch_free, [:pointer], :void
+    fallible :pl_list_locks, %i[pointer string int64 pointer], blocking: true
+    attach_function :pl_locks_count, [:pointer], :size_t
+    attach_function :pl_locks_at, %i[pointer size_t], LockRecord.by_ref
+    attach_function :pl_locks_free, [:pointer], :void
+    fallible :pl_evict, %i[pointer string int64 pointer], blocking: true
 
     fallible :pl_client_stats, %i[pointer pointer]
     attach_function :pl_stats_value, %i[pointer int32], :uint64

@@ -38,6 +38,11 @@ impl<'a> Deadline<'a> {
         left.is_some()
     }
 
+    /// Notes that the grace has begun before the deadline.
+    pub fn has_come(&mut self) {
+        self.seen = self.seen.min(Instant::now());
+    }
+
     pub fn next_look(&self) -> Instant {
         let now = Instant::now();
         now + MIN_PAUSE.max(self.seen.saturating_duration_since(now) / 8)

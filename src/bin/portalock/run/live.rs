@@ -61,7 +61,11 @@ impl<'a> Live<'a> {
             members: None,
             next: begun + FIRST,
             is_shown: false,
-            _asker: Asker::start(client.clone(), arguments.name.clone(), inbox.outbox()),
+            // The members of one name say little about a semaphore or a set.
+            _asker: arguments
+                .is_plain()
+                .then(|| Asker::start(client.clone(), arguments.name.clone(), inbox.outbox()))
+                .flatten(),
         };
         Self { status_line: Some(status_line) }
     }
@@ -125,7 +129,8 @@ impl StatusLine<'_> {
     /// The whole line. The label is shortened by `less` columns.
     fn text(&self, less: usize) -> String {
         let waited = self.begun.elapsed();
-        let mut parts = vec![format!("waiting for {}", quote(&self.arguments.name))];
+        let names: Vec<_> = self.arguments.names().map(|name| quote(name)).collect();
+        let mut parts = vec![format!("waiting for {}", names.join(" and "))];
         match &self.members {
             None => {}
             Some(Ok(members)) => {

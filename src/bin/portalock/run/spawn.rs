@@ -16,6 +16,7 @@ const NAME_VARIABLE: &str = "PORTALOCK_NAME";
 /// The variable that also has the names of the outer runs, as a JSON array.
 const NAMES_VARIABLE: &str = "PORTALOCK_NAMES";
 const TOKEN_VARIABLE: &str = "PORTALOCK_FENCING_TOKEN";
+const SLOT_VARIABLE: &str = "PORTALOCK_SLOT";
 
 /// What is known of the command before the lock is held.
 pub struct Setup<'a> {
@@ -26,13 +27,17 @@ pub struct Setup<'a> {
     pub shares_group: bool,
 }
 
-/// Starts the command, with this fencing token.
+/// Starts the command, with this fencing token and this slot.
 ///
 /// # Errors
 /// The program does not exist or cannot be run, or the system allows no more processes.
-pub fn spawn(setup: &Setup, token: Option<u64>) -> io::Result<Pid> {
+pub fn spawn(setup: &Setup, token: Option<u64>, slot: Option<u32>) -> io::Result<Pid> {
     let mut command = words(setup.arguments);
     set_environment(&mut command, setup.arguments, setup.url, token);
+    match slot {
+        Some(slot) => command.env(SLOT_VARIABLE, slot.to_string()),
+        None => command.env_remove(SLOT_VARIABLE),
+    };
     if !setup.shares_group {
         command.process_group(0);
     }
@@ -67,7 +72,7 @@ pub fn words(arguments: &Run) -> Command {
 /// Sets the command's environment. Inside another run, the variables describe the inner lock.
 fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Option<u64>) {
     command.env(NAME_VARIABLE, &arguments.name);
-    let names = outer_names().into_iter().chain([arguments.name.clone()]);
+    let names = outer_names().into_iter().chain(arguments.names().cloned());
     command.env(NAMES_VARIABLE, serde_json::Value::from_iter(names).to_string());
     match token {
         Some(token) => command.env(TOKEN_VARIABLE, token.to_string()),

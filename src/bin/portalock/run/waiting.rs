@@ -51,7 +51,7 @@ pub fn wait_for_lock(
         arguments,
         live,
         begun,
-        was_reached: false,
+        was_reached: arguments.campaign,
         signal: None,
         failure: None,
     };
@@ -83,7 +83,7 @@ fn announce(arguments: &Run) {
         let mode = if arguments.shared { "shared" } else { "exclusive" };
         say(&format!("acquiring {name}, {mode}"));
     }
-    let is_inside = outer_names().contains(&arguments.name);
+    let is_inside = arguments.permits.is_none() && outer_names().contains(&arguments.name);
     if is_inside && arguments.limit().is_none() {
         say(&format!(
             "this process already runs under {name}: it may wait for its own end; use -n or -w"
@@ -97,7 +97,7 @@ struct Waiting<'a> {
     arguments: &'a Run,
     live: Live<'a>,
     begun: Instant,
-    /// Whether the server has answered since the start.
+    /// Whether the server has answered since the start. A campaign outlasts an absent server.
     was_reached: bool,
     /// The signal that has ended the wait.
     signal: Option<Notice>,

@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, Loss};
+use portalock::{Lock, Loss, LossReason};
 use rustix::process::Signal;
 
 use super::deadline::Deadline;
@@ -61,7 +61,9 @@ impl<'a> Watch<'a> {
         if arguments.on_lost != OnLost::Ignore {
             guard.socket.order(Order::RunUntil(Some(deadline.limit())));
         }
-        let job = Job::start(guard, arguments, lock.fencing_token())?;
+        lock.slot().into_iter().for_each(|slot| guard.socket.order(Order::Slot(slot)));
+        let token = lock.fencing_token().or_else(|| lock.fencing_token_of(&arguments.name));
+        let job = Job::start(guard, arguments, token)?;
         let phase = Phase::Running(None);
         Ok(Self { job, arguments, deadline, phase, kill: Kill::Never, lost: false, resume: None })
     }
@@ -153,6 +155,10 @@ impl<'a> Watch<'a> {
     fn lost(&mut self, loss: &Loss) {
         if std::mem::replace(&mut self.lost, true) {
             return;
+        }
+        // Others get the lock, or the rest of a set, when the grace from now on is over.
+        if loss.reason == LossReason::Evicted || !self.arguments.is_plain() {
+            self.deadline.has_come();
         }
         let (now, limit) = (Instant::now(), self.deadline.limit());
         let then = match self.arguments.on_lost {

@@ -10,6 +10,8 @@ use rustix::process::Pid;
 /// A message to the guard.
 #[derive(Clone, Copy, Debug)]
 pub enum Order {
+    /// The command will have this slot of a semaphore.
+    Slot(u32),
     /// Start the command, with this fencing token.
     Start(Option<u64>),
     /// The job may run until this time, or without a limit. After it, the guard stops the job until it gets more time.
@@ -64,6 +66,7 @@ impl Socket {
             }
             Order::WakeMe => self.send(4, 0),
             Order::Leave => self.send(5, 0),
+            Order::Slot(slot) => self.send(6, slot.into()),
         }
     }
 
@@ -75,6 +78,7 @@ impl Socket {
             3 => Some(Order::RunUntil(Some(self.epoch + Duration::from_nanos(value)))),
             4 => Some(Order::WakeMe),
             5 => Some(Order::Leave),
+            6 => value.try_into().ok().map(Order::Slot),
             _ => None,
         }))
     }

@@ -30,19 +30,20 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<()> {
     if !setup.shares_group {
         setpgid(None, None)?;
     }
-    let (mut early, mut until) = (None, None);
+    let (mut early, mut until, mut slot) = (None, None, None);
     let token = loop {
         // portalock does not pass on a signal of the terminal. If it comes just before the start, the guard has to.
         early =
             signals.pending().filter(|notice| notice.is_known && notice.is_end()).last().or(early);
         match socket.next_order() {
             Ok(Some(Order::Start(token))) => break token,
+            Ok(Some(Order::Slot(own))) => slot = Some(own),
             Ok(Some(Order::RunUntil(time))) => until = time,
             Ok(Some(Order::Leave)) | Err(Gone) => return Ok(()),
             Ok(_) => signals.wait(&[socket.as_fd()], None),
         }
     };
-    let command = spawn(setup, token)?;
+    let command = spawn(setup, token, slot)?;
     if setup.shares_group {
         // The system would take a parent in another group of the same session for a shell that can continue the job.
         let _ = setsid();

@@ -1,0 +1,91 @@
+package portalock
+
+// #include <portalock.h>
+// #include <stdlib.h>
+import "C"
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"unsafe"
+)
+
+// Campaign takes part in the election that this lock stands for. It calls lead for each term, as [Mutex.WithLock]
+// does: the context of lead ends when the term is lost. When lead has returned after that, Campaign campaigns again.
+//
+// To resign, return from lead during the term, or end ctx. Campaign then returns what WithLock returns. Watchers see
+// the label of [WithLabel].
+func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) error) error {
+	for {
+		lost := false
+		err := m.WithLock(ctx, func(term context.Context) error {
+			err := lead(term)
+			lost = errors.Is(Cause(term), ErrLost)
+			return err
+		})
+		if !lost {
+			return err
+		}
+	}
+}
+
+// WatchLeader calls f with the holder of the lock, at first and within a second of each change, until ctx ends. The
+// holder is nil if nobody leads. While the server cannot be used, f gets the reason in err, and the watch goes on.
+//
+// WatchLeader returns the error of ctx, [ErrClosed], or an error that a retry cannot help with. It uses a connection
+// and two threads of the operating system.
+func (c *Client) WatchLeader(ctx context.Context, name string, f func(leader *Holder, err error)) error {
+	defer runtime.KeepAlive(c)
+	watch, err := c.core.newWatch(name)
+	if err != nil {
+		return err
+	}
+	left := make(chan struct{})
+	defer close(left)
+	go func() {
+		select {
+		case <-ctx.Done():
+		case <-c.core.ended:
+		case <-left:
+		}
+		C.pl_leader_watch_cancel(watch)
+		<-left
+		C.pl_leader_watch_free(watch)
+	}()
+	for {
+		var list *C.pl_holders
+		var e *C.pl_error
+		status := C.pl_leader_watch_next(watch, C.PL_WAIT_FOREVER, &list, &e)
+		err, leaders := failure(status, e), holderList(list)
+		C.pl_holders_free(list)
+		switch {
+		case ctx.Err() != nil:
+			return contextError(ctx, name, nil)
+		case status == C.PL_CANCELLED:
+			return closedError("the Client")
+		case err != nil && !Status(status).retryable():
+			return err
+		case len(leaders) == 0:
+			f(nil, err)
+		default:
+			f(&leaders[0], nil)
+		}
+	}
+}
+
+func (k *clientCore) newWatch(name string) (*C.pl_leader_watch, error) {
+	handle, err := k.use()
+	if err != nil {
+		return nil, err
+	}
+	text, err := cString(name)
+	if err != nil {
+		return nil, err
+	}
+	defer C.free(unsafe.Pointer(text))
+	var watch *C.pl_leader_watch
+	var e *C.pl_error
+	err = failure(C.pl_leader_watch_new(handle, text, &watch, &e), e)
+	return watch, err
+}

@@ -1,0 +1,57 @@
+package portalock
+
+// #include <portalock.h>
+// #include <stdlib.h>
+import "C"
+
+import (
+	"runtime"
+	"unsafe"
+)
+
+// SetEntry is a lock of a lock set. [ModeNone] means exclusive.
+type SetEntry struct {
+	Name string
+	Mode Mode
+}
+
+// NewLockSet makes a Mutex that holds all these locks or none: 1 to 256 names. A repeated name counts once, in the
+// stronger mode. It sends nothing to the server. It fails with [ErrInvalid] or [ErrClosed].
+//
+// Sets never deadlock with each other, and do not starve. The loss of one lock is the loss of the set. Each name has
+// its own mode, so RLock fails with [ErrInvalid]. The name of the Mutex is the first name in the order of their bytes.
+func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex, error) {
+	// One more, so that an empty set has an address too.
+	names, modes := make([]*C.char, len(entries)+1), make([]C.pl_mode, len(entries)+1)
+	for i, entry := range entries {
+		text, err := cString(entry.Name)
+		if err != nil {
+			return nil, err
+		}
+		defer C.free(unsafe.Pointer(text))
+		if names[i], modes[i] = text, C.pl_mode(entry.Mode); entry.Mode == ModeNone {
+			modes[i] = C.PL_MODE_EXCLUSIVE
+		}
+	}
+	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+		return C.pl_lockset_new(k, &names[0], &modes[0], C.size_t(len(entries)), o, l, e)
+	})
+}
+
+// FencingTokenOf is [Mutex.FencingToken] for one name of a lock set. A set has no token as a whole.
+func (m *Mutex) FencingTokenOf(name string) (uint64, error) {
+	defer runtime.KeepAlive(m)
+	handle, err := m.core.use()
+	if err != nil {
+		return 0, err
+	}
+	text, err := cString(name)
+	if err != nil {
+		return 0, err
+	}
+	defer C.free(unsafe.Pointer(text))
+	var token C.uint64_t
+	var e *C.pl_error
+	err = failure(C.pl_lock_fencing_token_of(handle, text, &token, &e), e)
+	return uint64(token), err
+}

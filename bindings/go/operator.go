@@ -1,0 +1,61 @@
+package portalock
+
+// #include <portalock.h>
+import "C"
+
+import (
+	"context"
+	"runtime"
+	"time"
+)
+
+// LockInUse is a lock that has a holder or a waiter. Later versions may add fields.
+type LockInUse struct {
+	// Name is its name, without the prefix of the client.
+	Name string
+	// Holder has held it longest; nil if no holder has answered.
+	Holder *Holder
+	// These count who holds it, who waits, and the members that do not answer, which may hold it.
+	Holders, Waiters, Silent int
+}
+
+// List returns the locks in use whose names fit a pattern of Redis, such as "*", in the order of their names. In a
+// cluster it asks all masters. It fails with [ErrDenied] if the user may not list channels. If ctx has no deadline,
+// List gives up after about 10 s.
+func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) {
+	defer runtime.KeepAlive(c)
+	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) ([]LockInUse, error) {
+		var list *C.pl_locks
+		var e *C.pl_error
+		if err := failure(C.pl_list_locks(handle, text, limit, &list, &e), e); err != nil {
+			return nil, err
+		}
+		defer C.pl_locks_free(list)
+		locks := make([]LockInUse, C.pl_locks_count(list))
+		for i := range locks {
+			raw := C.pl_locks_at(list, C.size_t(i))
+			locks[i] = LockInUse{C.GoString(raw.name), nil, int(raw.holders), int(raw.waiters), int(raw.silent)}
+			if raw.holder != nil {
+				holder := holderOf(raw.holder)
+				locks[i].Holder = &holder
+			}
+		}
+		return locks, nil
+	}
+	return askAbout(ctx, c.core, pattern, 10*time.Second, call)
+}
+
+// Evict ends the holds of a lock, and returns their number. Each holder is told of a loss, has its grace before the
+// next grant, and keeps its other locks. Members that do not answer are reaped.
+//
+// It fails with [ErrDenied] if the user may not end connections, with [ErrUnsupported] if the holder is portalocker,
+// and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s for that.
+func (c *Client) Evict(ctx context.Context, name string) (int, error) {
+	defer runtime.KeepAlive(c)
+	return askAbout(ctx, c.core, name, 5*time.Second, func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {
+		var evicted C.uint32_t
+		var e *C.pl_error
+		err := failure(C.pl_evict(handle, text, limit, &evicted, &e), e)
+		return int(evicted), err
+	})
+}

@@ -1,0 +1,125 @@
+package portalock
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestGoroutinesOfOneSemaphoreHaveASlotEach(t *testing.T) {
+	client := start(t).client(t)
+	gpus, err := client.NewSemaphore("gpu", 2, WithFencing())
+	must(t, err)
+	var users [2]atomic.Int32
+	var group sync.WaitGroup
+	for i := 0; i < 8; i++ {
+		group.Add(1)
+		go func() {
+			defer group.Done()
+			err := gpus.WithPermit(background, func(_ context.Context, slot int) error {
+				defer users[slot].Add(-1)
+				if users[slot].Add(1) != 1 {
+					t.Error("two holders of slot", slot)
+				}
+				time.Sleep(10 * time.Millisecond)
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}()
+	}
+	group.Wait()
+
+	first, err := gpus.Acquire(background)
+	must(t, err)
+	second, err := gpus.Acquire(background)
+	must(t, err)
+	if third, err := gpus.TryAcquire(background); third != nil || err != nil || first.Slot+second.Slot != 1 {
+		t.Fatal(first, second, third, err)
+	}
+	soon, cancel := context.WithTimeout(background, 20*time.Millisecond)
+	defer cancel()
+	if _, err := gpus.Acquire(soon); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatal(err)
+	}
+	other, err := client.NewSemaphore("gpu", 3)
+	must(t, err)
+	if _, err := other.Acquire(background); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "2 permits") {
+		t.Fatal(err)
+	}
+	if token, err := first.FencingToken(); token == 0 || !first.Held() {
+		t.Fatal(err)
+	}
+	must(t, first.Release())
+	must(t, second.Release())
+	for _, permits := range []int{-1, 0, 257, 1<<16 + 1} {
+		if _, err := client.NewSemaphore("gpu", permits); !errors.Is(err, ErrInvalid) {
+			t.Fatal(permits, err)
+		}
+	}
+}
+
+func TestALockSetIsListedAndLostAsAWhole(t *testing.T) {
+	client := start(t).client(t)
+	if _, err := client.NewLockSet(nil); !errors.Is(err, ErrInvalid) {
+		t.Fatal(err)
+	}
+	set, err := client.NewLockSet([]SetEntry{{"b", ModeShared}, {Name: "a"}}, WithFencing(), WithLabel("set"))
+	must(t, err)
+	must(t, set.Lock(background))
+	if token, err := set.FencingTokenOf("a"); token != 1 {
+		t.Fatal(token, err)
+	}
+	locks, err := client.List(background, "*")
+	if len(locks) != 2 || locks[0].Holder.Mode != ModeExclusive || locks[1].Name != "b" || locks[1].Holder.Label != "set" {
+		t.Fatal(locks, err)
+	}
+	if evicted, err := client.Evict(background, "b"); evicted != 1 {
+		t.Fatal(evicted, err)
+	}
+	closes(t, "the loss", set.Lost())
+	if err := set.Unlock(); !errors.Is(err, ErrLost) {
+		t.Fatal(err)
+	}
+}
+
+func TestALockStaysTakenForItsLeastHold(t *testing.T) {
+	client := start(t).client(t)
+	first := named(t, client, "cron", WithHoldAtLeast(time.Minute))
+	must(t, first.WithLock(background, func(context.Context) error { return nil }))
+	if got, err := named(t, client, "cron").TryLock(background); got || err != nil {
+		t.Fatal(got, err)
+	}
+}
+
+func TestACandidateCampaignsAgainAfterALoss(t *testing.T) {
+	client := start(t).client(t)
+	terms, seen := 0, make(chan struct{}, 8)
+	watching, cancel := context.WithCancel(background)
+	ended := make(chan error)
+	go func() {
+		ended <- client.WatchLeader(watching, "boss", func(leader *Holder, _ error) {
+			if leader != nil && leader.Label == "me" {
+				seen <- struct{}{}
+			}
+		})
+	}()
+	must(t, named(t, client, "boss", WithLabel("me"), WithGrace(0)).Campaign(background, func(term context.Context) error {
+		closes(t, "the watcher", seen)
+		if terms++; terms == 1 {
+			_, err := client.Evict(background, "boss")
+			must(t, err)
+			closes(t, "the term", term.Done())
+		}
+		return nil
+	}))
+	cancel()
+	if err := <-ended; terms != 2 || !errors.Is(err, context.Canceled) {
+		t.Fatal(terms, err)
+	}
+}

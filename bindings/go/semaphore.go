@@ -1,0 +1,125 @@
+package portalock
+
+// #include <portalock.h>
+// #include <stdlib.h>
+import "C"
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"unsafe"
+)
+
+// Semaphore lets at most a number of holders in at a time, in all processes. Waiters are served in order. All
+// goroutines can use the same Semaphore, and each gets a permit of its own. It needs no Close.
+type Semaphore struct {
+	client  *Client
+	name    string
+	permits int
+	options []MutexOption
+}
+
+// Permit is one permit of a [Semaphore], from its grant to its release.
+type Permit struct {
+	// Slot is from 0 to one less than the permits. No other holder has the same.
+	Slot int
+
+	mutex *Mutex
+}
+
+// NewSemaphore makes a Semaphore with 1 to 256 permits. It sends nothing to the server. It fails with [ErrInvalid]
+// or [ErrClosed].
+func (c *Client) NewSemaphore(name string, permits int, options ...MutexOption) (*Semaphore, error) {
+	if permits != int(uint16(permits)) {
+		return nil, newError(StatusInvalid, fmt.Sprintf("a semaphore has 1 to 256 permits, not %d", permits))
+	}
+	s := &Semaphore{c, name, permits, append([]MutexOption(nil), options...)}
+	mutex, err := s.newMutex()
+	if err != nil {
+		return nil, err
+	}
+	return s, mutex.Close()
+}
+
+func (s *Semaphore) newMutex() (*Mutex, error) {
+	text, err := cString(s.name)
+	if err != nil {
+		return nil, err
+	}
+	defer C.free(unsafe.Pointer(text))
+	construct := func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+		return C.pl_semaphore_new(k, text, C.uint32_t(s.permits), o, l, e)
+	}
+	return s.client.newMutex(s.options, construct)
+}
+
+// Acquire waits for a permit. The errors are those of [Mutex.Lock], and [ErrInvalid] if holders have another number
+// of permits.
+func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
+	return s.permit(func(m *Mutex) (bool, error) { return true, m.Lock(ctx) })
+}
+
+// TryAcquire makes one attempt. It returns nil without an error if no permit is free.
+func (s *Semaphore) TryAcquire(ctx context.Context) (*Permit, error) {
+	return s.permit(func(m *Mutex) (bool, error) { return m.TryLock(ctx) })
+}
+
+func (s *Semaphore) permit(lock func(*Mutex) (bool, error)) (*Permit, error) {
+	mutex, err := s.newMutex()
+	if err != nil {
+		return nil, err
+	}
+	held, err := lock(mutex)
+	if held && err == nil {
+		var slot int
+		if slot, err = mutex.slot(); err == nil {
+			return &Permit{slot, mutex}, nil
+		}
+	}
+	mutex.Close()
+	return nil, err
+}
+
+// WithPermit is [Mutex.WithLock] for a permit. f also gets the slot.
+func (s *Semaphore) WithPermit(ctx context.Context, f func(ctx context.Context, slot int) error) error {
+	mutex, err := s.newMutex()
+	if err != nil {
+		return err
+	}
+	defer mutex.Close()
+	return mutex.WithLock(ctx, func(ctx context.Context) error {
+		slot, err := mutex.slot()
+		if err != nil {
+			return err
+		}
+		return f(ctx, slot)
+	})
+}
+
+func (m *Mutex) slot() (int, error) {
+	defer runtime.KeepAlive(m)
+	handle, err := m.core.use()
+	if err != nil {
+		return 0, err
+	}
+	if slot := int(C.pl_lock_slot(handle)); slot >= 0 {
+		return slot, nil
+	}
+	return 0, newError(StatusLost, "the permit was lost right after its grant")
+}
+
+// Release gives the permit back, as [Mutex.Unlock] does. A second call fails with [ErrClosed].
+func (p *Permit) Release() error {
+	defer p.mutex.Close()
+	return p.mutex.Unlock()
+}
+
+// Lost is [Mutex.Lost] for the permit.
+func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
+
+// Held is [Mutex.Held] for the permit.
+func (p *Permit) Held() bool { return p.mutex.Held() }
+
+// FencingToken is [Mutex.FencingToken] for the permit. Each slot has tokens of its own.
+func (p *Permit) FencingToken() (uint64, error) { return p.mutex.FencingToken() }

@@ -1,0 +1,60 @@
+# frozen_string_literal: true
+
+module Portalock
+  # Makes the handle of a {Lock}: of one lock, of a permit, or of a lock set. A forked child needs a new one.
+  # @api private
+  class Maker
+    MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
+    private_constant :MODES
+
+    class << self
+      def plain(name)
+        name = Arguments.text(name, "the name")
+        new(name, :pl_lock_new, name)
+      end
+
+      def permit(name, permits)
+        raise TypeError, "the permits must be an Integer, not #{permits.class}" unless permits.is_a?(Integer)
+        raise Invalid, "a semaphore has 1 to 256 permits, not #{permits}" unless permits.between?(1, 256)
+
+        name = Arguments.text(name, "the name")
+        new(name, :pl_semaphore_new, name, permits)
+      end
+
+      def set(locks)
+        raise TypeError, "the locks must be an Array or a Hash, not #{locks.class}" unless locks.is_a?(Enumerable)
+
+        names = locks.map { |name, _| Arguments.text(name, "a name") }
+        modes = locks.map { |_, mode| mode_of(mode || :exclusive) }
+        texts = names.map { |name| FFI::MemoryPointer.from_string(name) }
+        new(names.min || "", :pl_lockset_new, array(:pointer, texts), array(:int32, modes), names.size, kept: texts)
+      end
+
+      private
+
+      def mode_of(mode)
+        MODES.fetch(mode) { raise Invalid, "a mode is :shared or :exclusive, not #{mode.inspect}" }
+      end
+
+      def array(type, values)
+        FFI::MemoryPointer.new(type, values.size + 1).public_send(:"write_array_of_#{type}", values)
+      end
+    end
+
+    # @return [String]
+    attr_reader :name
+
+    # @param kept [Object] what the arguments point to
+    def initialize(name, function, *arguments, kept: nil)
+      @name = name
+      @function = function
+      @arguments = arguments
+      @kept = kept
+    end
+
+    # @return [FFI::Pointer]
+    def make(client, options)
+      Native.fetch(@function, :pointer, client, *@arguments, options)
+    end
+  end
+end

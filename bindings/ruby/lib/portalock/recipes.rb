@@ -1,0 +1,116 @@
+# frozen_string_literal: true
+
+module Portalock
+  # A lock that has a holder or a waiter. +holder+ is the {Holder} that has held it longest, or nil. +holders+ and
+  # +waiters+ are numbers, and +silent+ counts the members that do not answer, which may hold the lock.
+  LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, keyword_init: true)
+
+  # The methods of a {Client} for what is built on locks. +options+ are those of {Client#lock}, without +shared+.
+  module Recipes
+    # The longest wait in the library, in milliseconds. Ruby cannot end its thread meanwhile.
+    SLICE = 250
+    private_constant :SLICE
+
+    # Makes a semaphore. Sends nothing to the server.
+    #
+    # @param permits [Integer] 1 to 256
+    # @yieldparam permit [Lock] a held permit. The block runs as in {Semaphore#synchronize}
+    # @return [Semaphore, Object] the semaphore, or the result of the block
+    def semaphore(name, permits, **options, &block)
+      made = Semaphore.new(self, Maker.permit(name, permits), options)
+      block ? made.synchronize(&block) : made
+    end
+
+    # Like {Client#lock}, for several locks: all or none, under one timeout. Sets never deadlock with each other,
+    # and do not starve. The loss of one lock is the loss of the set.
+    #
+    # @param locks [Array, Hash] 1 to 256 names, or names with +:shared+ or +:exclusive+. A repeated name counts
+    #   once, in the stronger mode
+    # @return [Lock, Object] the set, or the result of the block
+    def lock_set(locks, **options, &block)
+      lock(Maker.set(locks), **options, &block)
+    end
+
+    # Takes part in the election that this lock stands for, and yields each term. If the block ends after a loss,
+    # it campaigns again. If it ends during the term, the candidate resigns. Interrupts end the campaign.
+    #
+    # @param timeout [Numeric, nil] the limit for each campaign, in seconds
+    # @yieldparam term [Term]
+    # @return [Object] the result of the block that has resigned
+    # @raise [Error] as {Lock#acquire} does
+    def campaign(name, timeout: nil, **options, &block)
+      own = lock(name, **options, shared: false)
+      lost = true
+      while lost
+        lost = result = nil
+        begin
+          own.synchronize(timeout:) { lost, result = Term.new(own).lead(&block) }
+        rescue Lost
+          raise if lost.nil?
+        end
+      end
+      result
+    ensure
+      own&.close
+    end
+
+    # Yields the holder of a lock, at first and within a second of each change, until the block breaks or raises.
+    #
+    # @yieldparam leader [Holder, nil] nil if nobody leads, or if it is not known
+    # @yieldparam error [Error, nil] why the server cannot be used. The watch goes on
+    # @raise [Error] a retry cannot help, or the client is closed
+    def watch_leader(name)
+      name = Arguments.text(name, "the name")
+      watch = Handle.new(Native.fetch(:pl_leader_watch_new, :pointer, pointer, name), :pl_leader_watch_free)
+      loop { yield(*next_leader(watch.pointer)) }
+    ensure
+      watch&.close
+    end
+
+    # Returns the locks in use, in the order of their names. In a cluster it asks all masters.
+    #
+    # @param pattern [String] a pattern of Redis for the names
+    # @param timeout [Numeric] the limit for the call, in seconds
+    # @return [Array<LockInUse>]
+    # @raise [Denied] the user may not list channels
+    def list(pattern = "*", timeout: 10)
+      arguments = [pointer, Arguments.text(pattern, "the pattern"), Arguments.milliseconds(timeout)]
+      Native.aside do
+        found = Native.fetch(:pl_list_locks, :pointer, *arguments)
+        Array.new(Native.pl_locks_count(found)) { |i| lock_in_use(Native.pl_locks_at(found, i)) }
+      ensure
+        Native.pl_locks_free(found)
+      end
+    end
+
+    # Ends the holds of a lock. Each holder is told of a loss, has its grace before the next grant, and keeps its
+    # other locks. Members that do not answer are reaped.
+    #
+    # @param timeout [Numeric] how long holders have to confirm, in seconds
+    # @return [Integer] how many holds have ended
+    # @raise [Denied] the user may not end connections
+    # @raise [Unsupported] the holder is portalocker
+    # @raise [Unclear] a holder has not confirmed
+    def evict(name, timeout: 5)
+      arguments = [pointer, Arguments.text(name, "the name"), Arguments.milliseconds(timeout)]
+      Native.aside { Native.fetch(:pl_evict, :uint32, *arguments) }
+    end
+
+    private
+
+    def next_leader(watch)
+      leaders = Native.aside { Holder.take(Native.fetch(:pl_leader_watch_next, :pointer, watch, SLICE)) }
+      [leaders.first, nil]
+    rescue Timeout
+      retry if pointer
+    rescue Error => e
+      e.retryable? ? [nil, e] : raise
+    end
+
+    def lock_in_use(record)
+      holder = Holder.from(Native::HolderRecord.new(record[:holder])) unless record[:holder].null?
+      counts = %i[holders waiters silent].to_h { |field| [field, record[field]] }
+      LockInUse.new(name: Native.text(record[:name]), holder:, **counts).freeze
+    end
+  end
+end

@@ -1,0 +1,50 @@
+# frozen_string_literal: true
+
+module Portalock
+  # Lets at most a number of holders in at a time, in all processes. Waiters are served in order.
+  # {Recipes#semaphore} makes it.
+  #
+  # All threads and fibers can use the same semaphore, and each gets a permit of its own. A permit is a {Lock} that
+  # has a {Lock#slot}. An acquire raises {Invalid} if holders have another number of permits.
+  class Semaphore
+    # @api private
+    def initialize(client, maker, options)
+      @client = client
+      @maker = maker
+      @options = options
+      permit.close
+    end
+
+    # Returns a permit that is not held yet. Use it to set {Lock#on_lost} first, or to {Lock#cancel} a wait.
+    #
+    # @return [Lock]
+    def permit
+      @client.lock(@maker, **@options)
+    end
+
+    # Like {Lock#synchronize}, with a new permit.
+    #
+    # @yieldparam permit [Lock]
+    def synchronize(timeout: :default, &block)
+      own = permit
+      own.synchronize(timeout:, &block)
+    ensure
+      own&.close
+    end
+
+    # Like {Lock#acquire}, with a new permit.
+    #
+    # @return [Lock] the permit. Keep it until its release
+    def acquire(timeout: :default, &block)
+      block ? synchronize(timeout:, &block) : permit.acquire(timeout:)
+    end
+
+    # Makes one attempt.
+    #
+    # @return [Lock, nil] the permit, or nil if none is free
+    def try_acquire
+      own = permit
+      own.try_acquire ? own : own.close
+    end
+  end
+end

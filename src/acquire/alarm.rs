@@ -1,0 +1,36 @@
+//! A timer of the keep-alive thread that any thread can bring forward, also after its end.
+
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::base::error::Result;
+use crate::base::mutex::lock;
+use crate::keepalive::{KeepAlive, Task, Timer};
+
+/// Makes the keep-alive thread attend to a task, between [`start`](Self::start) and [`end`](Self::end).
+#[derive(Default)]
+pub(super) struct Alarm(Mutex<Option<Timer>>);
+
+impl Alarm {
+    pub(super) fn start(&self, task: Arc<dyn Task>) -> Result<()> {
+        let keep_alive = KeepAlive::get()?;
+        let key = keep_alive.new_key();
+        keep_alive.register(key, task)?;
+        *lock(&self.0) = Some(Timer::new(&keep_alive, key));
+        Ok(())
+    }
+
+    /// Lets the timer fire by this time.
+    pub(super) fn by(&self, time: Option<Instant>) {
+        lock(&self.0).iter_mut().for_each(|timer| timer.bring_forward(time));
+    }
+
+    pub(super) fn unset(&self) {
+        lock(&self.0).iter_mut().for_each(|timer| timer.set(None));
+    }
+
+    pub(super) fn end(&self) {
+        let timer = lock(&self.0).take();
+        timer.into_iter().for_each(|mut timer| timer.end());
+    }
+}

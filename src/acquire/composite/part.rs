@@ -1,0 +1,96 @@
+//! One of the ordinary locks from which a composite is made.
+
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::acquire::acquire::{Acquire, Caller, Progress};
+use crate::acquire::alarm::Alarm;
+use crate::acquire::lock_core::{LockCore, Watcher};
+use crate::acquire::lock_state::LockState;
+use crate::base::error::Result;
+use crate::base::loss::Loss;
+use crate::base::mutex::lock;
+use crate::base::options::Wait;
+
+impl Watcher for Alarm {
+    fn wake(&self) {
+        self.by(Some(Instant::now()));
+    }
+}
+
+/// The answer to [`Part::count`], as soon as it is there.
+pub(crate) type Count = Arc<Mutex<Option<Vec<bool>>>>;
+
+/// A lock that only its composite uses. No function blocks. Each change makes the composite ask its recipe again.
+pub(crate) struct Part {
+    pub(super) core: Arc<LockCore>,
+    alarm: Arc<Alarm>,
+    acquire: Option<Box<Acquire>>,
+}
+
+impl Part {
+    pub(super) fn new(core: LockCore, alarm: &Arc<Alarm>) -> Self {
+        core.inner().watcher = Some(alarm.clone());
+        Self { core: Arc::new(core), alarm: alarm.clone(), acquire: None }
+    }
+
+    /// Begins or continues to acquire the lock, in the mode of its options. Returns whether it is held.
+    pub(crate) fn acquire(&mut self, wait: Wait) -> Result<bool> {
+        let mut acquire = match self.acquire.take() {
+            Some(acquire) => acquire,
+            None if self.is_granted() => return Ok(true),
+            // The composite learns of the loss next.
+            None if self.loss().is_some() => return Ok(false),
+            None => Box::new(Acquire::begin(&self.core, self.core.options.mode, wait)?),
+        };
+        match acquire.poll(Caller::KeepAlive) {
+            Progress::Ended(outcome) => outcome.map(|()| true),
+            Progress::Pending(until) => {
+                self.wake_at(until);
+                self.acquire = Some(acquire);
+                Ok(false)
+            }
+        }
+    }
+
+    /// Ends its acquire or its hold, and forgets a loss.
+    pub(crate) fn give_up(&mut self) {
+        if let Some(mut acquire) = self.acquire.take() {
+            self.core.cancel(None);
+            // A cancelled acquire ends at its next poll.
+            drop(acquire.poll(Caller::KeepAlive));
+        }
+        self.core.abandon(None);
+    }
+
+    /// Asks, on the connection of this held lock, which of these channels have subscribers. In a cluster they have to
+    /// be in its slot. No answer comes if the connection ends.
+    pub(crate) fn count(&self, channels: &[String]) -> Count {
+        let count = Count::default();
+        let (answer, alarm) = (count.clone(), self.alarm.clone());
+        if let Ok((connection, _)) = self.core.hold() {
+            let then = move |followed| {
+                *lock(&answer) = Some(followed);
+                alarm.wake();
+            };
+            connection.count_channels(&self.core.names, channels, Box::new(then));
+        }
+        count
+    }
+
+    /// Makes the composite ask its recipe again by this time.
+    pub(crate) fn wake_at(&self, time: Option<Instant>) {
+        self.alarm.by(time);
+    }
+
+    pub(super) fn is_granted(&self) -> bool {
+        matches!(self.core.inner().state, LockState::Held(_))
+    }
+
+    pub(super) fn loss(&self) -> Option<Loss> {
+        match &self.core.inner().state {
+            LockState::Lost(loss) => Some(loss.clone()),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! `portalock list`: shows all locks that are in use.
+
+use std::time::Duration;
+
+use portalock::{Client, LockInUse};
+use serde_json::{Value, json};
+
+use crate::arguments::List;
+use crate::failure::Outcome;
+use crate::member::{self, now_ms};
+use crate::output::{plain, print, span};
+use crate::{exit, table};
+
+const HEADINGS: [&str; 5] = ["NAME", "MODE", "FOR", "WAITERS", "HOLDER"];
+
+/// Prints the locks whose names fit the pattern.
+pub fn list(client: &Client, arguments: &List) -> Outcome {
+    let locks = client.list(&arguments.pattern, arguments.timeout)?;
+    let now_ms = now_ms();
+    print(&match arguments.json {
+        true => format!("{}\n", Value::from_iter(locks.iter().map(|lock| as_json(lock, now_ms)))),
+        false => table::aligned("", HEADINGS, locks.iter().map(|lock| row(lock, now_ms))),
+    })?;
+    Ok(exit::OK)
+}
+
+fn row(lock: &LockInUse, now_ms: u64) -> [String; 5] {
+    let first = lock.holders.first();
+    let mode = first.and_then(|first| first.mode).map(|mode| member::mode(mode).to_owned());
+    let age = first.and_then(|first| member::age(first, now_ms));
+    let age = age.map(|age| span(Duration::from_secs(age.as_secs())));
+    let mut who = Vec::from_iter(first.map(member::who));
+    who.extend((lock.holders.len() > 1).then(|| format!("{} more", lock.holders.len() - 1)));
+    who.extend((lock.silent > 0).then(|| format!("{} silent", lock.silent)));
+    let who = (!who.is_empty()).then(|| who.join(" and "));
+    let [mode, age, who] = [mode, age, who].map(table::or_none);
+    [plain(&lock.name), mode, age, lock.waiters.to_string(), who]
+}
+
+fn as_json(lock: &LockInUse, now_ms: u64) -> Value {
+    let age = lock.holders.first().and_then(|first| member::age(first, now_ms));
+    json!({
+        "name": lock.name,
+        "holders": Value::from_iter(lock.holders.iter().map(member::as_json)),
+        "age_ms": age.map(|age| age.as_millis()),
+        "waiters": lock.waiters,
+        "silent": lock.silent,
+    })
+}

@@ -1,0 +1,197 @@
+//! Elections, and the watch of their leaders.
+
+use std::ffi::{c_char, c_void};
+use std::sync::{Arc, Mutex};
+
+use super::boundary::{Context, check_place, guard, put, span, text, wait};
+use super::client::pl_client;
+use super::error::{c_string, pl_error};
+use super::handle::{get, make, opaque, take, with};
+use super::holders::{HolderList, pl_holders};
+use super::options::{lock_options, pl_lock_options};
+use super::shield::{complete, invalid, shield};
+use super::status::{PL_LOST, PL_OK, PL_WAIT_FOREVER, pl_loss_reason, pl_status};
+use crate::base::mutex::lock;
+use crate::recipes::{Election, LeaderWatch, Term};
+
+/// What a candidate is told: one of the `PL_TERM_…` numbers.
+pub type pl_term_type = i32;
+
+/// It is the leader now.
+pub const PL_TERM_BEGAN: pl_term_type = 1;
+/// It has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
+pub const PL_TERM_LOST: pl_term_type = 2;
+/// Its term ends because it resigns. It still leads until the callback has returned.
+pub const PL_TERM_RESIGNED: pl_term_type = 3;
+/// The campaign has ended with an error, for example a timeout or a refused login.
+pub const PL_TERM_FAILED: pl_term_type = 4;
+
+/// The beginning or the end of a term, for a callback.
+#[repr(C)]
+pub struct pl_term {
+    /// What has happened.
+    pub kind: pl_term_type,
+    /// The error of `PL_TERM_FAILED`, `PL_LOST` for `PL_TERM_LOST`, and else `PL_OK`.
+    pub status: pl_status,
+    /// The reason of `PL_TERM_LOST`, and else 0.
+    pub reason: pl_loss_reason,
+    /// The fencing token of `PL_TERM_BEGAN` with the option `fencing`, and else 0.
+    pub token: u64,
+    /// The message for people; empty with `PL_OK`. Lives until the callback returns.
+    pub message: *const c_char,
+}
+
+/// The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails.
+/// `call` may call every function. It should return soon: the end of a term is told only after that.
+#[repr(C)]
+pub struct pl_term_callback {
+    /// The first argument of both functions.
+    pub context: *mut c_void,
+    /// Called at the beginning and at the end of each term.
+    pub call: Option<extern "C" fn(context: *mut c_void, term: *const pl_term)>,
+    /// Called exactly once, when the library no longer needs the context; may be `NULL`.
+    pub drop: Option<extern "C" fn(context: *mut c_void)>,
+}
+
+/// A candidate in an election. Thread-safe.
+pub struct pl_election {
+    _private: (),
+}
+
+opaque!(pl_election, Election, 9);
+
+/// Campaigns for the lead, which is the lock with this name, and returns at once. After each loss it campaigns again.
+///
+/// @param client      the client; may be freed before the election
+/// @param name        as in `pl_lock_new`
+/// @param options     the settings, or `NULL` for the defaults; copied. Watchers see the label
+/// @param timeout_ms  the limit for each campaign, as in `pl_lock_acquire`; usually `PL_WAIT_FOREVER`
+/// @param callback    the callback; its `drop` is called also if this function fails
+/// @param election    receives the election before the first callback; free it with `pl_election_free`
+/// @param error       receives the error; may be `NULL`
+/// @return as `pl_lock_new`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_election_new(
+    client: *const pl_client,
+    name: *const c_char,
+    options: *const pl_lock_options,
+    timeout_ms: i64,
+    callback: pl_term_callback,
+    election: *mut *mut pl_election,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        let context = Context::new(callback.context, callback.drop);
+        check_place("election", election)?;
+        let call = callback.call.ok_or_else(|| invalid("the callback is NULL"))?;
+        let output = Arc::new(Mutex::new(()));
+        let (_unwritten, written) = (lock(&output), output.clone());
+        let tell = move |term: &Term| {
+            drop(lock(&written));
+            let (kind, status, reason, token, message) = match term {
+                Term::Began { token } => (PL_TERM_BEGAN, PL_OK, 0, token.unwrap_or(0), ""),
+                Term::Lost(loss) => (PL_TERM_LOST, PL_LOST, loss.reason as i32, 0, &*loss.message),
+                Term::Resigned => (PL_TERM_RESIGNED, PL_OK, 0, 0, ""),
+                Term::Failed(why) => (PL_TERM_FAILED, why.status() as i32, 0, 0, why.message()),
+            };
+            let message = c_string(message);
+            let told = pl_term { kind, status, reason, token, message: message.as_ptr() };
+            call(context.pointer(), &raw const told);
+        };
+        let (name, options) = (text("the name", name)?, lock_options(options)?);
+        put(
+            "election",
+            election,
+            make(get(client)?.campaign(name, options, wait(timeout_ms)?, tell)?),
+        )
+    })
+}
+
+/// Returns whether the candidate leads, like `pl_lock_is_held`.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_election_is_leader(election: *const pl_election) -> bool {
+    shield(false, || with(election, |election| election.is_leader()).unwrap_or(false))
+}
+
+/// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released,
+/// unless the call comes from that callback.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_election_resign(election: *mut pl_election) {
+    complete(|| get(election.cast_const()).iter().for_each(|election| election.resign()));
+}
+
+/// Resigns, and frees an election. Ignores `NULL` and an election that was freed before.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_election_free(election: *mut pl_election) {
+    complete(|| take(election).iter().for_each(|election| election.resign()));
+}
+
+/// Follows who leads an election. It has a connection and a thread. Thread-safe.
+pub struct pl_leader_watch {
+    _private: (),
+}
+
+opaque!(pl_leader_watch, LeaderWatch, 10);
+
+/// Begins to watch who holds the lock with this name, and returns at once. It takes no part in the election.
+///
+/// @param client  the client; may be freed before the watch
+/// @param name    as in `pl_lock_new`
+/// @param watch   receives the watch; free it with `pl_leader_watch_free`
+/// @param error   receives the error; may be `NULL`
+/// @return as `pl_lock_new`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_leader_watch_new(
+    client: *const pl_client,
+    name: *const c_char,
+    watch: *mut *mut pl_leader_watch,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("watch", watch)?;
+        put("watch", watch, make(get(client)?.watch_leader(text("the name", name)?)?))
+    })
+}
+
+/// Returns the leader. The first call waits until that is known, and each later one until it has changed. A change is
+/// known within a second.
+///
+/// @param watch       the watch
+/// @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year), or `PL_WAIT_FOREVER`
+/// @param leader      receives a list with the leader, which is empty if nobody leads; free it with
+///                    `pl_holders_free`
+/// @param error       receives the error; may be `NULL`
+/// @retval PL_OK         the leader is new
+/// @retval PL_TIMEOUT    there was no change in time
+/// @retval PL_CANCELLED  the watch was cancelled, or another thread has freed it
+/// @retval PL_INVALID    an argument is not valid
+/// @retval PL_FORKED     a parent of this process made the watch
+/// @return any other status says why the server cannot be used. If the error is retryable, it is returned once and
+///         the watch goes on
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_leader_watch_next(
+    watch: *mut pl_leader_watch,
+    timeout_ms: i64,
+    leader: *mut *mut pl_holders,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("leader", leader)?;
+        let limit = (timeout_ms != PL_WAIT_FOREVER).then(|| span("the timeout", timeout_ms));
+        let found = get(watch.cast_const())?.next(limit.transpose()?)?;
+        put("leader", leader, make(HolderList::new(found.into_iter().collect())))
+    })
+}
+
+/// Ends a watch. Calls of `pl_leader_watch_next` that are running return `PL_CANCELLED`, and so do later ones. Does
+/// not block.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_leader_watch_cancel(watch: *mut pl_leader_watch) {
+    complete(|| get(watch.cast_const()).iter().for_each(|watch| watch.close()));
+}
+
+/// Ends and frees a watch. Ignores `NULL` and a watch that was freed before. Does not block.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_leader_watch_free(watch: *mut pl_leader_watch) {
+    complete(|| take(watch).iter().for_each(|watch| watch.close()));
+}

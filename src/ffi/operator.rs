@@ -1,0 +1,135 @@
+//! The list of all locks, and evictions.
+
+use std::ffi::{CString, c_char};
+use std::ptr;
+
+use super::boundary::{check_place, guard, put, put_optional, span, text};
+use super::client::pl_client;
+use super::error::{c_string, pl_error};
+use super::handle::{get, make, opaque, take, with};
+use super::holders::{HolderList, pl_holder};
+use super::shield::{complete, shield};
+use super::status::pl_status;
+use crate::recipes::LockInUse;
+
+/// The locks in use at one moment, in the order of their names. A list does not change, so several threads may read
+/// one at the same time.
+pub struct pl_locks {
+    _private: (),
+}
+
+/// A lock that has a holder or a waiter. The library makes these records. Do not make or copy one: later versions may
+/// add fields at the end. All pointers live until the list is freed.
+#[repr(C)]
+pub struct pl_lock_in_use {
+    /// Its name, without the prefix of the client.
+    pub name: *const c_char,
+    /// The holder that has held it longest, or `NULL` if no holder has answered.
+    pub holder: *const pl_holder,
+    /// How many clients hold it.
+    pub holders: u64,
+    /// How many clients wait for it.
+    pub waiters: u64,
+    /// How many members do not answer. Each of them may hold the lock.
+    pub silent: u64,
+}
+
+/// A list, each entry with what it points to.
+pub struct LockList(Vec<(pl_lock_in_use, CString, HolderList)>);
+
+// SAFETY: the pointers lead to the list's own allocations, which never change.
+unsafe impl Send for LockList {}
+// SAFETY: as above.
+unsafe impl Sync for LockList {}
+
+opaque!(pl_locks, LockList, 11);
+
+fn entry(mut lock: LockInUse) -> (pl_lock_in_use, CString, HolderList) {
+    let LockInUse { waiters, silent, .. } = lock;
+    let holders = lock.holders.len() as u64;
+    lock.holders.truncate(1);
+    let (name, first) = (c_string(&lock.name), HolderList::new(lock.holders));
+    let holder = first.entries.first().map_or(ptr::null(), ptr::from_ref);
+    (pl_lock_in_use { name: name.as_ptr(), holder, holders, waiters, silent }, name, first)
+}
+
+/// Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's
+/// channels are left out. It pings only channels that have the marks of a lock, and changes nothing. Blocks.
+///
+/// @param client      the client
+/// @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all
+/// @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
+/// @param locks       receives the list; free it with `pl_locks_free`
+/// @param error       receives the error; may be `NULL`
+/// @retval PL_OK       the list is complete
+/// @retval PL_DENIED   the user has no permission to list channels
+/// @retval PL_INVALID  an argument is not valid
+/// @retval PL_FORKED   a parent of this process made the client
+/// @return any other status says why a server cannot be used
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_list_locks(
+    client: *const pl_client,
+    pattern: *const c_char,
+    timeout_ms: i64,
+    locks: *mut *mut pl_locks,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("locks", locks)?;
+        let pattern = if pattern.is_null() { "*" } else { text("the pattern", pattern)? };
+        let found = get(client)?.list(pattern, span("the timeout", timeout_ms)?)?;
+        put("locks", locks, make(LockList(found.into_iter().map(entry).collect())))
+    })
+}
+
+/// Returns the length of a list; 0 for `NULL`.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_locks_count(locks: *const pl_locks) -> usize {
+    shield(0, || with(locks, |list| list.0.len()).unwrap_or(0))
+}
+
+/// Returns an entry of a list; `NULL` if `index` is not less than the length. The entry lives until the list is
+/// freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_locks_at(locks: *const pl_locks, index: usize) -> *const pl_lock_in_use {
+    let found = || with(locks, |list| list.0.get(index).map(|entry| &raw const entry.0));
+    shield(None, || found().ok().flatten()).unwrap_or(ptr::null())
+}
+
+/// Frees a list. Ignores `NULL` and a list that was freed before.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_locks_free(locks: *mut pl_locks) {
+    complete(|| drop(take(locks)));
+}
+
+/// Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
+/// grant. Its other locks stay. Blocks, but does not wait for the grace.
+///
+/// Members that do not answer are reaped as by `pl_reap_silent`, which can take longer than the timeout.
+///
+/// @param client      the client
+/// @param name        the name of the lock
+/// @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
+/// @param evicted     receives how many holders were told or reaped, 0 if nobody held the lock; may be `NULL`
+/// @param error       receives the error; may be `NULL`
+/// @retval PL_OK           all holders were told or reaped
+/// @retval PL_DENIED       the user has no permission to list or to end connections
+/// @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
+/// @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
+/// @retval PL_INVALID      an argument is not valid
+/// @retval PL_FORKED       a parent of this process made the client
+/// @return any other status says why the server cannot be used
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_evict(
+    client: *const pl_client,
+    name: *const c_char,
+    timeout_ms: i64,
+    evicted: *mut u32,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        let done = get(client)?.evict(text("the name", name)?, span("the timeout", timeout_ms)?)?;
+        put_optional(evicted, u32::try_from(done.holders.len() + done.reaped).unwrap_or(u32::MAX));
+        Ok(())
+    })
+}

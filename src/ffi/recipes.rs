@@ -1,0 +1,117 @@
+//! Semaphores and lock sets. Both are a `pl_lock`.
+
+use std::ffi::c_char;
+
+use super::boundary::{check_place, guard, put, text};
+use super::client::pl_client;
+use super::error::pl_error;
+use super::handle::{get, with};
+use super::lock::{handle_of, ours, pl_lock};
+use super::options::{lock_options, mode_of, pl_lock_options};
+use super::shield::{invalid, shield};
+use super::status::{pl_mode, pl_status};
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::Mode;
+
+/// Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
+/// this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
+///
+/// All functions for locks take the object, but not in shared mode. A fencing token is that of the slot. An acquire
+/// fails with `PL_INVALID` if holders have another number of permits. docs/recipes.md has the details.
+///
+/// @param client   the client; may be freed before the lock
+/// @param name     as in `pl_lock_new`, with room for `-permits-256` behind it
+/// @param permits  1 to 256
+/// @param options  the settings, or `NULL` for the defaults; copied
+/// @param lock     receives the object; free it with `pl_lock_free`
+/// @param error    receives the error; may be `NULL`
+/// @return as `pl_lock_new`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_semaphore_new(
+    client: *const pl_client,
+    name: *const c_char,
+    permits: u32,
+    options: *const pl_lock_options,
+    lock: *mut *mut pl_lock,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("lock", lock)?;
+        let made =
+            get(client)?.semaphore(text("the name", name)?, permits, lock_options(options)?)?;
+        put("lock", lock, handle_of(made)?)
+    })
+}
+
+/// Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if
+/// no permit is held. Does not block.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_slot(lock: *const pl_lock) -> i32 {
+    let slot = shield(None, || with(lock, |handle| handle.lock.slot()).ok().flatten());
+    slot.map_or(-1, u32::cast_signed)
+}
+
+/// Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets
+/// never deadlock with each other, and do not starve. The loss of one lock is the loss of the set.
+///
+/// All functions for locks take the object, but not in shared mode: each name has its own mode. The name of the
+/// object is the first name in the order of their bytes.
+///
+/// @param client   the client; may be freed before the lock
+/// @param names    `count` names as in `pl_lock_new`: 1 to 256 different ones. A repeated name counts once, in the
+///                 stronger mode
+/// @param modes    `count` modes, `PL_MODE_SHARED` or `PL_MODE_EXCLUSIVE`; `NULL` if all are exclusive
+/// @param count    the length of the arrays
+/// @param options  the settings of each lock, or `NULL` for the defaults; copied
+/// @param lock     receives the object; free it with `pl_lock_free`
+/// @param error    receives the error; may be `NULL`
+/// @return as `pl_lock_new`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lockset_new(
+    client: *const pl_client,
+    names: *const *const c_char,
+    modes: *const pl_mode,
+    count: usize,
+    options: *const pl_lock_options,
+    lock: *mut *mut pl_lock,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("lock", lock)?;
+        let locks = entries(names, modes, count)?;
+        put("lock", lock, handle_of(get(client)?.lock_set(locks, lock_options(options)?)?)?)
+    })
+}
+
+/// Reads the arrays of a lock set.
+fn entries<'a>(
+    names: *const *const c_char,
+    modes: *const pl_mode,
+    count: usize,
+) -> Result<Vec<(&'a str, Mode)>> {
+    if names.is_null() && count > 0 {
+        return Err(invalid("the names are NULL"));
+    }
+    let entry = |at| {
+        // SAFETY: the caller promises `count` entries in each array that is not NULL.
+        let (name, mode) = unsafe { (*names.add(at), (!modes.is_null()).then(|| *modes.add(at))) };
+        Ok((text("a name", name)?, mode.map_or(Ok(Mode::Exclusive), mode_of)?))
+    };
+    (0..count).map(entry).collect()
+}
+
+/// Like `pl_lock_fencing_token`, for one name of a lock set. A set has no token as a whole.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_fencing_token_of(
+    lock: *const pl_lock,
+    name: *const c_char,
+    token: *mut u64,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("token", token)?;
+        let found = ours(lock)?.lock.fencing_token_of(text("the name", name)?);
+        let none = || Error::new(Status::NotHeld, "the lock has no fencing token for this name");
+        put("token", token, found.ok_or_else(none)?)
+    })
+}

@@ -1,0 +1,80 @@
+//! The witness of an eviction: a connection whose end proves that somebody has the right to `CLIENT KILL`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::pool::Pool;
+use super::thread::spawn;
+use crate::base::error::{Result, Status};
+use crate::protocol::{Names, eviction};
+use crate::resp::{Commands, Dialogue};
+use crate::session::Eviction;
+
+/// How long a witness stays open.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+impl Pool {
+    /// Opens a witness on a thread of its own. Ends the holds if the server closes it, and
+    /// sends the receipt. Drops `is_open` when the witness has ended.
+    pub(crate) fn witness(
+        self: &Arc<Self>,
+        names: Arc<Names>,
+        eviction: Eviction,
+        is_open: Arc<()>,
+    ) {
+        let pool = self.clone();
+        let started = spawn("portalock-evict", move || {
+            if let Err(error) = pool.serve_eviction(&names, &eviction, is_open) {
+                log::warn!(channel = names.channel(); "a request for an eviction has failed: {error}");
+            }
+        });
+        started.unwrap_or_else(|error| log::warn!("no thread for an eviction: {error}"));
+    }
+
+    fn serve_eviction(&self, names: &Names, eviction: &Eviction, is_open: Arc<()>) -> Result<()> {
+        let name = eviction::witness_name(names, eviction.connection);
+        if !self.talk(names, |dialogue| is_ended(dialogue, &name))? {
+            return Ok(());
+        }
+        eviction.holds.iter().for_each(|(observer, attempt)| observer.evict(*attempt));
+        // The next request may come as soon as the receipt has arrived.
+        drop(is_open);
+        self.talk(names, |mut dialogue| {
+            let publish = if names.slot().is_some() { "SPUBLISH" } else { "PUBLISH" };
+            let channel = eviction::receipt_channel(names, eviction.connection).to_string();
+            let mut commands = Commands::default();
+            commands.question(&[publish, &channel, eviction::RECEIPT]);
+            dialogue.send(commands);
+            dialogue.answer().map(drop)
+        })
+    }
+
+    /// Talks to the server of a lock over a new connection.
+    fn talk<T>(&self, names: &Names, talk: impl Fn(Dialogue) -> Result<T>) -> Result<T> {
+        let mut outcome = Err(self.target().not_found_in_time());
+        for address in self.target().addresses(names.slot())? {
+            let server = self.target().at(&address);
+            outcome = outcome.or_else(|_| Dialogue::hold(&server, PATIENCE, &talk));
+        }
+        outcome
+    }
+}
+
+/// Whether the server closes the connection after it has got its name. It subscribes to nothing, so no publisher can
+/// end it by a flood. It is never idle, so the server's `timeout` does not end it.
+fn is_ended(mut dialogue: Dialogue, name: &str) -> Result<bool> {
+    // A full server, or one that refuses the login, closes the connection before this answer.
+    dialogue.round_trip()?;
+    let mut commands = Commands::default();
+    commands.set_name(name.into());
+    dialogue.send(commands);
+    while !dialogue.is_over() {
+        match dialogue.round_trip() {
+            Ok(_) => std::thread::sleep(PATIENCE / 100),
+            Err(error) if error.status() == Status::Disconnected => return Ok(true),
+            Err(_) if dialogue.is_over() => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,21 @@
+//! What people build on locks: semaphores, lock sets, elections, and the operator's view. `docs/recipes.md` explains
+//! them.
+//!
+//! All of them are made of ordinary locks and observers, so the protocol alone decides who holds. Each file adds a
+//! function to [`Client`](crate::Client). Start with `lock_set`.
+
+mod election;
+mod evict;
+mod leader_watch;
+mod list;
+mod lock_set;
+mod question;
+mod semaphore;
+mod survey;
+
+pub use election::{Election, Term};
+pub use evict::Evicted;
+pub use leader_watch::LeaderWatch;
+pub use list::LockInUse;
+pub use lock_set::MAX_SET_NAMES;
+pub use semaphore::MAX_PERMITS;

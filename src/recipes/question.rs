@@ -1,0 +1,28 @@
+//! Commands beside the protocol.
+
+use crate::base::error::{Error, Result, Status};
+use crate::resp::{Commands, Dialogue, Said, refusal};
+
+/// Sends a command, without waiting for its reply.
+pub(super) fn send(dialogue: &mut Dialogue, words: &[&str]) {
+    let mut commands = Commands::default();
+    commands.question(words);
+    dialogue.send(commands);
+}
+
+/// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.
+pub(super) fn accepted(said: Said, rule: &str) -> Result<Said> {
+    let Said::Refused { code, words } = said else { return Ok(said) };
+    let (status, said) = (refusal::status_of(&code, &words), refusal::join(&code, &words));
+    let hint =
+        if status == Status::Denied { format!(" (missing rule: {rule})") } else { String::new() };
+    Err(Error::new(status, format!("the server says: {said}{hint}")))
+}
+
+/// The id and the name of each connection in the reply to `CLIENT LIST`.
+pub(super) fn connections(list: &str) -> impl Iterator<Item = (&str, &str)> {
+    list.lines().filter_map(|line| {
+        let field = |key| line.split(' ').find_map(|field| field.strip_prefix(key));
+        field("id=").zip(field("name="))
+    })
+}

@@ -1,0 +1,102 @@
+//! Pings many locks at once, as an observer.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use uuid::Uuid;
+
+use crate::api::Holder;
+use crate::base::error::Result;
+use crate::protocol::{Asker, Audience, Count, Names, Ping, ReplyTo, State, wire};
+use crate::resp::{Answer, Commands, Dialogue, Frame};
+
+/// How many pings are sent before their replies are read. More would fill the server's buffers for the members.
+const AT_ONCE: usize = 250;
+
+/// The answers of the members on one lock channel. Waiters in the line are not asked.
+#[derive(Default)]
+pub(super) struct Answers {
+    /// The pongs as they came.
+    pub(super) pongs: Vec<Vec<u8>>,
+    /// How many members got the ping. `None` until the server has said it.
+    members: Option<u64>,
+}
+
+impl Answers {
+    /// How many members have not answered.
+    pub(super) fn silent(&self) -> u64 {
+        self.members.map_or(1, |members| members.saturating_sub(self.pongs.len() as u64))
+    }
+
+    /// The members that have answered, in the order of `pongs`.
+    pub(super) fn members(&self) -> impl Iterator<Item = (wire::Pong, Holder)> {
+        (0..).zip(&self.pongs).map(|(number, payload)| {
+            let pong = wire::read_pong(payload, number);
+            (pong.clone(), pong.into())
+        })
+    }
+
+    pub(super) fn holders(&self) -> impl Iterator<Item = (wire::Pong, Holder)> {
+        self.members().filter(|(_, member)| member.state == State::Held)
+    }
+}
+
+/// Pings each lock, and waits until all members have answered, or until none has for the time `patience`. Passes other
+/// frames to `other`.
+pub(super) fn survey(
+    dialogue: &mut Dialogue,
+    locks: &[&Names],
+    patience: Duration,
+    mut other: impl FnMut(Frame),
+) -> Result<Vec<Answers>> {
+    let reply_to = ReplyTo::Token(Uuid::now_v7().as_u128());
+    let ping = Ping { reply_to, asker: Asker::Observer, audience: Audience::All };
+    let mut answers: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
+    let mut places = HashMap::new();
+    let (mut sent, mut counted, mut complete) = (0, 0, 0);
+    let mut until = Instant::now();
+    while complete < locks.len() {
+        if counted == sent {
+            for names in locks[sent..].iter().take(AT_ONCE) {
+                let response = names.response_channel(&ping.reply_to);
+                let mut commands = Commands::of(names);
+                commands.open_response(response);
+                commands.ping(sent as u32, names.channel(), &wire::write_ping(names, &ping));
+                dialogue.send(commands);
+                places.insert(response.to_string().into_bytes(), sent);
+                sent += 1;
+            }
+        }
+        let frame = match counted < locks.len() {
+            true => Some(dialogue.next()?.ok_or_else(|| dialogue.silence())?),
+            false => dialogue.next_until(until)?,
+        };
+        let (at, pong, members) = match frame {
+            None => break,
+            Some(Frame::Message { channel, payload }) if places.contains_key(&channel) => {
+                (places[&channel], Some(payload), None)
+            }
+            // The receivers include pattern subscribers, and the members those that have come since.
+            Some(Frame::Answer(Answer::Pinged(at, Count::Beside { receivers, members }))) => {
+                counted += 1;
+                (at as usize, None, Some(receivers.min(members)))
+            }
+            Some(frame) => {
+                other(frame);
+                continue;
+            }
+        };
+        let one = &mut answers[at];
+        let was_complete = one.silent() == 0;
+        one.pongs.extend(pong);
+        one.members = members.or(one.members);
+        complete += usize::from(!was_complete && one.silent() == 0);
+        until = Instant::now() + patience;
+    }
+    for names in locks {
+        let mut commands = Commands::of(names);
+        commands.drop_response(names.response_channel(&ping.reply_to));
+        dialogue.send(commands);
+    }
+    Ok(answers)
+}

@@ -1,0 +1,42 @@
+//! What a connection does beside the protocol of its locks: it counts channels, and passes on requests for an eviction.
+
+use std::time::Instant;
+
+use super::request::Eviction;
+use super::session::{Counted, Session};
+use crate::protocol::{Name, Names, ReplyTo};
+use crate::resp::Commands;
+use crate::transport::Transport;
+
+impl<T: Transport> Session<T> {
+    /// Asks which of these channels have subscribers. In a cluster they have to be in the slot of `names`.
+    pub(crate) fn count(
+        &mut self,
+        names: &Names,
+        channels: &[String],
+        then: Counted,
+        now: Instant,
+    ) {
+        let Ok(stream) = &mut self.stream else { return };
+        let mut commands = Commands::of(names);
+        commands.which(&channels.iter().map(Name::from).collect::<Vec<_>>());
+        stream.queue(&mut commands, now, None);
+        self.counts.push_back(then);
+        self.write(now);
+    }
+
+    /// Tells the holders of a lock that somebody asks for their eviction, on this presence channel.
+    pub(super) fn asked_to_evict(&self, names: &Names, channel: &[u8]) {
+        let Some(state) = self.channels.get(names) else { return };
+        let presence = state.follower().map(|member| member.presence_channel().to_string());
+        let Some(presence) = presence.filter(|presence| presence.as_bytes() == channel) else {
+            return;
+        };
+        let holds: Vec<_> = state.holders().map(|request| request.observed_by()).collect();
+        if let (Some((first, _)), ReplyTo::Token(connection)) =
+            (holds.first().cloned(), names.reply_to(&presence))
+        {
+            first.asked_to_evict(Eviction { connection, holds });
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! Semaphores, lock sets, elections, the list and evictions in a cluster.
+
+use portalock::{LockOptions, Status};
+
+use crate::support::cluster::Cluster;
+use crate::support::cut_off::Topology;
+use crate::support::recipes::{allow_recipes, check_all, semaphore};
+use crate::{LONG, client, wait};
+
+#[test]
+fn recipes_keep_exclusion_for_the_documented_user() {
+    let cluster = Cluster::start();
+    let page = include_str!("../../docs/cluster.md");
+    let topology = Topology::new(cluster.url(), &cluster.nodes, &[]).with_user_of(page);
+    cluster.nodes.iter().for_each(allow_recipes);
+    check_all(topology.url());
+
+    let client = client(&cluster.url());
+    semaphore(&client, "a{tag}b", 2).acquire(wait(LONG)).unwrap();
+    let error = client.semaphore("a}b", 2, LockOptions::new()).unwrap_err();
+    assert!(error.status() == Status::Invalid && error.message().contains("hash tag"), "{error}");
+}

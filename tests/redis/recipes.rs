@@ -1,0 +1,272 @@
+//! Semaphores, lock sets, elections, the list and evictions. `tests/command/recipes.rs` has them with processes.
+
+mod faults;
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::channel;
+use std::task::{Context, Waker};
+use std::thread::{self, sleep};
+use std::time::Instant;
+
+use portalock::{EventKind, LockOptions, LossReason, Mode, Status, Term, Wait};
+
+use crate::support::locks::{census, watch};
+use crate::support::recipes::{GRACE, check_all, options, semaphore, set};
+use crate::support::{Server, SetAtEnd, wait_until};
+use crate::{LONG, client, failure, lock, lone_lock, ms, status, wait};
+
+#[test]
+fn recipes_keep_exclusion() {
+    let server = Server::start();
+    check_all(&server.url());
+}
+
+#[test]
+fn wrong_arguments_are_refused_with_their_cause() {
+    let client = client("memory://recipes");
+    let plain = LockOptions::new;
+    let names = |count| (0..count).map(|number| (format!("{number}"), Mode::Shared));
+    let shared = plain().mode(Mode::Shared).clone();
+    for (error, cause) in [
+        (failure(client.semaphore("a", 0, plain())), "not 0"),
+        (failure(client.semaphore("a", 257, plain())), "not 257"),
+        (failure(client.semaphore("", 1, plain())), "empty"),
+        (failure(client.semaphore(&"a".repeat(1020), 1, plain())), "-permits-1 behind"),
+        (failure(client.semaphore("a", 1, shared.clone())), "shared"),
+        (failure(semaphore(&client, "a", 1).try_acquire_shared()), "shared"),
+        (failure(client.lock_set(names(0), plain())), "at least one"),
+        (failure(client.lock_set(names(257), plain())), "at most 256"),
+        (failure(client.lock_set(names(1), shared.clone())), "mode"),
+        (failure(client.campaign("a", shared, Wait::Forever, |_| {})), "shared"),
+        (failure(client.list("", LONG)), "empty"),
+        (failure(client.evict("", LONG)), "empty"),
+        (failure(client.watch_leader("")), "empty"),
+    ] {
+        assert!(error.status() == Status::Invalid && error.message().contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn waiters_of_a_semaphore_are_served_in_order() {
+    let server = Server::start();
+    let permit = || semaphore(&client(&server.url()), "gpu", 2);
+    let (holders, (served, order)) = ([permit(), permit()], channel());
+    holders.iter().for_each(|holder| holder.acquire(Wait::For(LONG)).unwrap());
+    thread::scope(|scope| {
+        for number in 0..10 {
+            let (permit, served) = (permit(), served.clone());
+            scope.spawn(move || {
+                let hold = permit.hold(Wait::For(LONG)).unwrap();
+                served.send((number, hold.slot())).unwrap();
+            });
+            assert!(wait_until(LONG, || server.members("gpu") == number + 1));
+            sleep(ms(30));
+        }
+        holders[1].release().unwrap();
+    });
+    assert!(order.try_iter().eq((0..10).map(|number| (number, Some(1)))));
+}
+
+#[test]
+fn simultaneous_single_attempts_get_all_permits_and_keep_exclusion() {
+    let server = Server::start();
+    let permits: Vec<_> = (0..6).map(|_| semaphore(&client(&server.url()), "gpu", 4)).collect();
+    thread::scope(|scope| {
+        for permit in &permits {
+            scope.spawn(|| {
+                permit.try_acquire().map_err(|error| assert_eq!(error.status(), Status::Locked))
+            });
+        }
+    });
+    let mut slots: Vec<_> = permits.iter().filter_map(portalock::Lock::slot).collect();
+    slots.sort_unstable();
+    assert_eq!(slots, [0, 1, 2, 3]);
+}
+
+#[test]
+fn the_largest_semaphore_and_the_largest_set_work() {
+    let server = Server::start();
+    let own = crate::sharing_client(&server.url());
+    let names: Vec<_> = (0..256).map(|slot| format!("gpu-permit-{slot}")).collect();
+    let most = set(&own, &names[..255].iter().map(String::as_str).collect::<Vec<_>>());
+    most.acquire(Wait::For(LONG)).unwrap();
+    let [last, late] = [(); 2].map(|()| semaphore(&client(&server.url()), "gpu", 256));
+    last.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!((last.slot(), status(late.try_acquire())), (Some(255), Status::Locked));
+    most.release().unwrap();
+    last.release().unwrap();
+    set(&own, &names.iter().map(String::as_str).collect::<Vec<_>>())
+        .acquire(Wait::For(LONG))
+        .unwrap();
+}
+
+#[test]
+fn an_acquire_that_ends_without_a_grant_leaves_nothing_behind() {
+    let server = Server::start();
+    let (own, other) = (client(&server.url()), client(&server.url()));
+    let in_use = || -> Vec<_> {
+        other.list("*", LONG).unwrap().into_iter().map(|lock| (lock.name, lock.waiters)).collect()
+    };
+    for (holder, waiter) in [
+        (lock(&other, "b"), set(&own, &["b", "a", "c"])),
+        (semaphore(&other, "gpu", 1), semaphore(&own, "gpu", 1)),
+    ] {
+        holder.acquire(Wait::For(LONG)).unwrap();
+        let is_waiting = || in_use().iter().any(|(_, waiters)| *waiters > 0);
+        let is_alone = || own.stats().unwrap().held == 0 && !is_waiting();
+        assert_eq!(status(waiter.try_acquire()), Status::Locked);
+        assert_eq!(status(waiter.acquire(wait(100))), Status::Timeout);
+        assert!(wait_until(LONG, is_alone));
+        thread::scope(|scope| {
+            let cancelled = scope.spawn(|| status(waiter.acquire(Wait::Forever)));
+            assert!(wait_until(LONG, is_waiting));
+            assert_eq!(status(waiter.try_acquire()), Status::Active);
+            waiter.cancel();
+            assert_eq!(cancelled.join().unwrap(), Status::Cancelled);
+        });
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(pin!(waiter.hold_async(Wait::Forever)).poll(&mut context).is_pending());
+        assert!(wait_until(LONG, is_alone));
+        assert_eq!(status(waiter.release()), Status::NotHeld);
+
+        own.event_descriptor().unwrap();
+        waiter.start_acquire(None, Wait::Forever, None).unwrap();
+        holder.release().unwrap();
+        let event = own.next_event(Some(LONG)).unwrap().unwrap();
+        assert!(matches!(event.kind, EventKind::Acquired(Ok(()))) && event.name == waiter.name());
+        waiter.verify(LONG).unwrap();
+        assert!(waiter.certain_for().is_some());
+        drop(waiter);
+        assert!(wait_until(LONG, || in_use().is_empty()), "{:?}", in_use());
+    }
+}
+
+#[test]
+fn a_repeated_name_has_the_stronger_mode() {
+    let server = Server::start();
+    let modes =
+        [("a", Mode::Shared), ("a", Mode::Exclusive), ("b", Mode::Shared), ("a", Mode::Shared)];
+    let set = client(&server.url()).lock_set(modes, LockOptions::new()).unwrap();
+    set.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(status(lone_lock(&server.url(), "a").try_acquire_shared()), Status::Locked);
+    lone_lock(&server.url(), "b").try_acquire_shared().unwrap();
+}
+
+/// One of the two locks is always in use.
+#[test]
+fn a_set_does_not_starve() {
+    let server = Server::start();
+    let (own, is_over, holds) =
+        (client(&server.url()), AtomicBool::new(false), AtomicUsize::new(0));
+    thread::scope(|scope| {
+        let _end = SetAtEnd(&is_over);
+        for name in ["a", "a", "b", "b"] {
+            let (lock, is_over, holds) = (lock(&own, name), &is_over, &holds);
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    let _hold = lock.hold(Wait::For(LONG)).unwrap();
+                    holds.fetch_add(1, Ordering::Relaxed);
+                    sleep(ms(50));
+                }
+            });
+        }
+        assert!(wait_until(LONG, || holds.load(Ordering::Relaxed) > 4));
+        let (both, before) = (set(&own, &["b", "a"]), holds.load(Ordering::Relaxed));
+        both.acquire(Wait::For(LONG)).unwrap();
+        let passed = holds.load(Ordering::Relaxed) - before;
+        assert!(passed <= 12, "{passed} holds came first");
+    });
+}
+
+#[test]
+fn the_loss_of_one_lock_ends_the_set_and_keeps_exclusion_for_the_grace() {
+    let server = Server::start();
+    let both = set(&client(&server.url()), &["a", "b"]);
+    let losses = watch(&both);
+    let hold = both.hold(Wait::For(LONG)).unwrap();
+    let member = server.member("b").unwrap();
+    let killed = Instant::now();
+    assert!(server.kill_client(&member));
+    lone_lock(&server.url(), "a").acquire(Wait::For(LONG)).unwrap();
+    assert!(killed.elapsed() >= GRACE && !both.is_held());
+    assert_eq!(losses.try_recv().unwrap().1.reason, LossReason::Disconnected);
+    assert_eq!(status(both.check()), Status::Lost);
+
+    both.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!((status(hold.check()), status(hold.release())), (Status::Lost, Status::Lost));
+    both.release().unwrap();
+    assert!(losses.try_recv().is_err(), "a second loss");
+}
+
+#[test]
+fn a_set_begins_again_if_it_loses_a_lock_while_it_waits() {
+    let server = Server::start();
+    let (holder, both) = (lone_lock(&server.url(), "b"), set(&client(&server.url()), &["a", "b"]));
+    holder.acquire(Wait::For(LONG)).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| both.acquire(Wait::For(LONG)).unwrap());
+        assert!(wait_until(LONG, || server.members("b") == 2));
+        let first = server.member("a").unwrap();
+        assert!(server.kill_client(&first));
+        assert!(wait_until(LONG, || server.member("a").is_some()));
+        holder.release().unwrap();
+    });
+    both.verify(LONG).unwrap();
+    assert_eq!([census(&server.url(), "a"), census(&server.url(), "b")], [(1, 0); 2]);
+}
+
+#[test]
+fn a_lock_stays_taken_for_its_least_hold_unless_it_is_evicted() {
+    let server = Server::start();
+    let (own, other) = (client(&server.url()), client(&server.url()));
+    let at_least = |span| options("cron").hold_at_least(span).unwrap().clone();
+    for (first, second) in [
+        (own.lock("a", at_least(ms(400))), other.lock("a", options("late"))),
+        (own.semaphore("b", 1, at_least(ms(400))), other.semaphore("b", 1, options("late"))),
+    ] {
+        let (first, second, begun) = (first.unwrap(), second.unwrap(), Instant::now());
+        first.try_acquire().unwrap();
+        first.release().unwrap();
+        assert_eq!(status(first.release()), Status::NotHeld);
+        drop(first);
+        second.acquire(Wait::For(LONG)).unwrap();
+        assert!(begun.elapsed() >= ms(400));
+    }
+    own.lock("c", at_least(LONG * 10)).unwrap().try_acquire().unwrap();
+    assert_eq!(status(lock(&other, "c").try_acquire()), Status::Locked);
+    assert_eq!(other.evict("c", LONG).unwrap().holders.len(), 1);
+    lock(&other, "c").acquire(Wait::For(LONG)).unwrap();
+}
+
+#[test]
+fn a_campaign_ends_with_its_timeout_and_a_watch_with_its_close() {
+    let server = Server::start();
+    let (own, (sender, terms)) = (client(&server.url()), channel());
+    let holder = lock(&own, "leader");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    let tell = move |term: &Term| sender.send(term.clone()).unwrap();
+    let _election = own.campaign("leader", LockOptions::new(), wait(50), tell).unwrap();
+    assert!(
+        matches!(terms.recv_timeout(LONG), Ok(Term::Failed(error)) if error.status() == Status::Timeout)
+    );
+
+    let watch = own.watch_leader("leader").unwrap();
+    assert_eq!(watch.next(Some(LONG)).unwrap().map(|leader| leader.id), holder.holder_id());
+    assert_eq!(status(watch.next(Some(ms(600)))), Status::Timeout);
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| status(watch.next(None)));
+        watch.close();
+        assert_eq!(waiting.join().unwrap(), Status::Cancelled);
+    });
+}
+
+#[test]
+fn the_list_stays_within_the_prefix() {
+    let server = Server::start();
+    let prefixed = portalock::ClientOptions::new().prefix("st*ge:").unwrap().clone();
+    let inside = portalock::Client::new(&server.url(), prefixed).unwrap();
+    let locks = [lock(&inside, "a b"), lone_lock(&server.url(), "stage:c")];
+    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    assert!(inside.list("*", LONG).unwrap().iter().map(|lock| &lock.name).eq(["a b"]));
+}

@@ -1,0 +1,190 @@
+//! What semaphores, lock sets, elections, the list and evictions promise in every topology.
+
+use std::sync::Mutex;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use portalock::{
+    Client, Election, LeaderWatch, Lock, LockOptions, LossReason, Mode, Status, Term, Wait,
+};
+
+use super::locks::{client, lock, sharing_client, watch};
+use super::{Server, wait_until};
+
+const LONG: Duration = Duration::from_secs(30);
+pub const GRACE: Duration = Duration::from_millis(300);
+
+pub fn options(label: &str) -> LockOptions {
+    LockOptions::new().label(label).unwrap().grace(GRACE).unwrap().fencing(true).clone()
+}
+
+pub fn semaphore(client: &Client, name: &str, permits: u32) -> Lock {
+    client.semaphore(name, permits, options("permit")).unwrap()
+}
+
+/// A set whose locks are all exclusive.
+pub fn set(client: &Client, names: &[&str]) -> Lock {
+    client.lock_set(names.iter().map(|name| (name, Mode::Exclusive)), options("set")).unwrap()
+}
+
+pub fn candidate(client: &Client, name: &str, label: &str) -> (Election, Receiver<Term>) {
+    let (sender, terms) = channel();
+    let tell = move |term: &Term| drop(sender.send(term.clone()));
+    (client.campaign(name, options(label), Wait::Forever, tell).unwrap(), terms)
+}
+
+/// Waits until the watch shows the leader with this label. It may show nobody before.
+pub fn await_leader(watch: &LeaderWatch, label: &str) {
+    let leader = std::iter::repeat_with(|| watch.next(Some(LONG)).unwrap()).flatten().next();
+    assert_eq!(leader.unwrap().label.as_deref(), Some(label));
+}
+
+/// Gives the documented user the further rules of the page about recipes.
+pub fn allow_recipes(server: &Server) {
+    let mut page = include_str!("../../docs/recipes.md").lines();
+    let rule = page.find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
+    server.run::<()>(&rule.split(' ').collect::<Vec<_>>());
+}
+
+/// Counts who holds what, and fails at a second holder.
+#[derive(Default)]
+pub struct Judge(Mutex<(Vec<String>, usize)>);
+
+impl Judge {
+    pub fn hold(&self, things: &[String], span: Duration) {
+        let mut book = self.0.lock().unwrap();
+        assert!(things.iter().all(|thing| !book.0.contains(thing)), "two holders of {things:?}");
+        book.0.extend_from_slice(things);
+        book.1 = book.1.max(book.0.len());
+        drop(book);
+        sleep(span);
+        self.0.lock().unwrap().0.retain(|thing| !things.contains(thing));
+    }
+
+    pub fn most_at_once(&self) -> usize {
+        self.0.lock().unwrap().1
+    }
+}
+
+/// All names begin with `jobs`. A cluster has them at several masters.
+pub fn check_all(url: &str) {
+    check_semaphore(url);
+    check_sets(url);
+    check_election(url);
+    check_list(url);
+    check_eviction(url);
+}
+
+fn check_semaphore(url: &str) {
+    let (judge, sharing) = (Judge::default(), client(url));
+    thread::scope(|scope| {
+        for number in 0..10 {
+            let own = if number < 4 { sharing.clone() } else { client(url) };
+            let (permit, judge) = (semaphore(&own, "jobs-gpu", 3), &judge);
+            scope.spawn(move || {
+                for _ in 0..4 {
+                    let hold = permit.hold(Wait::For(LONG)).unwrap();
+                    assert!(hold.slot().unwrap() < 3 && hold.fencing_token().is_some());
+                    judge.hold(&[hold.slot().unwrap().to_string()], Duration::from_millis(60));
+                    hold.release_wait(LONG).unwrap();
+                }
+            });
+        }
+    });
+    assert_eq!(judge.most_at_once(), 3);
+    let (three, two) = (semaphore(&sharing, "jobs-gpu", 3), semaphore(&client(url), "jobs-gpu", 2));
+    three.acquire(Wait::For(LONG)).unwrap();
+    let error = two.acquire(Wait::For(LONG)).unwrap_err();
+    assert_eq!(error.status(), Status::Invalid);
+    assert!(error.message().contains("3 permits") && error.message().contains("2 here"), "{error}");
+    three.release_wait(LONG).unwrap();
+    two.acquire(Wait::For(LONG)).unwrap();
+    two.release_wait(LONG).unwrap();
+}
+
+fn check_sets(url: &str) {
+    let (judge, [a, b, c]) = (Judge::default(), ["jobs-a", "jobs-b", "jobs-c"]);
+    thread::scope(|scope| {
+        for names in [vec![a, b], vec![b, a], vec![c, b], vec![c, a], vec![c, b, a], vec![b]] {
+            let (set, judge) = (set(&client(url), &names), &judge);
+            scope.spawn(move || {
+                for _ in 0..10 {
+                    set.acquire(Wait::For(LONG)).unwrap();
+                    let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
+                    assert!(names.iter().all(|name| set.fencing_token_of(name).is_some()));
+                    judge.hold(&names, Duration::from_millis(2));
+                    set.release_wait(LONG).unwrap();
+                }
+            });
+        }
+    });
+    assert_eq!(judge.most_at_once(), 3);
+}
+
+fn check_election(url: &str) {
+    let (operator, name) = (client(url), "jobs-leader");
+    let watch = operator.watch_leader(name).unwrap();
+    assert_eq!(watch.next(Some(LONG)).unwrap(), None);
+    let (first, first_terms) = candidate(&client(url), name, "first");
+    let Ok(Term::Began { token }) = first_terms.recv_timeout(LONG) else { panic!("no term") };
+    let (second, second_terms) = candidate(&client(url), name, "second");
+    await_leader(&watch, "first");
+    assert!(wait_until(LONG, || operator.holders(name, LONG).unwrap().len() == 2));
+
+    operator.evict(name, LONG).unwrap();
+    assert!(matches!(first_terms.recv_timeout(LONG), Ok(Term::Lost(_))));
+    assert!(
+        matches!(second_terms.recv_timeout(LONG), Ok(Term::Began { token: next }) if next > token)
+    );
+    assert!(second.is_leader() && !first.is_leader());
+    await_leader(&watch, "second");
+
+    second.resign();
+    assert!(matches!(second_terms.try_recv(), Ok(Term::Resigned)));
+    assert!(matches!(first_terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+    await_leader(&watch, "first");
+    drop(first);
+    assert_eq!(watch.next(Some(LONG)).unwrap(), None);
+}
+
+fn check_list(url: &str) {
+    let (own, names) = (sharing_client(url), (10..22).map(|number| format!("jobs:{number}")));
+    let held: Vec<_> = names.clone().map(|name| own.lock(&name, options("one")).unwrap()).collect();
+    held.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    let waiters: Vec<_> = (0..8).map(|_| lock(&client(url), "jobs:11")).collect();
+    for waiter in &waiters {
+        waiter.start_acquire(None, Wait::Forever, Some(Box::new(|_| {}))).unwrap();
+    }
+    let list = |pattern| client(url).list(pattern, LONG).unwrap();
+    assert!(wait_until(LONG, || list("jobs:1[1]")[0].waiters == 8), "{:?}", list("*"));
+    let all = list("jobs:*");
+    assert!(all.iter().map(|lock| lock.name.clone()).eq(names), "{all:?}");
+    for lock in all {
+        let [holder] = &lock.holders[..] else { panic!("{lock:?}") };
+        assert!(holder.label.as_deref() == Some("one") && holder.since_ms.is_some(), "{lock:?}");
+        assert!(lock.silent == 0 && (lock.waiters == 0 || lock.name == "jobs:11"), "{lock:?}");
+    }
+}
+
+/// Two readers hold by one membership, on a connection with another lock.
+fn check_eviction(url: &str) {
+    let (own, operator) = (sharing_client(url), client(url));
+    let [one, two, other] =
+        ["jobs{1}", "jobs{1}", "jobs{1}b"].map(|name| own.lock(name, options("hangs")).unwrap());
+    let losses = [&one, &two].map(watch);
+    [&one, &two, &other]
+        .iter()
+        .for_each(|lock| lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap());
+    let asked = Instant::now();
+    let evicted = operator.evict("jobs{1}", LONG).unwrap();
+    assert_eq!(evicted.holders[0].label.as_deref(), Some("hangs"));
+    assert!(!one.is_held() && !two.is_held());
+    assert_eq!(one.release().unwrap_err().status(), Status::Lost);
+    let next = lock(&operator, "jobs{1}");
+    next.acquire(Wait::For(LONG)).unwrap();
+    assert!(asked.elapsed() >= GRACE);
+    assert!(losses.iter().all(|losses| losses.try_recv().unwrap().1.reason == LossReason::Evicted));
+    other.verify(LONG).unwrap();
+    assert!(operator.evict("jobs-free", LONG).unwrap().holders.is_empty());
+}
