@@ -302,6 +302,11 @@ typedef struct pl_holder {
    * -1 if it announces no time.
    */
   int64_t reap_after_ms;
+  /**
+   * Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
+   * until it returns, or until the reservation expires.
+   */
+  bool away;
 } pl_holder;
 
 /**
@@ -567,6 +572,11 @@ typedef int32_t pl_stat;
 #define PL_STAT_WAIT_MAX_US 15
 
 /**
+ * How often a holder with the option `reconnect` has kept its lock on a new connection.
+ */
+#define PL_STAT_RETURNS 16
+
+/**
  * Success.
  */
 #define PL_OK 0
@@ -746,6 +756,11 @@ typedef int32_t pl_stat;
  * An operator has evicted the holder. No other client gets the lock before the grace is over.
  */
 #define PL_LOSS_EVICTED 7
+
+/**
+ * The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
+ */
+#define PL_LOSS_UNRESERVED 8
 
 
 
@@ -1881,6 +1896,46 @@ pl_status pl_lock_options_set_health_check_interval(struct pl_lock_options *opti
 pl_status pl_lock_options_set_fencing(struct pl_lock_options *options,
                                       bool yes,
                                       struct pl_error **error);
+
+/**
+ * Sets whether a fencing token is at least the server's time in microseconds. This turns fencing on. Tokens
+ * then rise even if the server loses the counter, but they need more than 32 bits.
+ *
+ * @param options  the options
+ * @param yes      the default is `false`
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_fencing_clock(struct pl_lock_options *options,
+                                            bool yes,
+                                            struct pl_error **error);
+
+/**
+ * Sets how long the server keeps the fencing counter after the latest token. All members of the lock need
+ * `fencing_clock`; without it `pl_lock_new` returns `PL_INVALID`.
+ *
+ * @param options  the options
+ * @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for ever. The default is 0
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_fencing_expiry(struct pl_lock_options *options,
+                                             int64_t ms,
+                                             struct pl_error **error);
+
+/**
+ * Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the
+ * lock if it reaches a master within the session timeout: after a reset, a restart or a failover. In return,
+ * the next holder has to wait for the reservation after a crash, and after the start of a server.
+ *
+ * @param options  the options
+ * @param yes      the default is `false`
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_reconnect(struct pl_lock_options *options,
+                                        bool yes,
+                                        struct pl_error **error);
 
 /**
  * Sets whether an acquire returns `PL_LOCKED` as soon as it sees another holder or waiter, whatever its

@@ -409,6 +409,8 @@ enum class loss_reason : pl_loss_reason {
     demoted = PL_LOSS_DEMOTED,
     /// An operator has evicted the holder. No other client gets the lock before the grace is over.
     evicted = PL_LOSS_EVICTED,
+    /// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
+    unreserved = PL_LOSS_UNRESERVED,
 };
 
 /// The loss of a held lock, for a callback. `message` lives until the callback returns.
@@ -689,6 +691,31 @@ public:
     lock_options &fencing(bool yes = true) noexcept
     {
         set(pl_lock_options_set_fencing, yes);
+        return *this;
+    }
+
+    /// Sets whether a fencing token is at least the server's time in microseconds. This turns fencing on. The
+    /// default is no. See pl_lock_options_set_fencing_clock.
+    lock_options &fencing_clock(bool yes = true) noexcept
+    {
+        set(pl_lock_options_set_fencing_clock, yes);
+        return *this;
+    }
+
+    /// Sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or zero for
+    /// ever. The default is zero. It needs fencing_clock().
+    template <class Rep, class Period>
+    lock_options &fencing_expiry(std::chrono::duration<Rep, Period> span) noexcept
+    {
+        set_span(pl_lock_options_set_fencing_expiry, span);
+        return *this;
+    }
+
+    /// Sets whether a hold outlives its connection: a reset, a restart or a failover. The default is no. See
+    /// pl_lock_options_set_reconnect.
+    lock_options &reconnect(bool yes = true) noexcept
+    {
+        set(pl_lock_options_set_reconnect, yes);
         return *this;
     }
 
@@ -1562,6 +1589,11 @@ public:
     {
         return detail::span_if_any(raw_->reap_after_ms);
     }
+    /// Returns whether it is a holder with the option `reconnect` that does not answer, and may return.
+    bool away() const noexcept
+    {
+        return raw_->away;
+    }
 
 private:
     const pl_holder *raw_;
@@ -1792,6 +1824,8 @@ enum class stat : pl_stat {
     wait_sum_us = PL_STAT_WAIT_SUM_US,
     /// The longest wait, in microseconds. A gauge.
     wait_max_us = PL_STAT_WAIT_MAX_US,
+    /// How often a holder with the option `reconnect` has kept its lock on a new connection.
+    returns = PL_STAT_RETURNS,
 };
 
 /// Returns the name of a statistic, such as "hand_overs"; empty if the library does not know it.

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 
 pub use crate::acquire::{ExpectedLine, Next, RetryPolicy, worth_another};
 use crate::base::error::{Error, Result, Status};
+use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
-pub use crate::memory::MemoryConnection;
+pub use crate::memory::{Master, MemoryConnection, Reservations};
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{Contender, Names, Phase, SharedConnectionId, Stop, Terms};
+use crate::protocol::{Contender, Entry, Names, Phase, SharedConnectionId, Stop, Terms, Tokens};
 use crate::session::{self, Ask, AttemptId, Membership, RequestObserver};
-pub use crate::session::{RequestEvent, Stopped};
+pub use crate::session::{Comeback, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
 
@@ -40,6 +41,7 @@ pub struct Session<P> {
     recorder: Arc<Recorder>,
     /// The names of the lock of each attempt.
     names: HashMap<u64, Arc<Names>>,
+    next_entry: Option<(Entry, Option<Comeback>)>,
 }
 
 impl<P: Transport> Session<P> {
@@ -57,7 +59,7 @@ impl<P: Transport> Session<P> {
         let server = Target::parse(url, &ClientOptions::new())?.single();
         let server = server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
         let inner = session::Session::new(pipes, &Arc::new(server), answer_timeout, now);
-        Ok(Self { inner, recorder: Arc::default(), names: HashMap::new() })
+        Ok(Self { inner, recorder: Arc::default(), names: HashMap::new(), next_entry: None })
     }
 
     /// Turns this into a shared connection.
@@ -70,6 +72,33 @@ impl<P: Transport> Session<P> {
     #[must_use]
     pub fn checked_at(self, phase: u16) -> Self {
         Self { inner: self.inner.checked_at(phase), ..self }
+    }
+
+    /// Gives the next attempt a reservation. With `comeback` it is that of a holder that returns.
+    pub fn reserve_next(&mut self, entry: Entry, comeback: Option<Comeback>) {
+        self.next_entry = Some((entry, comeback));
+    }
+
+    /// Sets the clock of the deadlines, which all sessions of a machine share.
+    pub fn note_uptime(&mut self, now: Instant, uptime: Duration) {
+        self.inner.note_uptime(now, uptime);
+    }
+
+    /// Ends a hold that is lost, or a return that is not wanted any more.
+    pub fn desert(&mut self, attempt: u64, now: Instant) {
+        if let Some(names) = self.names.get(&attempt) {
+            self.inner.desert(names, AttemptId(attempt), now);
+        }
+    }
+
+    /// Closes the sockets of a connection that has ended.
+    pub fn stop_lingering(&mut self) {
+        self.inner.stop_lingering();
+    }
+
+    /// Ends the connection, as the client does when the sentinels do not vouch for its server.
+    pub fn distrust(&mut self) {
+        self.inner.abort(LossReason::Demoted, &Error::new(Status::Disconnected, "another master"));
     }
 
     /// Adds an attempt, which joins the lock channel. Returns after how much silence the system may close the
@@ -90,7 +119,11 @@ impl<P: Transport> Session<P> {
         let (attempt, observer) = (AttemptId(attempt), self.recorder.clone());
         let membership = Membership::new(contender, terms, names, observer, attempt, now);
         let limit = membership.silence_limit();
-        let membership = Box::new(if fencing { membership.fenced() } else { membership });
+        let membership = if fencing { membership.fenced(Tokens::Counted) } else { membership };
+        let membership = Box::new(match self.next_entry.take() {
+            Some((entry, comeback)) => membership.reserving(entry, comeback),
+            None => membership,
+        });
         self.inner.add(membership, now, || now).map(|()| limit)
     }
 

@@ -127,6 +127,9 @@ type Holder struct {
 	// ReapAfter is how long it may be silent before a waiter reaps it: its session timeout plus its grace. It is
 	// zero if the member announces no time.
 	ReapAfter time.Duration
+	// Away is true for a holder with [WithReconnect] that does not answer. Its reservation keeps the lock until it
+	// returns, or until the reservation expires.
+	Away bool
 }
 
 // askAbout is ask for a function of the client that takes a text and a timeout.
@@ -187,5 +190,6 @@ func holderOf(raw *C.pl_holder) Holder {
 		holder.Since = time.UnixMilli(int64(raw.since_ms))
 	}
 	holder.ReapAfter, _ = duration(raw.reap_after_ms)
+	holder.Away = bool(raw.away)
 	return holder
 }

@@ -212,6 +212,31 @@ func WithFencing() MutexOption {
 	}}
 }
 
+// WithFencingClock is like [WithFencing], and makes each token at least the server's time in microseconds. Tokens
+// then rise even if the server loses the counter, but they need more than 32 bits.
+func WithFencingClock() MutexOption {
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		return C.pl_lock_options_set_fencing_clock(s.raw, true, e)
+	}}
+}
+
+// WithFencingExpiry sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or
+// 0 for ever. The default is 0. All members of the lock need [WithFencingClock].
+func WithFencingExpiry(d time.Duration) MutexOption {
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		return C.pl_lock_options_set_fencing_expiry(s.raw, milliseconds(d), e)
+	}}
+}
+
+// WithReconnect lets a hold outlive its connection. The holder has a reservation on the server, and keeps the lock
+// if it reaches a master within the session timeout: after a reset, a restart or a failover. In return, the next
+// holder has to wait for the reservation after a crash, and after the start of a server.
+func WithReconnect() MutexOption {
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		return C.pl_lock_options_set_reconnect(s.raw, true, e)
+	}}
+}
+
 // WithFailWhenLocked makes Lock and RLock fail with [ErrLocked] as soon as they see another holder or waiter.
 // After trouble with the server they still try again, until the time of [WithTimeout] is up or the context
 // ends.

@@ -20,6 +20,8 @@ type Stats struct {
 	HandOvers uint64
 	// Losses counts held locks that were lost.
 	Losses uint64
+	// Returns counts how often a holder with [WithReconnect] has kept its lock on a new connection.
+	Returns uint64
 	// Reaps counts connections of silent members that this client has ended.
 	Reaps uint64
 	// HealthChecks counts health checks that were sent.
@@ -76,6 +78,7 @@ func (c *Client) Stats() (Stats, error) {
 		Losses: value(C.PL_STAT_LOSSES), Reaps: value(C.PL_STAT_REAPS),
 		HealthChecks: value(C.PL_STAT_HEALTH_CHECKS), Connections: value(C.PL_STAT_CONNECTIONS),
 		Held: value(C.PL_STAT_HELD), Waiting: value(C.PL_STAT_WAITING), Waits: waitTimes(raw),
+		Returns: value(C.PL_STAT_RETURNS),
 	}, nil
 }
 

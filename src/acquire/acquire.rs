@@ -13,12 +13,14 @@ use super::hold_id::HoldId;
 use super::lock_core::{LockCore, Or, Watcher};
 use super::lock_state::{Acquiring, LockState};
 use super::process_holds::describe_holder;
+use super::reconnecting::Reconnecting;
 use super::retry::{Next, RetryPolicy, is_passing, worth_another};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::Wait;
 use crate::keepalive::{Connection, LoginRetry, Service, Waiter, Waker};
-use crate::protocol::{Contender, HolderId, Mode, Names, Stop, Timing};
-use crate::session::{AttemptId, Membership, Stopped};
+use crate::protocol::{Contender, HolderId, Mode, Names, Stop, Terms, Timing, Tokens};
+
+use crate::session::{AttemptId, Membership, RequestObserver, Stopped, Usage};
 use crate::transport::Address;
 
 /// How long the calling thread serves its own connection, if the keep-alive thread takes over after that.
@@ -251,6 +253,14 @@ impl Acquire {
             return Next::Retry(Instant::now());
         }
         self.core.pool.distrust();
+        let deferred =
+            self.core.inner().acquiring(self.attempt).and_then(|own| own.deferred_until());
+        if let Some(until) = deferred.filter(|_| failure.error.status() == Status::Server)
+            && let Some(next) = self.policy.defer(&failure.error, until)
+        {
+            self.report(&failure.error);
+            return next;
+        }
         let next = self.policy.failed(failure.error.clone(), failure.at_once, Instant::now());
         let is_waiter =
             self.core.inner().acquiring(self.attempt).is_some_and(|own| own.wait().is_some());
@@ -312,15 +322,22 @@ impl Acquire {
     ) -> std::result::Result<Step, Failure> {
         self.policy.begin(now);
         self.core.inner().begin_attempt(self.attempt, self.holder);
-        if let Some(step) = self.join_open(caller) {
+        let is_prepared = !self.core.options.reconnect || self.core.pool.target().knows_overlap();
+        if is_prepared && let Some(step) = self.join_open(caller) {
             return Ok(step);
         }
         let (pool, slot) = (&self.core.pool, self.core.names.slot());
-        if let Some(addresses) = pool.target().ready_addresses(slot) {
+        if is_prepared && let Some(addresses) = pool.target().ready_addresses(slot) {
             return self.join_new(addresses, caller);
         }
         let core = self.core.clone();
         let looked_up = pool.look_up(slot, move |found| {
+            let found = match found {
+                Ok(found) if !is_prepared => {
+                    core.pool.target().learn_overlap(&found).map(|()| found)
+                }
+                found => found,
+            };
             let mut inner = core.inner();
             if let LockState::Acquiring(acquiring) = &mut inner.state {
                 acquiring.found = Some(Box::new(found));
@@ -346,11 +363,8 @@ impl Acquire {
     /// Joins on an open connection to the server, if there is one.
     fn join_open(&self, caller: Caller) -> Option<Step> {
         let membership = |connection: &_| self.membership(connection);
-        let connection = self.core.pool.join_open(
-            self.core.names.slot(),
-            self.core.options.terms(),
-            membership,
-        )?;
+        let connection =
+            self.core.pool.join_open(self.core.names.slot(), self.connection_kind(), membership)?;
         Some(self.joined(connection, true, caller))
     }
 
@@ -379,7 +393,7 @@ impl Acquire {
         let limit = if others { BRIEF } else { pool.connect_timeout() };
         let at_once = others || self.hops > 0;
         self.hops = self.hops.saturating_sub(1);
-        match pool.join_new(&addresses[0], limit, self.core.options.terms(), |connection| {
+        match pool.join_new(&addresses[0], limit, self.connection_kind(), |connection| {
             self.membership(connection)
         }) {
             Ok(connection) => Ok(self.joined(connection, at_once, caller)),
@@ -388,6 +402,11 @@ impl Acquire {
                 Err(Failure { error, at_once })
             }
         }
+    }
+
+    fn connection_kind(&self) -> (Terms, Usage) {
+        let options = &self.core.options;
+        (options.terms(), if options.reconnect { Usage::Reserving } else { Usage::Plain })
     }
 
     /// Serves the connection on which the attempt joins.
@@ -410,14 +429,7 @@ impl Acquire {
     fn membership(&self, connection: &Arc<Connection>) -> Box<Membership> {
         let (core, options) = (&self.core, &self.core.options);
         core.joins_on(connection);
-        let timing = Timing {
-            count_every: COUNT_EVERY,
-            ask_again: ASK_AGAIN.min(options.unavailable_timeout),
-            unavailable: options.unavailable_timeout,
-            check_interval: options.check_interval,
-            channel_waiters: CHANNEL_WAITERS,
-            non_blocking: self.policy.is_impatient(),
-        };
+        let timing = core.timing(self.policy.is_impatient());
         let now = Instant::now();
         let left = |deadline: Instant| deadline.saturating_duration_since(now);
         let contender = Contender::new(self.holder, self.mode, timing)
@@ -425,20 +437,34 @@ impl Acquire {
             .until(self.policy.deadline().map(left));
         let contender = self.line.prepare(contender);
         let contender = if self.expects_turn { contender.expecting_turn() } else { contender };
-        let membership = Membership::new(
-            contender,
-            options.terms(),
-            core.names.clone(),
-            core.clone(),
-            self.attempt,
-            now,
-        );
-        Box::new(if options.fencing { membership.fenced() } else { membership })
+        let new = |observer: Arc<dyn RequestObserver>| {
+            Membership::new(
+                contender,
+                options.terms(),
+                core.names.clone(),
+                observer,
+                self.attempt,
+                now,
+            )
+        };
+        let membership = match options.reconnect {
+            false => new(core.clone()),
+            true => {
+                let hold = Arc::new(Reconnecting::new(core, (self.holder, self.mode), connection));
+                new(hold.clone()).reserving(hold.entry.clone(), None)
+            }
+        };
+        Box::new(match (options.fencing_clock, options.fencing) {
+            (true, _) => membership.fenced(Tokens::Timed { expiry: options.fencing_expiry }),
+            (false, true) => membership.fenced(Tokens::Counted),
+            (false, false) => membership,
+        })
     }
 
-    /// Whether other members come first, and the acquire does not want to wait.
+    /// Whether the attempt has to wait, and the acquire does not want to.
     fn is_queued(&self, acquiring: &Acquiring) -> bool {
-        self.policy.is_impatient() && acquiring.ahead().is_some()
+        self.policy.is_impatient()
+            && (acquiring.ahead().is_some() || acquiring.deferred_until().is_some())
     }
 
     /// Checks whether the attempt has ended, and ends it if its time is up. `None` if it continues.
@@ -457,7 +483,8 @@ impl Acquire {
             return Some(Err(Failure { error, at_once }));
         }
         let (cancelled, queued) = (acquiring.cancelled, self.is_queued(acquiring));
-        let is_answered = acquiring.ahead().is_some();
+        let deferred = acquiring.deferred_until().filter(|until| queued || now < *until);
+        let is_answered = acquiring.ahead().is_some() || deferred.is_some();
         drop(inner);
         if !cancelled && !queued && !self.policy.is_overdue(is_answered, now) {
             return None;
@@ -481,7 +508,10 @@ impl Acquire {
         let error = match error {
             _ if cancelled => cancelled_error(),
             Some(error) => error,
-            None => self.overdue(connection.address(), queued, no_answer),
+            None => deferred.map_or_else(
+                || self.overdue(connection.address(), queued, no_answer),
+                |until| too_new(until - now.min(until)),
+            ),
         };
         Some(Err(Failure { error, at_once: false }))
     }
@@ -497,6 +527,21 @@ impl Acquire {
         let name = self.core.names.channel();
         let holder = describe_holder(name, server);
         self.policy.overdue(name, holder, queued, no_answer, ahead, Instant::now())
+    }
+}
+
+impl LockCore {
+    /// The times of its contenders.
+    pub(super) fn timing(&self, non_blocking: bool) -> Timing {
+        let options = &self.options;
+        Timing {
+            count_every: COUNT_EVERY,
+            ask_again: ASK_AGAIN.min(options.unavailable_timeout),
+            unavailable: options.unavailable_timeout,
+            check_interval: options.check_interval,
+            channel_waiters: CHANNEL_WAITERS,
+            non_blocking,
+        }
     }
 }
 
@@ -544,6 +589,14 @@ impl Watcher for Waker {
 
 fn new_attempt() -> AttemptId {
     AttemptId(NEXT_ATTEMPT.fetch_add(1, Ordering::Relaxed))
+}
+
+fn too_new(wait: Duration) -> Error {
+    let text = format!(
+        "the server has just started or become master, and waits another {} ms for holders to return",
+        wait.as_millis()
+    );
+    Error::new(Status::Server, text)
 }
 
 pub(super) fn cancelled_error() -> Error {

@@ -55,6 +55,12 @@ impl HoldStatus {
         }
     }
 
+    /// The confirmed time.
+    pub(super) fn confirmed(&self) -> Duration {
+        let confirmed = self.confirmed.read().unwrap_or_else(PoisonError::into_inner);
+        confirmed.as_ref().map_or(Duration::ZERO, |at| at.get())
+    }
+
     /// Whether the lock is held, and its deadline has not passed.
     pub(super) fn is_held(&self) -> bool {
         self.verified_age().is_some_and(|age| match self.terms {

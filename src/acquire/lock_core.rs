@@ -113,6 +113,10 @@ impl LockCore {
         names: Arc<Names>,
         options: LockOptions,
     ) -> Self {
+        let names = match options.fencing_expiry {
+            Duration::ZERO => names,
+            _ => Arc::new(Arc::unwrap_or_clone(names).with_expiring_counter()),
+        };
         Self {
             hold: HoldStatus::new(options.terms()),
             pool,
@@ -190,7 +194,11 @@ impl LockCore {
 
     /// Notes the connection on which the current attempt joins.
     pub(super) fn joins_on(&self, connection: &Arc<Connection>) {
-        self.hold.joins_on(connection.confirmed());
+        match self.options.reconnect {
+            // Only its reservation confirms such a hold, on whichever connection.
+            true => self.hold.joins_on(&Arc::default()),
+            false => self.hold.joins_on(connection.confirmed()),
+        }
         if let LockState::Acquiring(acquiring) = &mut self.inner().state {
             acquiring.attempt = Some(Attempt::new(connection));
         }
@@ -315,6 +323,8 @@ impl LockCore {
             token,
             connection,
             verified: None,
+            since: Instant::now(),
+            absence: None,
             _listed: listed,
         });
         self.hold.begin();

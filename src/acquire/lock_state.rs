@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::absence::Absence;
 use super::process_holds::ProcessHold;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
@@ -51,6 +52,8 @@ pub(super) struct Attempt {
     pub(super) hindrance: Option<Arc<str>>,
     /// Whether a member has left since the attempt learned its place.
     pub(super) freed: bool,
+    /// Before this time the server makes no reservation.
+    pub(super) deferred_until: Option<Instant>,
 }
 
 /// The data of a held lock.
@@ -61,6 +64,9 @@ pub(super) struct Held {
     pub(super) connection: Arc<Connection>,
     /// When the latest verification was sent that has come back.
     pub(super) verified: Option<Instant>,
+    pub(super) since: Instant,
+    /// With the option `reconnect`: the return of a holder whose connection has ended.
+    pub(super) absence: Option<Box<Absence>>,
     pub(super) _listed: ProcessHold,
 }
 
@@ -69,6 +75,10 @@ pub(super) struct Releasing {
     pub(super) holder: HolderId,
     /// Whether the server has confirmed the leave.
     pub(super) confirmed: bool,
+    /// Whether the next holder may start at once.
+    pub(super) frees_now: bool,
+    /// Whether the holder had no connection. Its return may then fail because of the release.
+    pub(super) was_away: bool,
 }
 
 impl LockState {
@@ -135,6 +145,10 @@ impl Acquiring {
                 attempt.failure = Some(Box::new(error));
                 return true;
             }
+            RequestEvent::Deferred(until) => {
+                attempt.deferred_until = Some(until);
+                return true;
+            }
             RequestEvent::Unanswered => self.waited = true,
             RequestEvent::Hindered(what) => attempt.hindrance = Some(what),
             RequestEvent::Freed => attempt.freed = attempt.ahead.is_some(),
@@ -151,6 +165,11 @@ impl Acquiring {
     /// How many waiters come first. `None` if no other member is known to come first.
     pub(super) fn ahead(&self) -> Option<usize> {
         self.attempt.as_ref()?.ahead
+    }
+
+    /// See [`Attempt::deferred_until`].
+    pub(super) fn deferred_until(&self) -> Option<Instant> {
+        self.attempt.as_ref()?.deferred_until
     }
 
     /// Whether the acquire was cancelled, or its attempt has failed.
@@ -172,6 +191,7 @@ impl Attempt {
             ahead: None,
             hindrance: None,
             freed: false,
+            deferred_until: None,
         }
     }
 }

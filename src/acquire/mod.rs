@@ -5,12 +5,14 @@
 //! object. `lock_core` shares that state between the lock's handle, its acquires and its connection. `release` checks
 //! and ends a hold. Losses and results go to `callbacks`, or to the queue in `events`.
 //! `composite` makes one lock object of several, and `lockable` is what both kinds have in common.
+//! With the option `reconnect`, a hold is `reconnecting`, and is `returning` from an `absence`.
 //!
 //! This folder may use `keepalive`, which provides the connections, and types of `session`, `transport` and `protocol`.
 //! It opens no socket.
 //!
 //! Start with `lock_state`, then read `Acquire::poll` in `acquire.rs`.
 
+mod absence;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod acquire;
 mod alarm;
@@ -30,8 +32,10 @@ mod lock_state;
 mod lockable;
 mod process_holds;
 mod random;
+mod reconnecting;
 mod release;
 mod retry;
+mod returning;
 mod started;
 
 pub(crate) use awaited::start_async;

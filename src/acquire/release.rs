@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::absence::Absence;
 use super::alarm::Alarm;
 use super::hold_id::HoldId;
 use super::late_leave::LateLeave;
@@ -34,7 +35,8 @@ impl LockCore {
     /// Like [`verify`](Self::verify), but asks the server only if the data that has arrived leaves a doubt.
     pub(crate) fn check(&self) -> Result<()> {
         let (connection, attempt) = self.hold()?;
-        if !connection.catch_up(self.doubtless_age()) {
+        let is_fresh = connection.catch_up(self.doubtless_age());
+        if !(if self.options.reconnect { self.is_held() } else { is_fresh }) {
             return self.verify(Instant::now() + self.answer_limit());
         }
         let inner = self.inner();
@@ -111,7 +113,9 @@ impl LockCore {
     pub(crate) fn release(&self, only: Option<HoldId>) -> Result<()> {
         // A pause that the hold would survive must not turn its release into a loss.
         let limit = self.answer_limit().max(self.options.terms().certain_for());
-        self.release_asking(only, Ask::After(self.doubtless_age()), |now| now + limit)
+        // A reservation is certain until the deadline.
+        let doubtless = if self.options.reconnect { Duration::MAX } else { self.doubtless_age() };
+        self.release_asking(only, Ask::After(doubtless), |now| now + limit)
     }
 
     /// Releases the lock, and waits until the server has confirmed that it was held until now.
@@ -156,7 +160,8 @@ impl LockCore {
 
     /// Frees the lock object at once, and leaves the lock channel at this time.
     pub(super) fn leave_at(&self, only: Option<HoldId>, time: Instant) -> Result<()> {
-        let (connection, attempt) = self.begin_release(only)?;
+        // A holder that is away stays away. Its reservation keeps others out until it expires.
+        let (connection, attempt, _) = self.begin_release(only, false)?;
         let outcome = self.end_release(attempt, Ok(()), Ask::Never);
         self.inner().late_leaves.add(self.late_leave(connection, attempt), time);
         outcome
@@ -173,9 +178,17 @@ impl LockCore {
         ask: Ask,
         until: impl Fn(Instant) -> Instant,
     ) -> Result<()> {
-        let (connection, attempt) = self.begin_release(only)?;
+        if self.options.reconnect {
+            self.lose_if_overdue();
+        }
+        let (connection, attempt, absence) = self.begin_release(only, true)?;
         let stopped = connection.release(&self.names, attempt, ask);
+        absence.into_iter().for_each(|absence| absence.task.release());
+        // Another connection removes the reservation.
+        let awaits_removal =
+            self.options.reconnect && stopped == Stopped::Ended && matches!(ask, Ask::Always);
         let proof = match stopped {
+            _ if awaits_removal => self.await_proof(&connection, attempt, until(Instant::now())),
             Stopped::Unproven => self.await_proof(&connection, attempt, until(Instant::now())),
             _ => Ok(()),
         };
@@ -189,21 +202,46 @@ impl LockCore {
         outcome
     }
 
-    fn begin_release(&self, only: Option<HoldId>) -> Result<(Arc<Connection>, AttemptId)> {
+    /// Reports the loss of a hold whose deadline has passed before the keep-alive thread could notice.
+    fn lose_if_overdue(&self) {
+        let mut inner = self.inner();
+        if let LockState::Held(held) = &inner.state
+            && !self.is_held()
+        {
+            let (connection, attempt) = (held.connection.clone(), inner.latest);
+            let message =
+                "the server has not confirmed the lock within the session timeout".to_owned();
+            self.lose(&mut inner, Loss { reason: LossReason::Unresponsive, message });
+            drop(inner);
+            connection.desert(&self.names, attempt);
+        }
+    }
+
+    fn begin_release(
+        &self,
+        only: Option<HoldId>,
+        frees_now: bool,
+    ) -> Result<(Arc<Connection>, AttemptId, Option<Box<Absence>>)> {
         let mut inner = self.inner();
         if !self.is_latest(only) {
             return Err(not_held_error());
         }
-        let LockState::Held(held) = &inner.state else {
+        let LockState::Held(held) = &mut inner.state else {
             return Err(inner.state.take_loss().unwrap_or_else(|| inner.state.not_held()));
         };
-        let (holder, connection) = (held.holder, held.connection.clone());
-        inner.state = LockState::Releasing(Releasing { holder, confirmed: false });
+        let (holder, connection, absence) =
+            (held.holder, held.connection.clone(), held.absence.take());
+        inner.state = LockState::Releasing(Releasing {
+            holder,
+            confirmed: false,
+            frees_now,
+            was_away: absence.is_some(),
+        });
         self.hold.end();
         self.pool.counters().holds_no_more();
         // Threads that wait in `verify` can return now.
         self.wake_sleepers(&inner);
-        Ok((connection, inner.latest))
+        Ok((connection, inner.latest, absence))
     }
 
     /// Waits for the server's answer, which shows whether the lock was held until the release.

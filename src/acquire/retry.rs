@@ -16,6 +16,9 @@ const OVERTIME: Duration = Duration::from_millis(250);
 /// How often the acquire looks for these answers. They cause no event if its place stays the same.
 const OVERTIME_LOOK: Duration = Duration::from_millis(2);
 
+/// How much later than the server has said an acquire comes back. Their clocks do not run at the same speed.
+const DEFER_SLACK: Duration = Duration::from_millis(100);
+
 /// The retries of one acquire.
 pub struct RetryPolicy {
     once: bool,
@@ -29,6 +32,8 @@ pub struct RetryPolicy {
     overtime: Duration,
     /// Whether the attempt goes on for these answers.
     awaits_members: bool,
+    /// Whether it has waited for a server that made no reservations yet.
+    was_deferred: bool,
     /// When the current attempt began.
     begun: Instant,
     pause: Duration,
@@ -92,6 +97,7 @@ impl RetryPolicy {
             first: Some(First { step, stepped: now, end }),
             overtime: step.min(OVERTIME),
             awaits_members: false,
+            was_deferred: false,
             begun: now,
             pause: BACKOFF.0,
             before: None,
@@ -209,6 +215,19 @@ impl RetryPolicy {
     pub fn postpone(&mut self, error: Error, until: Instant) -> Next {
         self.before = Some(error);
         Next::Retry(until)
+    }
+
+    /// Lets an acquire that does not wait for other members wait until the server makes reservations. Nobody may hold
+    /// the lock, so its job must not be skipped. A single attempt gets its time again, but only once.
+    pub fn defer(&mut self, error: &Error, until: Instant) -> Option<Next> {
+        if !self.non_blocking || std::mem::replace(&mut self.was_deferred, true) && self.once {
+            return None;
+        }
+        if self.once {
+            self.deadline = self.deadline.map(|deadline| until + (deadline - self.started));
+        }
+        self.first = None;
+        Some(self.postpone(error.clone(), until + DEFER_SLACK))
     }
 
     /// The error of an acquire whose time ended between two attempts: that of the last attempt.

@@ -72,10 +72,12 @@ impl Client {
     ///
     /// # Errors
     /// * `Invalid`: the name is empty, too long or contains a NUL byte, or it ends like another channel of a
-    ///   lock, for example in `-lock-events`. `docs/migrating.md` lists these endings.
+    ///   lock, for example in `-lock-events`. `docs/migrating.md` lists these endings. Or the options have
+    ///   `fencing_expiry` without `fencing_clock`.
     /// * `Forked`: a parent of this process made the client.
     pub fn lock(&self, name: &str, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
+        options.check()?;
         let names = Arc::new(self.names_of(name)?);
         Ok(Lock::new(LockCore::new(self.pool.clone(), self.events.clone(), names, options)))
     }

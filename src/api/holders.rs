@@ -1,5 +1,6 @@
 //! The observer: it finds the holders and waiters of a lock, and does not join the lock channel.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -71,11 +72,14 @@ pub struct Member {
     /// The database of its fencing counter; `None` if it does not say. Members with different databases share the
     /// lock, but their fencing tokens cannot be compared.
     pub database: Option<i64>,
+    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
+    /// until it returns, or until the reservation expires.
+    pub away: bool,
 }
 
 impl From<Holder> for Member {
     fn from(holder: Holder) -> Self {
-        Self { holder, database: None }
+        Self { holder, database: None, away: false }
     }
 }
 
@@ -91,20 +95,26 @@ pub struct Reaped {
 pub(crate) fn members(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Member>> {
     let mut probe = Probe::new(names);
     let mut patience = ASK_AGAIN;
-    while !probe.hear_out(dialogue, patience)? {
+    while !probe.hear_out(dialogue, patience)? && !probe.misses_only_away() {
         if dialogue.is_over() {
             return Err(probe.unclear(dialogue));
         }
         patience *= 2;
     }
+    let away = probe.away();
     let (mut line, mut members): (Vec<_>, Vec<_>) =
         probe.pongs.into_iter().partition(|pong| pong.in_line);
     // A waiter that went into the line meanwhile has answered twice. Keep its answer from the line.
     members.retain(|member| line.iter().all(|waiter| waiter.record.id != member.record.id));
     members.sort_by_cached_key(|member| (waits(member), member.record.id.to_string()));
     line.sort_by_key(|waiter| waiter.record.ticket);
-    let member = |pong: wire::Pong| Member { database: pong.holder_info.db, holder: pong.into() };
-    Ok(in_order(members, line).into_iter().map(member).collect())
+    let member = |away, pong: wire::Pong| Member {
+        database: pong.holder_info.db,
+        holder: pong.into(),
+        away,
+    };
+    let present = in_order(members, line).into_iter().map(|pong| member(false, pong));
+    Ok(away.into_iter().map(|pong| member(true, pong)).chain(present).collect())
 }
 
 fn waits(pong: &wire::Pong) -> bool {
@@ -302,6 +312,9 @@ struct Probe<'a> {
     /// How many waiters are in the line.
     in_line: Option<u64>,
     pongs: Vec<wire::Pong>,
+    /// The reservations behind the latest ping, and how many lists of them are still to come.
+    reserved: Vec<wire::Pong>,
+    lists_owed: usize,
     /// The latest list of connections.
     list: String,
     /// A time after the server delivered the latest ping.
@@ -321,6 +334,8 @@ impl<'a> Probe<'a> {
             expected: None,
             in_line: None,
             pongs: Vec::new(),
+            reserved: Vec::new(),
+            lists_owed: 0,
             list: String::new(),
             delivered: None,
             watched: Vec::new(),
@@ -378,6 +393,9 @@ impl<'a> Probe<'a> {
             false => commands.ping(self.number, self.names.channel(), &payload),
         }
         self.count_watched(&mut commands);
+        commands.list_reservations(self.names);
+        self.lists_owed += 2;
+        self.reserved.clear();
         commands.ask_line(self.number, self.names.line(), &payload);
         if !old.is_empty() {
             commands.drop_response((&old).into());
@@ -408,7 +426,19 @@ impl<'a> Probe<'a> {
         match frame {
             Frame::Message { channel, payload } if channel == self.response.as_bytes() => {
                 let number = u32::try_from(self.pongs.len()).unwrap_or(u32::MAX);
-                self.pongs.push(wire::read_pong(&payload, number));
+                let mut pong = wire::read_pong(&payload, number);
+                if let Standing::Queue { state, .. } = &mut pong.record.standing
+                    && wire::is_withheld(&payload)
+                {
+                    (*state, pong.holds) = (State::Waiting, None);
+                }
+                self.pongs.push(pong);
+            }
+            Frame::Answer(Answer::Entries(pongs)) => {
+                self.lists_owed -= 1;
+                let is_latest = self.lists_owed < 2;
+                let pongs = pongs.iter().filter(|_| is_latest);
+                self.reserved.extend(pongs.map(|pong| wire::read_pong(pong.as_bytes(), 0)));
             }
             Frame::Answer(Answer::Pinged(number, count)) if number == self.number => {
                 self.delivered = Some(Instant::now());
@@ -446,6 +476,20 @@ impl<'a> Probe<'a> {
                 self.ask(dialogue);
             }
         }
+    }
+
+    /// The holders that have a reservation, and have not answered. Readers on a shared connection count once.
+    fn away(&self) -> Vec<wire::Pong> {
+        let present: BTreeSet<_> = self.pongs.iter().map(|pong| &pong.record.id).collect();
+        let away = self.reserved.iter().filter(|one| !present.contains(&one.record.id));
+        let by_id: BTreeMap<_, _> = away.map(|one| (&one.record.id, one)).collect();
+        by_id.into_values().cloned().collect()
+    }
+
+    /// Whether the silent members may all be the old connections of holders that are away.
+    fn misses_only_away(&self) -> bool {
+        self.in_line.is_some_and(|in_line| self.answered(true) >= in_line)
+            && (1..=self.away().len() as u64).contains(&self.missing())
     }
 
     /// Returns how many subscribers of the lock channel have not answered.

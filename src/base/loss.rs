@@ -23,6 +23,8 @@ pub enum LossReason {
     Demoted = 6,
     /// An operator has evicted the holder. No other client gets the lock before the grace is over.
     Evicted = 7,
+    /// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
+    Unreserved = 8,
 }
 
 /// The loss of a held lock.

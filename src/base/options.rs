@@ -212,6 +212,10 @@ pub struct LockOptions {
     grace: Option<Duration>,
     pub(crate) hold_at_least: Duration,
     pub(crate) fencing: bool,
+    pub(crate) fencing_clock: bool,
+    /// Zero for never.
+    pub(crate) fencing_expiry: Duration,
+    pub(crate) reconnect: bool,
     pub(crate) label: Option<String>,
     pub(crate) disclose: bool,
 }
@@ -230,6 +234,9 @@ impl Default for LockOptions {
             grace: None,
             hold_at_least: Duration::ZERO,
             fencing: false,
+            fencing_clock: false,
+            fencing_expiry: Duration::ZERO,
+            reconnect: false,
             label: None,
             disclose: true,
         }
@@ -276,7 +283,8 @@ impl LockOptions {
     /// The times by which the lock is held.
     pub(crate) fn terms(&self) -> Terms {
         let every = self.health_check_interval;
-        if self.has_older_times && self.session_timeout.is_none() && self.grace.is_none() {
+        let has_session = self.session_timeout.is_some() || self.grace.is_some() || self.reconnect;
+        if self.has_older_times && !has_session {
             return Terms::Checks { every, unavailable: self.unavailable_timeout };
         }
         let timeout = self.session_timeout.unwrap_or(SESSION_TIMEOUT);
@@ -325,6 +333,44 @@ impl LockOptions {
     pub fn fencing(&mut self, yes: bool) -> &mut Self {
         self.fencing = yes;
         self
+    }
+
+    /// Sets whether a fencing token is at least the server's time in microseconds. The default is no. This
+    /// turns [`fencing`](Self::fencing) on. Tokens then rise even if the server loses the counter, but they
+    /// need more than 32 bits.
+    pub fn fencing_clock(&mut self, yes: bool) -> &mut Self {
+        self.fencing_clock = yes;
+        self
+    }
+
+    /// Sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or zero for
+    /// ever. The default is zero. All members of the lock need [`fencing_clock`](Self::fencing_clock), and a lock
+    /// without it cannot be made.
+    pub fn fencing_expiry(&mut self, span: Duration) -> Result<&mut Self> {
+        self.fencing_expiry = match span {
+            Duration::ZERO => span,
+            _ => positive("fencing_expiry", span)?,
+        };
+        Ok(self)
+    }
+
+    /// Sets whether a hold outlives its connection. The default is no. The holder then has a reservation on
+    /// the server, and keeps the lock if it reaches a master within the session timeout: after a reset, a restart
+    /// or a failover. In return, the next holder has to wait for the reservation after a crash, and after the
+    /// start of a server.
+    pub fn reconnect(&mut self, yes: bool) -> &mut Self {
+        self.reconnect = yes;
+        self
+    }
+
+    /// Fails if the options contradict each other.
+    pub(crate) fn check(&self) -> Result<()> {
+        if !self.fencing_expiry.is_zero() && !self.fencing_clock {
+            return Err(invalid(
+                "fencing_expiry needs fencing_clock: without it, tokens would start again",
+            ));
+        }
+        Ok(())
     }
 
     /// Sets whether an acquire fails with `Locked` as soon as it sees another holder or waiter, whatever its

@@ -37,7 +37,7 @@ const DIGITS: u8 = 2;
 const LEAST: f64 = 1e-9;
 
 /// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…` constants.
-pub(crate) const NAMES: [&CStr; 15] = [
+pub(crate) const NAMES: [&CStr; 16] = [
     c"acquires",
     c"locked",
     c"timeouts",
@@ -53,6 +53,7 @@ pub(crate) const NAMES: [&CStr; 15] = [
     c"waiting",
     c"wait_sum_us",
     c"wait_max_us",
+    c"returns",
 ];
 
 /// The statistics of a client at one moment, counted from its making. All values except `held` and `waiting`
@@ -80,6 +81,8 @@ pub struct Stats {
     pub hand_overs: u64,
     /// Held locks that were lost.
     pub losses: u64,
+    /// How often a holder with the option `reconnect` has kept its lock on a new connection.
+    pub returns: u64,
     /// Connections of silent members that this client has ended, in acquires and in
     /// [`reap_silent`](crate::Client::reap_silent).
     pub reaps: u64,
@@ -120,6 +123,7 @@ impl Stats {
             self.waiting,
             self.waits.sum_us,
             self.waits.max_us,
+            self.returns,
         ]
     }
 }
@@ -218,6 +222,7 @@ pub(crate) struct Counters {
     failed: AtomicU64,
     hand_overs: AtomicU64,
     losses: AtomicU64,
+    returns: AtomicU64,
     reaps: AtomicU64,
     health_checks: AtomicU64,
     connections: AtomicU64,
@@ -265,6 +270,11 @@ impl Counters {
         self.losses.fetch_add(1, Ordering::Release);
     }
 
+    /// Counts the return of a holder.
+    pub(crate) fn returned(&self) {
+        self.returns.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Counts members that were reaped.
     pub(crate) fn reaped(&self, count: u64) {
         self.reaps.fetch_add(count, Ordering::Relaxed);
@@ -300,6 +310,7 @@ impl Counters {
             failed,
             hand_overs,
             losses,
+            returns: read(&self.returns),
             reaps: read(&self.reaps),
             health_checks: read(&self.health_checks),
             connections: read(&self.connections),

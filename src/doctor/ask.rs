@@ -78,7 +78,7 @@ fn question(dialogue: &mut Dialogue, words: &[&str]) -> Result<Said> {
 }
 
 /// Sends several commands in one round trip, and returns their answers.
-fn questions<'a>(
+pub(super) fn questions<'a>(
     dialogue: &mut Dialogue,
     all: impl IntoIterator<Item = &'a [&'a str]>,
 ) -> Result<Vec<Said>> {
@@ -123,7 +123,7 @@ pub(super) fn info_fields(text: &str) -> Map {
     text.lines().filter_map(field).collect()
 }
 
-fn config(dialogue: &mut Dialogue) -> Result<Reading> {
+pub(super) fn config(dialogue: &mut Dialogue) -> Result<Reading> {
     let settings = SETTINGS.map(|setting| ["CONFIG", "GET", setting]);
     let mut all = Map::new();
     for said in questions(dialogue, settings.iter().map(|words| &words[..]))? {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use super::finding::{Finding, Severity};
-use super::{ask, certificate, cluster, judge, rights, sentinels};
+use super::{ask, certificate, cluster, judge, reservations, rights, sentinels};
 use crate::api::{Client, Member, UnknownSubscribers};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
@@ -45,6 +45,11 @@ impl Client {
         findings.extend(unknown_subscribers.as_ref().and_then(of_unknown));
         let patience =
             (until.saturating_duration_since(Instant::now()) / 2).min(Duration::from_secs(1));
+        if names.slot().is_some() {
+            let looks =
+                |dialogue: &mut Dialogue| reservations::of_looks(dialogue, &names, name.is_some());
+            findings.extend(self.converse(names.slot(), patience, looks).ok().flatten());
+        }
         let members = name.and_then(|name| self.members(name, patience).ok());
         findings.extend(of_databases(self.target().database(), &members.unwrap_or_default()));
         let reports = self.target().sentinels().map(|sentinels| sentinels.examine(until));
@@ -62,8 +67,10 @@ fn examine_one(
     names: &Names,
     named: bool,
 ) -> Result<Vec<Finding>> {
+    let looks = reservations::of_looks(dialogue, names, named)?;
     let seen = ask::ask(dialogue, user, names)?;
     let mut findings = judge::judge(&seen);
+    findings.extend(looks);
     findings.extend(rights::judge(&seen.rights, named, false));
     let server = dialogue.server().to_string();
     let name_server = |finding: Finding| match finding.severity {

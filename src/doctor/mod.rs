@@ -9,6 +9,7 @@ mod cluster;
 mod examine;
 mod finding;
 mod judge;
+mod reservations;
 mod rights;
 mod seen;
 mod sentinels;

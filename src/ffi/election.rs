@@ -179,7 +179,7 @@ pub extern "C" fn pl_leader_watch_next(
         check_place("leader", leader)?;
         let limit = (timeout_ms != PL_WAIT_FOREVER).then(|| span("the timeout", timeout_ms));
         let found = get(watch.cast_const())?.next(limit.transpose()?)?;
-        put("leader", leader, make(HolderList::new(found.into_iter().collect())))
+        put("leader", leader, make(HolderList::new(found)))
     })
 }
 

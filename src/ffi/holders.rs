@@ -8,7 +8,7 @@ use super::error::{c_string, pl_error};
 use super::handle::{get, make, opaque, take, with};
 use super::shield::{complete, invalid, shield};
 use super::status::*;
-use crate::api::holders::Holder;
+use crate::api::holders::Member;
 use crate::protocol::{Mode, State};
 
 /// The holders and waiters of a lock at one moment: holders first, then waiters in their order. A list does
@@ -48,6 +48,9 @@ pub struct pl_holder {
     /// How long it may be silent before a waiter reaps it, in milliseconds: its session timeout plus its grace.
     /// -1 if it announces no time.
     pub reap_after_ms: i64,
+    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
+    /// until it returns, or until the reservation expires.
+    pub away: bool,
 }
 
 /// A list, and the strings that it points to.
@@ -64,14 +67,15 @@ unsafe impl Sync for HolderList {}
 opaque!(pl_holders, HolderList, 6);
 
 impl HolderList {
-    pub(super) fn new(holders: Vec<Holder>) -> Self {
+    pub(super) fn new(holders: impl IntoIterator<Item = impl Into<Member>>) -> Self {
         let mut strings = Vec::new();
-        let entries = holders.into_iter().map(|holder| entry(holder, &mut strings)).collect();
+        let entries =
+            holders.into_iter().map(|holder| entry(holder.into(), &mut strings)).collect();
         Self { entries, _strings: strings }
     }
 }
 
-fn entry(holder: Holder, strings: &mut Vec<CString>) -> pl_holder {
+fn entry(Member { holder, away, .. }: Member, strings: &mut Vec<CString>) -> pl_holder {
     let mut keep = |text: Option<&str>| {
         let Some(text) = text else {
             return std::ptr::null();
@@ -100,6 +104,7 @@ fn entry(holder: Holder, strings: &mut Vec<CString>) -> pl_holder {
         reap_after_ms: number(
             holder.reap_after().and_then(|time| time.as_millis().try_into().ok()),
         ),
+        away,
     }
 }
 
@@ -135,7 +140,7 @@ pub extern "C" fn pl_probe_holders(
     guard(error, || {
         check_place("holders", holders)?;
         let channel = text("the channel", channel)?;
-        let found = get(client)?.holders(channel, span("the timeout", timeout_ms)?)?;
+        let found = get(client)?.members(channel, span("the timeout", timeout_ms)?)?;
         put("holders", holders, make(HolderList::new(found)))
     })
 }

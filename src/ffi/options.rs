@@ -485,6 +485,63 @@ pub extern "C" fn pl_lock_options_set_fencing(
     })
 }
 
+/// Sets whether a fencing token is at least the server's time in microseconds. This turns fencing on. Tokens
+/// then rise even if the server loses the counter, but they need more than 32 bits.
+///
+/// @param options  the options
+/// @param yes      the default is `false`
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_fencing_clock(
+    options: *mut pl_lock_options,
+    yes: bool,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| {
+        options.fencing_clock(yes);
+        Ok(())
+    })
+}
+
+/// Sets how long the server keeps the fencing counter after the latest token. All members of the lock need
+/// `fencing_clock`; without it `pl_lock_new` returns `PL_INVALID`.
+///
+/// @param options  the options
+/// @param ms       the time in milliseconds: 1 to 31622400000 (a year), or 0 for ever. The default is 0
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_fencing_expiry(
+    options: *mut pl_lock_options,
+    ms: i64,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| {
+        options.fencing_expiry(span("the fencing expiry", ms)?).map(drop)
+    })
+}
+
+/// Sets whether a hold outlives its connection. The holder then has a reservation on the server, and keeps the
+/// lock if it reaches a master within the session timeout: after a reset, a restart or a failover. In return,
+/// the next holder has to wait for the reservation after a crash, and after the start of a server.
+///
+/// @param options  the options
+/// @param yes      the default is `false`
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_reconnect(
+    options: *mut pl_lock_options,
+    yes: bool,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| {
+        options.reconnect(yes);
+        Ok(())
+    })
+}
+
 /// Sets whether an acquire returns `PL_LOCKED` as soon as it sees another holder or waiter, whatever its
 /// timeout is.
 ///

@@ -61,6 +61,8 @@ pub const PL_STAT_WAITING: pl_stat = 13;
 pub const PL_STAT_WAIT_SUM_US: pl_stat = 14;
 /// The longest wait so far, in microseconds. A gauge.
 pub const PL_STAT_WAIT_MAX_US: pl_stat = 15;
+/// How often a holder with the option `reconnect` has kept its lock on a new connection.
+pub const PL_STAT_RETURNS: pl_stat = 16;
 
 /// Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,
 /// does not block, and copies only some kilobytes.
@@ -172,11 +174,11 @@ mod tests {
 
     #[test]
     fn every_statistic_has_a_name_and_other_numbers_have_none() {
-        assert_eq!(NAMES.len(), PL_STAT_WAIT_MAX_US as usize);
-        for which in [i32::MIN, -1, 0, PL_STAT_WAIT_MAX_US + 1, i32::MAX] {
+        assert_eq!(NAMES.len(), PL_STAT_RETURNS as usize);
+        for which in [i32::MIN, -1, 0, PL_STAT_RETURNS + 1, i32::MAX] {
             assert!(pl_stat_name(which).is_null(), "{which}");
         }
-        for which in PL_STAT_ACQUIRES..=PL_STAT_WAIT_MAX_US {
+        for which in PL_STAT_ACQUIRES..=PL_STAT_RETURNS {
             assert!(!pl_stat_name(which).is_null(), "{which}");
         }
     }

@@ -101,6 +101,8 @@ pub const PL_LOSS_INTERNAL: pl_loss_reason = 5;
 pub const PL_LOSS_DEMOTED: pl_loss_reason = 6;
 /// An operator has evicted the holder. No other client gets the lock before the grace is over.
 pub const PL_LOSS_EVICTED: pl_loss_reason = 7;
+/// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
+pub const PL_LOSS_UNRESERVED: pl_loss_reason = 8;
 
 /// Returns the name of a status, such as `"PL_TIMEOUT"`; `"PL_UNKNOWN"` for an unknown number. The string
 /// lives forever. Thread-safe.

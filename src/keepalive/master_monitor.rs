@@ -14,6 +14,9 @@ use crate::base::mutex::lock;
 use crate::topology::{LookupFailure, SentinelListener, Sentinels};
 use crate::transport::{Address, OwnSocket};
 
+/// How often connections with reservations are looked for, while the sentinels do not vouch for the master.
+const RECHECK: Duration = Duration::from_millis(100);
+
 /// The monitor of one client.
 pub(super) struct MasterMonitor {
     sentinels: Arc<Sentinels>,
@@ -90,17 +93,18 @@ impl MasterMonitor {
 
     /// Sets the alarm to the time at which the sentinels have been silent for too long.
     fn set_alarm(&self) {
-        let at = self.sentinels.lapse();
+        let vouched = self.sentinels.vouched_until().map(|end| end.max(Instant::now() + RECHECK));
+        let at = self.sentinels.lapse().into_iter().chain(vouched).min();
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(at));
     }
 
-    /// Ends the connections whose addresses are wrong.
-    fn abort(&self, is_wrong: impl Fn(&Address) -> bool, why: &str) {
+    /// Ends the connections that are wrong.
+    fn abort(&self, is_wrong: impl Fn(&Connection, &Address) -> bool, why: &str) {
         let (mut wrong, mut rest) = (Vec::new(), Vec::new());
         let connections = std::mem::take(&mut *lock(&self.connections));
         for (connection, address) in connections {
             match connection.upgrade().filter(|connection| connection.is_open()) {
-                Some(connection) if is_wrong(&address) => wrong.push(connection),
+                Some(connection) if is_wrong(&connection, &address) => wrong.push(connection),
                 Some(_) => rest.push((connection, address)),
                 None => {}
             }
@@ -120,13 +124,13 @@ impl SentinelListener for MasterMonitor {
         self.set_alarm();
         let why =
             format!("the sentinels name another master now, {}", self.sentinels.whereabouts());
-        self.abort(|address| !self.sentinels.leads_to_master(address), &why);
+        self.abort(|_, address| !self.sentinels.leads_to_master(address), &why);
     }
 
     fn doubts(&self, doubt: LookupFailure) {
         log::debug!("{}", doubt.error);
         if doubt.is_cut_off {
-            self.abort(|_| true, doubt.error.message());
+            self.abort(|_, _| true, doubt.error.message());
         }
     }
 
@@ -153,12 +157,15 @@ impl SentinelListener for MasterMonitor {
 impl Task for MasterMonitor {
     fn attend(&self) {
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(None));
+        let why = "no sentinel has confirmed the master for too long: there may be a new one";
         // A sentinel may have answered since the alarm was set.
         if self.sentinels.lapse().is_some_and(|at| at > Instant::now()) {
+            if self.sentinels.vouched_until().is_some_and(|end| end <= Instant::now()) {
+                self.abort(|connection, _| connection.is_reserving(), why);
+            }
             return self.set_alarm();
         }
-        let why = "no sentinel has confirmed the master for too long: there may be a new one";
-        self.abort(|_| true, why);
+        self.abort(|_, _| true, why);
     }
 
     fn abandon(&self, _why: &str) {}

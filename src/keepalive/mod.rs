@@ -13,6 +13,7 @@ mod connection;
 mod credentials;
 mod dispatch;
 mod master_monitor;
+mod orphans;
 mod pool;
 mod shared_connections;
 mod thread;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::connection::Connection;
 use super::credentials::Credentials;
 use super::master_monitor::MasterMonitor;
+use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
 use super::thread::{KeepAlive, spawn};
 use crate::base::error::{Error, Result, Status};
@@ -16,7 +17,7 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::Terms;
-use crate::session::Membership;
+use crate::session::{Membership, Usage};
 use crate::topology::Target;
 use crate::transport::Address;
 
@@ -35,6 +36,7 @@ pub(crate) struct Pool {
     counters: Arc<Counters>,
     /// The pool whose target, credentials and counters these are, if it is another one.
     origin: Option<Arc<Pool>>,
+    orphans: Arc<Orphans>,
 }
 
 enum Connections {
@@ -61,6 +63,7 @@ impl Pool {
         Ok(Self {
             monitor: target.sentinels().cloned().map(MasterMonitor::new),
             credentials: Credentials::start(&target, &options)?,
+            orphans: Orphans::new(&target),
             target,
             connections: match options.shared_connection {
                 true => Connections::Shared(SharedConnections::default()),
@@ -87,6 +90,7 @@ impl Pool {
             credentials: self.credentials.clone(),
             counters: self.counters.clone(),
             origin: Some(self.clone()),
+            orphans: self.orphans.clone(),
         })
     }
 
@@ -106,6 +110,10 @@ impl Pool {
 
     pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
+    }
+
+    pub(crate) fn orphans(&self) -> &Arc<Orphans> {
+        &self.orphans
     }
 
     /// The text before all lock names.
@@ -173,7 +181,7 @@ impl Pool {
     pub(crate) fn join_open(
         &self,
         slot: Option<u16>,
-        terms: Terms,
+        terms: (Terms, Usage),
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
     ) -> Option<Arc<Connection>> {
         let idle = match &self.connections {
@@ -220,7 +228,7 @@ impl Pool {
         &self,
         address: &Address,
         limit: Duration,
-        terms: Terms,
+        terms: (Terms, Usage),
         membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
     ) -> Result<Arc<Connection>> {
         let keep_alive = KeepAlive::get_unstarted()?;

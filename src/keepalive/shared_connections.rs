@@ -1,5 +1,5 @@
 //! The shared connections of a client: one, or one per master of a cluster. A connection is reaped as a whole, and
-//! announces one time. So locks with other terms have other connections.
+//! announces one time. So locks with other terms, or another usage, have other connections.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,20 +9,24 @@ use super::connection::Connection;
 use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::protocol::{SharedConnectionId, Terms};
+use crate::session::Usage;
 
 /// How many connections with other terms stay open to a server when no lock uses them. A program may compute new times
 /// for each lock.
 const OTHER_TERMS: usize = 7;
 
+/// What all locks of a shared connection have in common.
+pub(super) type Kind = (Terms, Usage);
+
 /// The shared connections of one client, the latest last.
 #[derive(Default)]
-pub(super) struct SharedConnections(Mutex<Vec<(Terms, Arc<Connection>)>>);
+pub(super) struct SharedConnections(Mutex<Vec<(Kind, Arc<Connection>)>>);
 
 impl SharedConnections {
     /// The latest open connection that `is_wanted` accepts.
     pub(super) fn find(
         &self,
-        terms: Terms,
+        terms: Kind,
         is_wanted: impl Fn(&Connection) -> bool,
     ) -> Option<Arc<Connection>> {
         pick(&lock(&self.0), terms, is_wanted)
@@ -32,7 +36,7 @@ impl SharedConnections {
     /// servers close as soon as no lock uses them.
     pub(super) fn find_or_open(
         &self,
-        terms: Terms,
+        terms: Kind,
         is_wanted: impl Fn(&Connection) -> bool,
         is_astray: impl Fn(&Connection) -> bool,
         open: impl FnOnce(SharedConnectionId) -> Result<Arc<Connection>>,
@@ -41,7 +45,7 @@ impl SharedConnections {
         if let Some(connection) = pick(&connections, terms, &is_wanted) {
             return Ok(connection);
         }
-        let connection = open(SharedConnectionId(terms.announce_in(Uuid::now_v7().as_u128())))?;
+        let connection = open(SharedConnectionId(terms.0.announce_in(Uuid::now_v7().as_u128())))?;
         let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.is_open()).collect();
         let surplus =
             connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TERMS);
@@ -62,8 +66,8 @@ impl SharedConnections {
 }
 
 fn pick(
-    connections: &[(Terms, Arc<Connection>)],
-    terms: Terms,
+    connections: &[(Kind, Arc<Connection>)],
+    terms: Kind,
     is_wanted: impl Fn(&Connection) -> bool,
 ) -> Option<Arc<Connection>> {
     let alike = connections.iter().rev().filter(|(own, _)| *own == terms);

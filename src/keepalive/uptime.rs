@@ -34,9 +34,13 @@ impl AtomicUptime {
         self.nanos.fetch_max(at.as_nanos().try_into().unwrap_or(0), Ordering::AcqRel);
     }
 
+    pub(crate) fn get(&self) -> Duration {
+        Duration::from_nanos(self.nanos.load(Ordering::Acquire))
+    }
+
     /// How long ago that was.
     pub(crate) fn age(&self) -> Duration {
-        let latest = Duration::from_nanos(self.nanos.load(Ordering::Acquire));
+        let latest = self.get();
         uptime().saturating_sub(latest)
     }
 }

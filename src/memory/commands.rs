@@ -1,9 +1,12 @@
 //! Executes the commands that this library sends, in the same way as Redis.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use super::frame::{Frame, bulk};
 use super::glob;
+use super::reservations::Master;
 use super::state::{Session, State};
-use crate::resp::{CALL_FIRST, EXACT_PING, WRITERS_PING};
+use crate::resp::{CALL_FIRST, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
 
 impl State {
     /// Executes one command atomically.
@@ -17,10 +20,23 @@ impl State {
             (b"SUBSCRIBE", channels @ [_, ..]) => self.subscribe(id, channels),
             (b"UNSUBSCRIBE", channels @ [_, ..]) => self.unsubscribe(id, channels),
             (name, arguments) => {
-                let reply = self.reply(id, name, arguments);
+                let reply = self.reserve(&words).unwrap_or_else(|| self.reply(id, name, arguments));
                 self.write(id, &reply);
             }
         }
+    }
+
+    /// Executes a command that is about reservations. This server never forgets one.
+    fn reserve(&mut self, words: &[&[u8]]) -> Option<Frame> {
+        let master = Master { now: unix_time().as_millis() as u64, epoch: 0, age: u64::MAX };
+        if let [b"HGETALL", key] = words {
+            let pairs = self.reservations.list(key, master.now).into_iter();
+            return Some(Frame::List(
+                pairs.flat_map(|(id, entry)| [bulk(id), bulk(entry)]).collect(),
+            ));
+        }
+        let count = |channel: &[u8]| self.channels.get(channel).map_or(0, |all| all.len());
+        self.reservations.execute(words, master, count).map(Frame::Signed)
     }
 
     fn reply(&mut self, id: u64, name: &[u8], arguments: &[&[u8]]) -> Frame {
@@ -36,6 +52,11 @@ impl State {
                 Frame::List(found.map(|channel| bulk(channel.clone())).collect())
             }
             (b"INCR", [key]) => self.increment(key),
+            (b"EVAL", [script, b"1", key, _]) if *script == DRAW_BY_CLOCK.as_bytes() => {
+                let counter = self.counters.entry(key.to_vec()).or_default();
+                *counter = (*counter + 1).max(unix_time().as_micros() as usize);
+                bulk(counter.to_string())
+            }
             (b"EVAL", [script, b"0", channel, payload]) if *script == EXACT_PING.as_bytes() => {
                 self.publish(channel, payload);
                 self.count(&[channel])
@@ -168,6 +189,10 @@ impl State {
             _ => Frame::Number(0),
         }
     }
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 fn hello(id: u64) -> Frame {

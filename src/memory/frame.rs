@@ -10,6 +10,7 @@ use crate::resp::writer;
 pub(super) enum Frame {
     Bulk(Vec<u8>),
     Number(usize),
+    Signed(i64),
     Simple(&'static str),
     Error(&'static str),
     List(Vec<Frame>),
@@ -55,6 +56,7 @@ pub(super) fn write(out: &mut Vec<u8>, frame: &Frame) {
     match frame {
         Frame::Bulk(bytes) => writer::bulk(out, [bytes, b""]),
         Frame::Number(number) => writer::header(out, b':', *number),
+        Frame::Signed(number) => write_line(out, b':', &number.to_string()),
         Frame::Simple(text) => write_line(out, b'+', text),
         Frame::Error(text) => write_line(out, b'-', text),
         Frame::List(items) => write_items(out, b'*', items),

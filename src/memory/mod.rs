@@ -12,6 +12,7 @@ mod connection;
 mod frame;
 mod glob;
 mod known;
+mod reservations;
 mod state;
 
 use std::collections::HashMap;
@@ -24,6 +25,8 @@ use std::sync::{Arc, Mutex};
 pub use connection::MemoryConnection;
 use state::State;
 
+#[cfg(feature = "simulation")]
+pub use self::reservations::{Master, Reservations};
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::{Generation, PerProcess};
 use crate::base::mutex::lock;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use redis::Parser;
 
 use super::frame::{self, Frame};
+use super::reservations::Reservations;
 use crate::transport::OwnSocket;
 
 /// A connection with more unsent bytes than this is ended. Redis has the same limit for subscribers.
@@ -36,6 +37,7 @@ pub(super) struct State {
     /// The subscribers of each channel that has any.
     pub(super) channels: HashMap<Vec<u8>, BTreeSet<u64>>,
     pub(super) counters: HashMap<Vec<u8>, usize>,
+    pub(super) reservations: Reservations,
     /// The connections that have new bytes in `out`.
     touched: BTreeSet<u64>,
 }

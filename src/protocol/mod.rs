@@ -10,13 +10,16 @@ mod contender;
 mod deadline;
 pub mod eviction;
 mod id;
+mod lookout;
 mod message;
 mod mutant;
 mod name;
 mod names;
 mod probe;
+mod reservation;
 mod roster;
 mod terms;
+mod tokens;
 pub mod wire;
 
 pub use confirmation::Confirmation;
@@ -26,6 +29,7 @@ pub use contender::{
 };
 pub use deadline::{Deadline, Due, Stake};
 pub use id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
+pub use lookout::Lookout;
 pub use message::{
     Answer, Asker, Audience, Count, Event, ForeignStanding, LineMessage, Mode, Ping, Record,
     Standing, State,
@@ -33,7 +37,9 @@ pub use message::{
 pub use mutant::{Mutant, Mutation};
 pub use name::Name;
 pub use names::{MAX_NAME_BYTES, NameError, Names};
+pub use reservation::{Claim, End, Entry, Reservation, Step, Verdict, reservation_life};
 pub use terms::{Terms, announced_in, drift_in};
+pub use tokens::Tokens;
 
 /// A point in time: the time since a fixed moment of the process's monotonic clock.
 pub type Time = std::time::Duration;

@@ -44,6 +44,26 @@ pub enum Mutant {
     NeverCheckLiveness,
     /// Ignores the `behind` of a waiter that goes into the line.
     IgnoreBehind,
+    /// Reports a grant without looking for reservations at the join.
+    NoLookAtJoin,
+    /// Does not look for reservations behind a ping.
+    NoLookAtPing,
+    /// Reports a grant before the server has made the reservation.
+    GrantUnreserved,
+    /// Keeps the entry that it has made with the join, although it has to wait.
+    KeepEarlyEntry,
+    /// Leaves without removing its entry.
+    KeepEntry,
+    /// Lets every answer to a renewal confirm the hold.
+    AnyAnswerRenews,
+    /// Counts the session timeout from the arrival of the answer to a renewal.
+    RenewAtArrival,
+    /// Says that it has left, although it keeps its reservation.
+    LeaveAloud,
+    /// Keeps a fencing token that it has drawn before it had to wait for a reservation.
+    KeepEarlyToken,
+    /// Waits for the answers on a silent connection until the deadline.
+    NeverReplace,
     /// Reports no loss at the deadline.
     NoDeadline,
     /// Counts the session timeout from the arrival of an answer.

@@ -79,6 +79,7 @@ pub struct Names {
     channel_len: u16,
     /// The cluster slot of all these names.
     slot: Option<u16>,
+    has_expiring_counter: bool,
     /// The beginning of the members' names, if `events` does not begin with it.
     escaped: Option<Box<str>>,
 }
@@ -92,6 +93,7 @@ impl Names {
             channel_at: 0,
             channel_len: channel.len() as u16,
             slot: None,
+            has_expiring_counter: false,
             escaped: escaped_prefix(channel),
         })
     }
@@ -124,6 +126,7 @@ impl Names {
             channel_at: channel_at as u16,
             channel_len: channel.len() as u16,
             slot: Some(slot),
+            has_expiring_counter: false,
             escaped: Some(prefix_in_cluster(channel)),
         })
     }
@@ -153,6 +156,33 @@ impl Names {
     /// Returns the key of the counter of fencing tokens.
     pub fn fence_key(&self) -> Name<'_> {
         Name::with_word(self.stem(), "fence")
+    }
+
+    /// Gives the lock a fencing counter that can expire.
+    #[must_use]
+    pub fn with_expiring_counter(self) -> Self {
+        Self { has_expiring_counter: true, ..self }
+    }
+
+    /// Returns a key without an expiry, which the ACL pattern for the fencing counter allows.
+    pub fn lasting_key(&self) -> String {
+        let stem = self.stem();
+        match self.has_expiring_counter {
+            true => format!("{stem}{{0}}{}fence", &stem[stem.len() - 1..]),
+            false => self.fence_key().to_string(),
+        }
+    }
+
+    /// Returns the key with the reservations of the writer, or of the readers.
+    pub fn reservation_key(&self, mode: Mode) -> Name<'_> {
+        let word = if mode == Mode::Shared { "lock-hold-shared" } else { "lock-hold" };
+        Name::with_word(self.stem(), word)
+    }
+
+    /// Returns the key that says since when a server is the master. In a cluster it is in this slot.
+    pub fn master_key(slot: Option<u16>) -> String {
+        let tag = slot.map(|slot| format!("{{{}}}", number_in(slot)));
+        format!("{}portalock-master", tag.unwrap_or_default())
     }
 
     /// Returns the key of the counter of tickets.

@@ -171,6 +171,23 @@ pub fn write_pong_in_line(
     fields.to_string().into_bytes()
 }
 
+/// Writes the answer of a member that has the contender's grant, and still waits for a reservation.
+/// For other members it holds.
+pub fn write_pong_withheld(
+    sender: (HolderId, Mode, Option<SharedConnectionId>, Option<Ticket>),
+    answer: Answer,
+    holder_info: &HolderInfo,
+) -> Vec<u8> {
+    let mut fields = pong(sender, answer, holder_info);
+    fields["withheld"] = true.into();
+    fields.to_string().into_bytes()
+}
+
+/// Tells whether an answer is one of [`write_pong_withheld`].
+pub fn is_withheld(payload: &[u8]) -> bool {
+    object(payload).is_some_and(|fields| fields.get("withheld") == Some(&Value::Bool(true)))
+}
+
 /// Reads an answer to a ping. An answer that is not a record comes from a member of portalocker 3.2
 /// or older. It counts as an exclusive holder. `legacy` is a number that tells such answers apart.
 pub fn read_pong(payload: &[u8], legacy: u32) -> Pong {

@@ -28,6 +28,7 @@ impl Client {
     ) -> Result<Lock> {
         self.check_process()?;
         let invalid = |text: String| Err(Error::new(Status::Invalid, text));
+        options.check()?;
         if options.mode == Mode::Shared {
             return invalid("a lock set has a mode for each name, not in its options".into());
         }

@@ -50,7 +50,9 @@ impl Client {
         let slots = (0..permits).map(|slot| beside(format!("-permit-{slot}")));
         let counted = sizes.chain(slots).collect::<Result<Vec<_>>>()?;
 
-        let unfenced = options.clone().fencing(false).clone();
+        options.check()?;
+        let mut unfenced = options.clone();
+        unfenced.fencing(false).fencing_clock(false);
         let mut parts = vec![
             (gate.clone(), unfenced.clone()),
             (gate, unfenced.clone().fail_when_locked(false).clone()),

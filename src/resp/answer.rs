@@ -2,7 +2,8 @@
 
 use redis::Value;
 
-use crate::protocol::{Count, Ticket};
+use crate::base::error::Error;
+use crate::protocol::{Count, HolderId, Ticket, Verdict};
 
 /// The reply that the server owes next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +60,16 @@ pub(crate) enum Expect {
     ExactWriters(u32),
     /// The next fencing token.
     Token,
+    /// The same, from the script that reads the clock.
+    TimedToken,
+    /// To a claim for the reservation with this id.
+    Claimed { id: HolderId, is_renewal: bool },
+    /// To the removal of a reservation.
+    Unreserved,
+    /// Whether a reservation excludes the member.
+    Looked,
+    /// The reservations of one mode.
+    Entries,
     /// The list of connections.
     Clients,
     /// To `CLIENT KILL`.
@@ -190,6 +201,16 @@ pub(crate) enum Answer {
     Clients(Result<String, String>),
     /// A fencing token.
     Token(u64),
+    /// What has become of the claim for the reservation with this id.
+    Claimed(HolderId, Result<Verdict, Box<Error>>),
+    /// The reservation is removed, or the server's error.
+    Unreserved(Result<(), String>),
+    /// Whether a reservation excludes the member. Not if the user may not ask.
+    Looked { is_reserved: bool },
+    /// The connection has joined, and is alone. The look behind the join has found no reservation.
+    Free { writers: u64 },
+    /// The pongs in the reservations of one mode.
+    Entries(Vec<String>),
     /// How many connections were ended, or the server's error.
     Killed(Result<u64, String>),
     /// Whether the note about a silent connection is old enough. Not if the server refuses it.

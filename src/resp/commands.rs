@@ -94,7 +94,7 @@ pub(crate) struct Commands {
 impl Commands {
     /// Commands for a lock. In a cluster, they use sharded channels.
     pub(crate) fn of(names: &Names) -> Self {
-        Self { guard: names.slot().map(|_| names.fence_key().to_string()), ..Self::default() }
+        Self { guard: names.slot().map(|_| names.lasting_key()), ..Self::default() }
     }
 
     /// Removes the commands, to use the memory for those of another lock.
@@ -105,7 +105,7 @@ impl Commands {
         self.leaves.clear();
         self.checks = 0;
         self.need_master = false;
-        self.guard = names.slot().map(|_| names.fence_key().to_string());
+        self.guard = names.slot().map(|_| names.lasting_key());
     }
 
     /// Frees the usual replies, for which a shared connection has no use.
@@ -128,7 +128,7 @@ impl Commands {
 
     /// In a cluster, requests a write to the slot. Only the slot's master executes it, and only if it sees a majority
     /// of the other masters. Replicas and isolated masters serve subscriptions too, so those prove nothing. The write
-    /// changes nothing, because the counter has no expiry. Without a cluster, the stream asks for the role.
+    /// changes nothing, because the key has no expiry. Without a cluster, the stream asks for the role.
     fn guard(&mut self) {
         self.need_master = true;
         if let Some(key) = self.guard.take() {
@@ -137,7 +137,7 @@ impl Commands {
         }
     }
 
-    fn push(&mut self, expect: Expect, words: &[Word<'_>]) {
+    pub(super) fn push(&mut self, expect: Expect, words: &[Word<'_>]) {
         self.push_to(Side::Rest, expect, words, &[]);
     }
 
@@ -365,11 +365,6 @@ impl Commands {
         let count = channels.len();
         let subscribe = self.plain_or_sharded("SUBSCRIBE", "SSUBSCRIBE");
         self.push_to(Side::Channels, Expect::Subscribed(count), words![subscribe], channels);
-    }
-
-    /// Draws a fencing token.
-    pub(crate) fn draw_token(&mut self, key: Name<'_>) {
-        self.push(Expect::Token, words!["INCR", key]);
     }
 
     /// Leaves the channels of a membership.

@@ -74,6 +74,7 @@ impl Frame {
     pub(super) fn of_usual(outcome: Outcome) -> Self {
         Self::Answer(match outcome {
             Outcome::Alone { writers } => Answer::Joined { members: 1, writers, line: 0 },
+            Outcome::Free { writers } => Answer::Free { writers },
             Outcome::Left => Answer::Left,
             Outcome::SameRole => Answer::Nothing,
         })

@@ -18,6 +18,7 @@ use super::hello::Product;
 use super::login::Login;
 use super::redirect::{self, Node};
 use super::reply::{self, Refusal, Setting};
+use super::reservations::Support;
 use super::resp2::CommandSocket;
 use super::role::RoleWatch;
 use super::server::Server;
@@ -79,6 +80,7 @@ pub(crate) struct RespStream<T> {
     /// What the answers so far prove.
     pub(crate) confirmation: Confirmation,
     pub(crate) timeline: Timeline,
+    pub(crate) reservations: Support,
     receivers: u64,
     /// Since when the server owes the next reply.
     owed_since: Option<Instant>,
@@ -118,6 +120,7 @@ impl<T: Transport> RespStream<T> {
             confirmation: Confirmation::default(),
             answered_to: None,
             timeline: Timeline::new(now),
+            reservations: Support::default(),
             receivers: 0,
             owed_since: None,
             stepped: now,
@@ -214,6 +217,11 @@ impl<T: Transport> RespStream<T> {
         } else {
             self.backlog.push(kind, owner, std::mem::take(commands));
         }
+    }
+
+    /// Whether a join would be sent at once.
+    pub(crate) fn has_room(&self) -> bool {
+        self.backlog.has_room()
     }
 
     /// Queues as much of the backlog as the window has room for.
@@ -567,6 +575,7 @@ impl<T: Transport> RespStream<T> {
             );
         }
         self.check_server(expect, value)?;
+        self.reservations.learn(expect, value, now);
         let login = self.pending.as_ref().map(|pending| &pending.login);
         let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
         let answer = reply::read(expect, value, &mut self.receivers, &setting);
@@ -665,7 +674,7 @@ fn purpose_of(expect: Expect, refusal: &Value) -> Option<Purpose> {
     match expect {
         _ if error.code() == "READONLY" => None,
         Expect::Alive | Expect::Left(_) | Expect::Dropped(_) | Expect::AfterLeave { .. } => None,
-        Expect::Token => Some(Purpose::Token),
+        Expect::Token | Expect::TimedToken => Some(Purpose::Token),
         _ => Some(Purpose::Membership),
     }
 }

@@ -23,8 +23,17 @@ pub(crate) const KEY: &str = "~NAME*-fence";
 /// The counter of tickets.
 pub(crate) const LINE_KEY: &str = "~NAME*-lock-line";
 
+/// The reservations.
+pub(crate) const HOLD_KEY: &str = "~NAME*-lock-hold*";
+/// The key that says since when the server is the master.
+pub(crate) const MASTER_KEY: &str = "~*portalock-master";
+/// Both together.
+pub(super) const HOLD_KEYS: &str = "~NAME*-lock-hold* ~*portalock-master";
+
 /// The rules that differ in a cluster. Lock names with braces can need others.
-const IN_CLUSTER: [(&str, &str); 7] = [
+const IN_CLUSTER: [(&str, &str); 9] = [
+    (HOLD_KEY, "~{NAME*}~lock-hold*"),
+    (HOLD_KEYS, "~{NAME*}~lock-hold* ~*portalock-master"),
     (SUBSCRIBE, "+ssubscribe"),
     (UNSUBSCRIBE, "+sunsubscribe"),
     (PUBLISH, "+spublish"),
@@ -41,8 +50,12 @@ pub(crate) fn is_about_names(words: &str) -> bool {
 
 /// The rule that is missing, according to an error with these words.
 pub(super) fn missing(expect: Expect, words: &str, in_cluster: bool) -> Option<&'static str> {
-    let rule = missing_of_one(expect, words)?;
-    Some(if in_cluster { sharded(rule) } else { rule })
+    missing_of_one(expect, words).map(|rule| in_topology(rule, in_cluster))
+}
+
+/// A rule for one server, or for a cluster.
+pub(crate) fn in_topology(rule: &'static str, in_cluster: bool) -> &'static str {
+    if in_cluster { sharded(rule) } else { rule }
 }
 
 /// The form of a rule in a cluster.
@@ -83,7 +96,12 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         Expect::MasterCheck => Some(GUARD),
         Expect::Clients => Some(LIST),
         Expect::Killed => Some(KILL),
-        Expect::Alive
+        Expect::TimedToken
+        | Expect::Claimed { .. }
+        | Expect::Unreserved
+        | Expect::Looked
+        | Expect::Entries
+        | Expect::Alive
         | Expect::Hello
         | Expect::LoginAgain
         | Expect::Role(_)

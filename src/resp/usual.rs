@@ -19,6 +19,8 @@ pub(super) struct Usual {
 pub(super) enum Outcome {
     /// The member is alone. `writers` is 0 for a reader.
     Alone { writers: u64 },
+    /// The same, and no reservation excludes it.
+    Free { writers: u64 },
     /// The member has left.
     Left,
     /// The server is still a master.
@@ -46,6 +48,15 @@ impl Usual {
     pub(super) fn unheard(&mut self) {
         self.commands += 1;
         self.text.extend_from_slice(b":0\r\n");
+    }
+
+    /// A look finds no reservation.
+    pub(super) fn unreserved(&mut self) {
+        self.unheard();
+        self.outcome = match self.outcome {
+            Some(Outcome::Alone { writers }) => Some(Outcome::Free { writers }),
+            _ => None,
+        };
     }
 
     /// The connection had no subscriptions before.

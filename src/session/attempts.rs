@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::channel::Stopped;
 use super::membership::Membership;
 use super::request::AttemptId;
+use super::reserved::Usage;
 use super::session::Session;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
@@ -44,13 +45,14 @@ impl<T: Transport> Session<T> {
             return Err(self.unresponsive());
         }
         self.deadline.set_terms(membership.terms());
+        self.usage = membership.usage();
         self.stream.iter_mut().for_each(|stream| stream.confirmation.mutate(membership.mutation()));
         self.channels.prepare(&mut membership);
         if let Some(id) = self.shared_id() {
             membership.move_to_shared_connection(id);
         }
         let names = membership.names().clone();
-        self.change(&names, |channel, stream, _| channel.add(membership, now, stream));
+        self.change(&names, now, |channel, stream, _| channel.add(membership, now, stream));
         self.report_grants(now, clock);
         self.write(now);
         Ok(())
@@ -75,7 +77,7 @@ impl<T: Transport> Session<T> {
 
     /// Sends a health check for a held lock.
     pub(crate) fn verify(&mut self, names: &Names, now: Instant) {
-        self.change(names, |channel, stream, _| channel.verify(now, stream));
+        self.change(names, now, |channel, stream, _| channel.verify(now, stream));
         self.write(now);
     }
 
@@ -94,7 +96,17 @@ impl<T: Transport> Session<T> {
             Ask::After(_) => !is_certain,
             Ask::Always => true,
         };
+        self.is_unreserving = self.usage != Usage::Plain;
         self.leave(names, attempt, (Stop::Release, asks), now, clock)
+    }
+
+    /// Ends a hold that is lost, or a return that is not wanted any more. The reservation stays until it expires.
+    pub(crate) fn desert(&mut self, names: &Names, attempt: AttemptId, now: Instant) {
+        let error = Error::new(Status::Lost, "a hold on the connection has ended");
+        self.change(names, now, |channel, _, _| {
+            channel.desert(attempt, (LossReason::Unresponsive, &error));
+        });
+        self.write(now);
     }
 
     /// Stops an attempt, unless it holds the lock.
@@ -118,7 +130,7 @@ impl<T: Transport> Session<T> {
         now: Instant,
         clock: impl Fn() -> Instant,
     ) -> Stopped {
-        let left = self.change(names, |channel, stream, ended| {
+        let left = self.change(names, now, |channel, stream, ended| {
             (channel.stop(attempt, stop, now, stream, ended), stream.is_logged_in())
         });
         let Some((stopped, is_logged_in)) = left else {

@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use super::membership::{Fault, Membership};
 use super::request::{AttemptId, Request, RequestEvent};
+use super::reserved::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::{Input, Mode, Names, Phase, Stake, Stop, Time};
@@ -84,7 +85,8 @@ impl ChannelState {
     }
 
     fn position(&self, attempt: AttemptId) -> Option<usize> {
-        self.memberships.iter().position(|membership| membership.attempt() == attempt)
+        // A holder that returns has the same attempt as before.
+        self.memberships.iter().rposition(|membership| membership.attempt() == attempt)
     }
 
     /// The phase of an attempt. An attempt that waits for its turn to join counts as waiting.
@@ -111,7 +113,38 @@ impl ChannelState {
 
     /// When the next timer is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        self.memberships.back().and_then(|last| last.next_timer()).map(|(at, _)| at)
+        let last = self.memberships.back()?;
+        let readers = if last.usage() == Usage::Plain { &[] } else { &self.readers[..] };
+        let own = [last.next_timer().map(|(at, _)| at), last.next_tending()];
+        own.into_iter().chain(readers.iter().map(Request::reservation_timer)).flatten().min()
+    }
+
+    /// Sends the looks for reservations, and the claims, that are due. Lets go of holders whose return has failed.
+    pub(super) fn tend<T: Transport>(
+        &mut self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Vec<Request>,
+    ) {
+        let Some(last) = self.memberships.back_mut() else { return };
+        last.tend(&mut self.readers, now, stream);
+        if last.usage() != Usage::Returning || last.phase() != Phase::Held {
+            return;
+        }
+        ended.extend(self.readers.extract_if(.., |reader| reader.has_ended()));
+        if last.request.has_ended() {
+            match self.readers.pop() {
+                Some(next) => ended.push(last.pass_to(next, now, stream)),
+                None => last.handle(now, Input::Stop(Stop::Cancel), stream),
+            }
+        }
+    }
+
+    /// Ends a request, and leaves its reservation to expire.
+    pub(super) fn desert(&mut self, attempt: AttemptId, (reason, error): (LossReason, &Error)) {
+        if let Some(last) = self.memberships.back_mut() {
+            last.desert(&mut self.readers, attempt, (reason, error));
+        }
     }
 
     /// Lets a membership join, or wait for its turn.
@@ -126,6 +159,10 @@ impl ChannelState {
             self.memberships.back_mut().into_iter().for_each(|new| new.join_now(now, stream));
             return;
         };
+        if new.usage() == Usage::Returning {
+            return self.readers.push(new.into_request());
+        }
+        active.pass_on_deferral(&new, now);
         if active.has_rivals() && new.needs_ticket() {
             new.draw_early(now, stream);
         }
@@ -262,7 +299,10 @@ impl ChannelState {
         if is_held && stop != Stop::Release {
             return Stopped::Held;
         }
-        let reader = self.readers.swap_remove(at);
+        let mut reader = self.readers.swap_remove(at);
+        if let Some(membership) = self.memberships.back_mut() {
+            membership.unreserve(&mut reader, now, stream);
+        }
         self.end_request(reader, asks, now, stream, ended);
         match is_held {
             true if asks => Stopped::Unproven,
@@ -280,7 +320,8 @@ impl ChannelState {
         stream: &mut RespStream<T>,
         ended: &mut Vec<Request>,
     ) {
-        match self.memberships.back().filter(|_| asks && request.is_held()) {
+        // If the connection ends before the server has removed a reservation, another one has to do that.
+        match self.memberships.back().filter(|_| asks && request.is_held() || request.has_entry()) {
             Some(membership) => {
                 request.leave();
                 membership.ask_alive(now, stream);
@@ -337,6 +378,9 @@ impl ChannelState {
             }
             return;
         };
+        if let Answer::Claimed(id, verdict) = answer {
+            return membership.claimed(&mut self.readers, (id, verdict), now, stream);
+        }
         if let Some(input) = membership.take_answer(answer, now, stream) {
             membership.handle(now, input, stream);
         }
@@ -358,6 +402,9 @@ impl ChannelState {
         };
         if membership.remove_note(channel, payload, now, stream) {
             return;
+        }
+        if membership.is_rival(channel, payload) && membership.phase() == Phase::Held {
+            return membership.yield_to_rival(&mut self.readers);
         }
         if let Some(input) = membership.read(channel, payload, legacy) {
             if let Input::Event(_) = input {
@@ -390,15 +437,23 @@ impl ChannelState {
 
     /// Sends a health check for a held lock.
     pub(super) fn verify<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
-        if let Some(membership) = self.active() {
-            membership.handle(now, Input::Verify, stream);
+        match self.active() {
+            Some(membership) if membership.usage() == Usage::Plain => {
+                membership.handle(now, Input::Verify, stream);
+            }
+            _ => {
+                let own = self.memberships.back_mut().map(|last| &mut last.request);
+                for request in own.into_iter().chain(&mut self.readers) {
+                    request.verify(stream.timeline.time(now));
+                }
+            }
         }
     }
 
     /// Whether there are grants that the acquires do not know yet.
     pub(super) fn has_grants(&self) -> bool {
-        let last = self.memberships.back().map(|last| &last.request);
-        last.into_iter().chain(&self.readers).any(Request::is_granted)
+        self.memberships.back().is_some_and(|last| last.has_grant())
+            || self.readers.iter().any(|reader| reader.is_granted() && reader.is_covered())
     }
 
     /// Reports the grants.

@@ -18,6 +18,7 @@ mod linger;
 mod membership;
 mod reading;
 mod request;
+mod reserved;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
 mod side_requests;
@@ -28,4 +29,5 @@ pub use channel::Stopped;
 pub(crate) use membership::Membership;
 pub use request::RequestEvent;
 pub(crate) use request::{AttemptId, Eviction, Request, RequestObserver};
+pub use reserved::{Comeback, Usage};
 pub(crate) use session::{Counted, Session};

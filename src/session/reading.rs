@@ -64,7 +64,7 @@ impl<T: Transport> Session<T> {
         self.end_if_reapable(now);
         if all && self.channels.has_grants() {
             while let Some(names) = self.channels.next_granted() {
-                self.change(&names, |channel, stream, _| channel.report_grants(now, stream));
+                self.change(&names, now, |channel, stream, _| channel.report_grants(now, stream));
                 self.end_if_reapable(now);
             }
         }
@@ -117,7 +117,7 @@ impl<T: Transport> Session<T> {
     fn answered(&mut self, answer: Answer, now: Instant) {
         let owner = self.stream.as_ref().ok().and_then(|stream| stream.answered_to().cloned());
         if let Some(Owner { names, serial }) = owner {
-            self.change(&names, |channel, stream, ended| {
+            self.change(&names, now, |channel, stream, ended| {
                 channel.answered(serial, answer, now, stream, ended);
             });
         } else if let Answer::Followed(followed) = answer
@@ -137,7 +137,7 @@ impl<T: Transport> Session<T> {
             if payload == eviction::REQUEST.as_bytes() {
                 return self.asked_to_evict(&names, channel);
             }
-            self.change(&names, |state, stream, _| {
+            self.change(&names, now, |state, stream, _| {
                 state.received((channel, payload), number, now, stream);
             });
         }
@@ -159,7 +159,7 @@ impl<T: Transport> Session<T> {
     /// Handles a command that the server has refused to one lock. The other locks of the connection stay.
     fn refused(&mut self, owner: &Owner, purpose: Purpose, why: Error, now: Instant) {
         let why = ConnectionError::Refused(why).describe(&self.server, true);
-        self.change(&owner.names, |channel, stream, ended| {
+        self.change(&owner.names, now, |channel, stream, ended| {
             channel.refused((owner.serial, purpose), &why, now, stream, ended);
         });
     }
@@ -180,7 +180,7 @@ impl<T: Transport> Session<T> {
         now: Instant,
     ) {
         self.forget_check_by(names);
-        self.change(names, |channel, stream, ended| {
+        self.change(names, now, |channel, stream, ended| {
             channel.revoke(serial, why, now, stream, ended)
         });
     }

@@ -4,10 +4,11 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::reserved::Reserved;
 use crate::base::error::Error;
 use crate::base::loss::{Loss, LossReason};
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{HolderId, Mode, Name, Time};
+use crate::protocol::{HolderId, Mode, Mutant, Mutation, Names, Time, Tokens};
 use crate::resp::Commands;
 
 /// The number of one attempt to acquire a lock. It is unique in the process, because attempts for different locks can
@@ -50,6 +51,16 @@ pub enum RequestEvent {
     BackOff(Instant),
     /// The server has ended the connection of a silent member.
     Reaped(Option<HolderId>),
+    /// The server makes no reservation before this time, because holders of an earlier master may come back.
+    Deferred(Instant),
+    /// The reservation was confirmed at this time, by the clock of the deadline.
+    Renewed(Time),
+    /// The connection does not carry the hold any more. Its reservation stays.
+    Away(Loss),
+    /// The holder has returned, as the member with this id.
+    Back(HolderId),
+    /// The request has ended without a hold, or after its release, and the server may still have its reservation.
+    Orphaned,
 }
 
 /// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into
@@ -80,6 +91,10 @@ pub(crate) struct Request {
     attempt: AttemptId,
     since: Since,
     state: State,
+    /// `None` without fencing.
+    tokens: Option<Box<Tokens>>,
+    /// `None` without the option `reconnect`.
+    pub(super) reserved: Option<Box<Reserved>>,
 }
 
 /// The start of the present state.
@@ -106,6 +121,10 @@ impl Since {
 enum State {
     /// It waits for the lock, or for its fencing token.
     Waiting(Fencing),
+    /// The contender has granted the lock, but a reservation stands in the way.
+    Withheld,
+    /// It has held the lock on another connection, and waits for the server to confirm that it still does.
+    Returning,
     /// It has the lock, with this token. The acquire does not know it yet.
     Granted(Option<u64>, Proof),
     /// The acquire knows that the lock is held.
@@ -145,7 +164,14 @@ impl Request {
         attempt: AttemptId,
         now: Instant,
     ) -> Self {
-        Self { observer, attempt, since: Since::new(now), state: State::Waiting(Fencing::Off) }
+        Self {
+            observer,
+            attempt,
+            since: Since::new(now),
+            state: State::Waiting(Fencing::Off),
+            tokens: None,
+            reserved: None,
+        }
     }
 
     /// What other clients can learn about the acquire.
@@ -158,8 +184,9 @@ impl Request {
     }
 
     /// Makes an exclusive grant draw a fencing token.
-    pub(super) fn fence(&mut self, wants: Mode) {
+    pub(super) fn fence(&mut self, wants: Mode, tokens: Tokens) {
         if wants == Mode::Exclusive {
+            self.tokens = Some(Box::new(tokens));
             self.state = State::Waiting(Fencing::WithGrant);
         }
     }
@@ -177,19 +204,19 @@ impl Request {
     }
 
     /// Notes that the member joins. A token that is drawn together with the join costs no round trip.
-    pub(super) fn joins(&mut self, commands: &mut Commands, fence_key: Name<'_>) {
+    pub(super) fn joins(&mut self, commands: &mut Commands, names: &Names) {
         if self.state == State::Waiting(Fencing::WithGrant) {
             self.state = State::Waiting(Fencing::WithJoin);
-            commands.draw_token(fence_key);
+            self.draw_token(commands, names);
         }
     }
 
     /// Grants the lock. The acquire learns it when the token has arrived.
-    pub(super) fn grant(&mut self, commands: &mut Commands, fence_key: Name<'_>, now: Instant) {
-        self.since = Since::new(now);
+    pub(super) fn grant(&mut self, commands: &mut Commands, names: &Names, now: Instant) {
+        self.begin_hold(now);
         self.state = match self.state {
-            State::Waiting(Fencing::WithGrant) => {
-                commands.draw_token(fence_key);
+            State::Waiting(Fencing::WithGrant) | State::Withheld if self.tokens.is_some() => {
+                self.draw_token(commands, names);
                 State::Waiting(Fencing::Awaited)
             }
             State::Waiting(Fencing::WithJoin | Fencing::Awaited) => {
@@ -201,8 +228,100 @@ impl Request {
 
     /// Grants the lock by the membership of another reader. Readers have no token.
     pub(super) fn grant_beside(&mut self, now: Instant) {
-        self.since = Since::new(now);
+        self.begin_hold(now);
         self.state = State::Granted(None, Proof::None);
+    }
+
+    fn begin_hold(&mut self, now: Instant) {
+        self.since = Since::new(now);
+        self.reserved.iter_mut().for_each(|reserved| reserved.reservation.granted());
+    }
+
+    fn draw_token(&self, commands: &mut Commands, names: &Names) {
+        self.tokens.iter().for_each(|tokens| commands.draw_token(names, **tokens));
+    }
+
+    /// Whether the contender has not granted the lock to it yet, or its token is on its way.
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.state, State::Waiting(_))
+    }
+
+    /// Takes back a grant until [`grant`](Self::grant) is called again. Its token is dropped: the holder that it waits for
+    /// may have a higher one.
+    pub(super) fn withhold(&mut self, mutation: Mutation) {
+        match self.state {
+            State::Granted(Some(_), _) | State::Waiting(Fencing::Awaited)
+                if mutation.is(Mutant::KeepEarlyToken) => {}
+            State::Granted(..) | State::Waiting(Fencing::Awaited) => {
+                self.state = State::Withheld;
+                self.notify(RequestEvent::Queued(0));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn is_withheld(&self) -> bool {
+        self.state == State::Withheld
+    }
+
+    /// Makes it the request of a holder that has got the lock at this time.
+    pub(super) fn returns(&mut self, since: Instant) {
+        (self.since, self.state) = (Since::new(since), State::Returning);
+    }
+
+    pub(super) fn is_returning(&self) -> bool {
+        self.state == State::Returning
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.state == State::Ended
+    }
+
+    /// Whether it has the reservation that it needs, if any.
+    pub(super) fn is_covered(&self) -> bool {
+        self.reserved.as_ref().is_none_or(|reserved| reserved.reservation.is_kept())
+    }
+
+    /// Whether the server may have a reservation of it.
+    pub(super) fn has_entry(&self) -> bool {
+        self.reserved.as_ref().is_some_and(|reserved| reserved.reservation.may_exist())
+    }
+
+    pub(super) fn reservation_timer(&self) -> Option<Instant> {
+        self.reserved.as_ref()?.timer
+    }
+
+    /// Reports that the server has confirmed a claim from the time `at`, which is also `sent`. `id` is that of the member.
+    pub(super) fn renewed(&mut self, id: HolderId, at: Time, sent: Instant) {
+        if !matches!(self.state, State::Returning | State::Held) {
+            return;
+        }
+        self.notify(RequestEvent::Renewed(at));
+        if std::mem::replace(&mut self.state, State::Held) == State::Returning {
+            self.notify(RequestEvent::Back(id));
+        }
+        self.notify(RequestEvent::Verified(sent));
+        let Some(reserved) = &mut self.reserved else { return };
+        if reserved.verifying.take().is_some_and(|asked| asked > at) {
+            reserved.reservation.hurry();
+        }
+    }
+
+    /// Verifies a hold by a renewal of its reservation.
+    pub(super) fn verify(&mut self, now: Time) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.verifying = Some(now);
+            reserved.reservation.hurry();
+        }
+    }
+
+    /// Removes its reservation.
+    pub(super) fn unreserve(&mut self, commands: &mut Commands, names: &Names) {
+        if let Some(reserved) = &mut self.reserved
+            && reserved.reservation.remove().is_some()
+        {
+            commands.unreserve(names, &reserved.entry);
+        }
     }
 
     /// Takes a token. If it was drawn with a join that found other members, it is dropped: one of them may hold with a
@@ -261,10 +380,16 @@ impl Request {
         }
     }
 
-    /// Reports the confirmed time of the connection.
+    /// Reports the confirmed time. `at` is that of the connection.
     pub(super) fn confirm(&self, at: Time) {
-        if matches!(self.state, State::Granted(..) | State::Held) {
-            self.observer.confirm(at);
+        match (&self.reserved, self.state) {
+            (None, State::Granted(..) | State::Held) => self.observer.confirm(at),
+            // Only the reservation confirms such a hold.
+            (Some(reserved), State::Granted(..)) => {
+                let confirmed = reserved.reservation.confirmed();
+                confirmed.into_iter().for_each(|at| self.notify(RequestEvent::Renewed(at)));
+            }
+            _ => {}
         }
     }
 
@@ -277,6 +402,7 @@ impl Request {
     pub(super) fn leave(&mut self) {
         self.state = match self.state {
             State::Held => State::Releasing,
+            State::Ended => State::Ended,
             _ => State::GivingUp,
         };
     }
@@ -287,13 +413,33 @@ impl Request {
         self.notify(RequestEvent::Departed);
     }
 
-    /// Ends the request before the member has left. `error` is the reason.
+    /// Ends the request before the member has left. `error` is the reason. A hold with a reservation goes on.
     pub(super) fn abort(&mut self, reason: LossReason, error: &Error) {
+        match self.state {
+            State::Held | State::Returning if self.reserved.is_some() => {
+                self.state = State::Ended;
+                self.notify(RequestEvent::Away(Loss::of(reason, error)));
+            }
+            State::Releasing if self.has_entry() => {
+                self.state = State::Ended;
+                self.notify(RequestEvent::Orphaned);
+            }
+            _ if self.has_entry() && !self.has_ended() => self.notify(RequestEvent::Orphaned),
+            _ => {}
+        }
+        self.lose(reason, error);
+    }
+
+    /// Ends the request for good. Its reservation stays until it expires.
+    pub(super) fn lose(&mut self, reason: LossReason, error: &Error) {
+        self.reserved.iter_mut().for_each(|reserved| reserved.reservation.abandon());
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::Waiting(_) | State::Granted(..) => {
+            State::Waiting(_) | State::Withheld | State::Granted(..) => {
                 self.notify(RequestEvent::Failed(error.clone()));
             }
-            State::Held => self.notify(RequestEvent::Lost(Loss::of(reason, error))),
+            State::Held | State::Returning => {
+                self.notify(RequestEvent::Lost(Loss::of(reason, error)))
+            }
             State::Releasing => self.notify(RequestEvent::Unconfirmed(Loss::of(reason, error))),
             State::GivingUp => self.notify(RequestEvent::Departed),
             State::Ended => {}

@@ -9,6 +9,7 @@ use super::channel::ChannelState;
 use super::channels::Channels;
 use super::linger::Lingering;
 use super::request::Request;
+use super::reserved::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Deadline, Names, SharedConnectionId, Terms, Time};
@@ -29,6 +30,9 @@ pub(crate) struct Session<T> {
     /// The connection after its end, until the grace is over.
     pub(super) lingering: Option<Box<Lingering<T>>>,
     pub(super) deadline: Deadline,
+    pub(super) usage: Usage,
+    /// Whether the server may owe the answer to the removal of a reservation.
+    pub(super) is_unreserving: bool,
     /// The lock whose channel carried the latest health check.
     pub(super) checked: Option<Arc<Names>>,
     pub(super) channels: Channels,
@@ -61,6 +65,8 @@ impl<T: Transport> Session<T> {
                 Terms::Checks { every: Time::ZERO, unavailable: Time::ZERO },
                 0,
             ),
+            usage: Usage::Plain,
+            is_unreserving: false,
             checked: None,
             channels: Channels::default(),
             messages: 0,
@@ -186,13 +192,28 @@ impl<T: Transport> Session<T> {
     /// Ends the connection and all its requests.
     pub(crate) fn abort(&mut self, reason: LossReason, error: &Error) {
         // Otherwise the subscriptions are gone already, or no thread is left to close the connection later.
-        let lingers =
-            matches!(reason, LossReason::Unresponsive | LossReason::Demoted | LossReason::Protocol);
+        let lingers = matches!(
+            reason,
+            LossReason::Unresponsive
+                | LossReason::Demoted
+                | LossReason::Protocol
+                | LossReason::Unreserved
+        );
         if reason == LossReason::Internal {
-            self.lingering.take().into_iter().for_each(|mut lingering| lingering.close());
+            self.stop_lingering();
         }
         self.end(error.clone(), lingers);
         self.channels.abort(reason, error);
+    }
+
+    /// Closes the sockets of a connection that has ended.
+    pub(crate) fn stop_lingering(&mut self) {
+        self.lingering.take().into_iter().for_each(|mut lingering| lingering.close());
+    }
+
+    /// Whether its locks have reservations.
+    pub(crate) fn is_reserving(&self) -> bool {
+        self.usage != Usage::Plain && !self.has_no_locks()
     }
 
     /// Ends a connection that no lock uses.
@@ -204,7 +225,14 @@ impl<T: Transport> Session<T> {
 
     fn end(&mut self, why: Error, lingers: bool) {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
-        match self.deadline.linger(&stream.confirmation).filter(|_| lingers) {
+        // A holder that is away still keeps out members that do not see its reservation.
+        let away = if self.usage == Usage::Plain {
+            Time::ZERO
+        } else {
+            self.deadline.terms().certain_for()
+        };
+        match self.deadline.linger(&stream.confirmation).filter(|_| lingers).map(|span| span + away)
+        {
             Some(span) => self.lingering = Some(Box::new(Lingering::new(stream, span))),
             None => stream.close(),
         }
@@ -214,15 +242,20 @@ impl<T: Transport> Session<T> {
     pub(super) fn change<R>(
         &mut self,
         names: &Names,
+        now: Instant,
         change: impl FnOnce(&mut ChannelState, &mut RespStream<T>, &mut Vec<Request>) -> R,
     ) -> Option<R> {
         let stream = self.stream.as_mut().ok()?;
-        let change = |channel: &mut _, ended: &mut _| change(channel, stream, ended);
+        let change = |channel: &mut ChannelState, ended: &mut _| {
+            let result = change(channel, stream, ended);
+            channel.tend(now, stream, ended);
+            result
+        };
         let (result, fault) = self.channels.change(names, change)?;
         match fault {
-            Some(why) => {
-                let error = Error::new(Status::NotRedis, format!("{}: {why}", self.server));
-                self.abort(LossReason::Protocol, &error);
+            Some(fault) => {
+                let text = format!("{}: {}", self.server, fault.error);
+                self.abort(fault.reason, &Error::new(fault.error.status(), text));
             }
             None => self.deadline.set_stake(self.channels.stake(), &mut stream.confirmation),
         }

@@ -2,8 +2,10 @@
 
 use std::time::Instant;
 
+use super::reserved::Usage;
 use super::session::Session;
 use crate::base::loss::LossReason;
+use crate::protocol::Mutant;
 use crate::resp::RespStream;
 use crate::transport::Transport;
 
@@ -21,8 +23,24 @@ impl<T: Transport> Session<T> {
 
     /// When an owed answer is too late. `None` if the server owes none.
     fn given_up_at(&self, stream: &RespStream<T>) -> Option<Instant> {
+        let since = stream.owed_since()?;
         let limit = if stream.is_connected() { self.answer_timeout } else { self.connect_limit };
-        stream.owed_since().filter(|_| !self.deadline.guards_hold()).map(|since| since + limit)
+        if self.is_replaceable(stream) {
+            return Some(
+                since.max(stream.stepped()) + limit.min(self.deadline.terms().certain_for() / 4),
+            );
+        }
+        (!self.deadline.guards_hold()).then(|| since + limit)
+    }
+
+    /// Whether another connection has to take over a reservation if this one is silent.
+    fn is_replaceable(&self, stream: &RespStream<T>) -> bool {
+        let is_at_stake = match self.usage {
+            Usage::Plain => false,
+            Usage::Reserving => self.deadline.guards_hold() || self.is_unreserving,
+            Usage::Returning => true,
+        };
+        is_at_stake && !stream.confirmation.mutation().is(Mutant::NeverReplace)
     }
 
     /// Runs the timers that are due. Until everything is read, an answer may be waiting in the socket. But a flood of
@@ -37,11 +55,12 @@ impl<T: Transport> Session<T> {
         let (Ok(stream), true) = (&self.stream, is_all_read) else {
             return;
         };
+        self.is_unreserving &= !stream.is_quiet();
         if self.given_up_at(stream).is_some_and(|at| now >= at) {
             return self.abort(LossReason::Unresponsive, &self.no_answer());
         }
         while let Some(names) = self.channels.take_due(now) {
-            self.change(&names, |channel, stream, _| channel.fire_timers(now, stream));
+            self.change(&names, now, |channel, stream, _| channel.fire_timers(now, stream));
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Finds the master of a slot in a cluster, and remembers what the nodes said.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
+use crate::protocol::Names;
 use crate::resp::{Commands, Dialogue, Redirect, Redirects, Said, Server, refusal};
 use crate::transport::{Address, Location};
 
@@ -23,6 +25,8 @@ pub(crate) struct Cluster {
     seeds: Vec<Server>,
     heard: Mutex<Heard>,
     redirects: Arc<Redirects>,
+    /// Known from the first lock with reservations on.
+    pub(super) node_timeout: OnceLock<Duration>,
 }
 
 #[derive(Default)]
@@ -34,6 +38,8 @@ struct Heard {
     doubt: Option<(Instant, Error)>,
     /// The error of the node that was asked last.
     trouble: Option<Error>,
+    /// The results of [`Names::master_key`], which has to search for a name in the slot.
+    master_keys: BTreeMap<u16, String>,
 }
 
 /// The master of each slot.
@@ -62,7 +68,12 @@ pub(super) struct ClusterReport {
 
 impl Cluster {
     pub(super) fn new(seeds: Vec<Server>) -> Self {
-        Self { seeds, heard: Mutex::default(), redirects: Arc::default() }
+        Self {
+            seeds,
+            heard: Mutex::default(),
+            redirects: Arc::default(),
+            node_timeout: OnceLock::new(),
+        }
     }
 
     /// The nodes that the URL names.
@@ -195,6 +206,16 @@ impl Cluster {
         let heard = lock(&self.heard);
         let map = heard.map.as_ref().filter(|map| map.trusted)?;
         Some(map.ranges.iter().any(|range| range.master.is_reached_by(address)))
+    }
+
+    /// The key that says since when a node is a master. It is in the node's last slot, because tools move the first ones
+    /// first. The node also has `slot`, which the last answer may not say yet.
+    pub(super) fn master_key(&self, slot: u16, address: &Address) -> String {
+        let mut heard = lock(&self.heard);
+        let ranges = heard.map.iter().flat_map(|map| &map.ranges);
+        let own = ranges.filter(|range| range.master.is_reached_by(address));
+        let last = own.map(|range| range.last).max().unwrap_or(slot);
+        heard.master_keys.entry(last).or_insert_with(|| Names::master_key(Some(last))).clone()
     }
 
     /// Where connections note redirects of the nodes.

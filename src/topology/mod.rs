@@ -10,6 +10,7 @@
 mod addresses;
 mod cluster;
 mod cluster_layout;
+mod failovers;
 mod login_file;
 mod master_report;
 mod sentinel_monitor;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::master_report::{self, MasterReport};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
+use crate::base::options::MAX_SPAN;
 use crate::resp::{Dialogue, Server};
 use crate::transport::{Address, Location, Validity};
 
@@ -20,6 +21,12 @@ const FAILURE_TTL: Duration = Duration::from_millis(200);
 /// How long a master is trusted without news from the sentinels. First the value for sentinels that do not tell their
 /// own limit, then the least value.
 const TRUST_TTL: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(2));
+
+/// How long an answer lets the master renew reservations.
+const VOUCHES_FOR: Duration = Duration::from_millis(2_500);
+
+/// How much later than after its limit for silence a sentinel notices that it is cut off: the time between two pings.
+const NOTICES_LATE: Duration = Duration::from_secs(1);
 
 /// The sentinels, and the name of the master.
 pub(crate) struct Sentinels {
@@ -159,9 +166,29 @@ impl Sentinels {
 
     /// Until when the master is trusted without news from the sentinels. `None` means without a limit.
     pub(crate) fn lapse(&self) -> Option<Instant> {
-        let known = lock(&self.known);
-        let report = &known.as_ref().filter(|_| !self.accepts_minority)?.report;
-        report.asked.checked_add(report.down_after.unwrap_or(TRUST_TTL.0).max(TRUST_TTL.1))
+        self.asked()?.checked_add(self.trust())
+    }
+
+    /// Until when the master may renew reservations without news from the sentinels. `None` means without a limit.
+    pub(crate) fn vouched_until(&self) -> Option<Instant> {
+        self.asked()?.checked_add(VOUCHES_FOR)
+    }
+
+    /// For how long after a failover a client may still renew a reservation at the old master.
+    pub(super) fn overlap(&self) -> Duration {
+        self.trust().min(MAX_SPAN) + NOTICES_LATE + VOUCHES_FOR
+    }
+
+    fn asked(&self) -> Option<Instant> {
+        lock(&self.known)
+            .as_ref()
+            .filter(|_| !self.accepts_minority)
+            .map(|known| known.report.asked)
+    }
+
+    fn trust(&self) -> Duration {
+        let down_after = lock(&self.known).as_ref().and_then(|known| known.report.down_after);
+        down_after.unwrap_or(TRUST_TTL.0).max(TRUST_TTL.1)
     }
 
     fn believes(&self, report: &MasterReport) -> bool {

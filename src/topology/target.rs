@@ -41,6 +41,10 @@ impl Target {
         self.access.learned()
     }
 
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
+    }
+
     /// The number of the database.
     pub(crate) fn database(&self) -> i64 {
         self.access.login.get().db

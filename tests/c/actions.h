@@ -261,11 +261,16 @@ static pl_lock *new_lock(uint64_t *dice)
     pl_lock_options *options = NULL;
     ANSWERS(PL_OK, pl_lock_options_new(&options, &error));
     ANSWERS(PL_OK, pl_lock_options_set_fencing(options, below(dice, 2), &error));
+    if (below(dice, 4) == 0) {
+        ANSWERS(PL_OK, pl_lock_options_set_fencing_clock(options, true, &error));
+        ANSWERS(PL_OK, pl_lock_options_set_fencing_expiry(options, below(dice, 1000), &error));
+    }
     ANSWERS(PL_OK, pl_lock_options_set_timeout(options, 1 + below(dice, 100), &error));
     ANSWERS(PL_OK, pl_lock_options_set_health_check_interval(options, 100, &error));
     if (below(dice, 2)) {
         ANSWERS(PL_OK, pl_lock_options_set_session_timeout(options, 400 + below(dice, 600), &error));
         ANSWERS(PL_OK, pl_lock_options_set_grace(options, below(dice, 100), &error));
+        ANSWERS(PL_OK, pl_lock_options_set_reconnect(options, below(dice, 4) == 0, &error));
     }
     ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, below(dice, 8) ? 0 : 20, &error));
     /* Another thread may free the client at any moment. Then the next one is tried. */

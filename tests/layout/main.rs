@@ -14,7 +14,7 @@ const LAYERS: [(&str, &str); 12] = [
     ("transport", "base"),
     ("resp", "transport protocol base"),
     ("memory", "resp transport base"),
-    ("topology", "memory resp transport base"),
+    ("topology", "memory resp transport protocol base"),
     ("session", "resp transport protocol base"),
     ("keepalive", "session topology resp transport protocol base"),
     ("acquire", "keepalive session transport protocol base"),

@@ -27,7 +27,7 @@ fn acquire_and_release(lock: &Lock) {
 }
 
 #[test]
-fn a_free_lock_takes_six_commands_for_acquire_and_release() {
+fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
     let server = Server::start();
     let lock = seldom_checked_lock(&client(&server.url()), NAME);
     acquire_and_release(&lock);
@@ -40,6 +40,7 @@ fn a_free_lock_takes_six_commands_for_acquire_and_release() {
     });
     let expected = [
         ("client|setname", 20),
+        ("exists", 10),
         ("publish", 10),
         ("pubsub|numsub", 10),
         ("subscribe", 10),

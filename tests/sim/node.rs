@@ -188,6 +188,7 @@ impl Node {
                 self.publish_from(conn, channel, payload);
                 self.count(conn, &[channel]);
             }
+            [b"EXISTS", ..] => self.reply(conn, |out| int(out, 0)),
             [b"INCR", key] => {
                 let value = self.keys.increment(key);
                 self.reply(conn, |out| int(out, value));

@@ -17,6 +17,7 @@ pub mod peers;
 pub mod process;
 pub mod program;
 pub mod recipes;
+pub mod reconnect;
 pub mod relay;
 pub mod sentinel;
 pub mod tls;

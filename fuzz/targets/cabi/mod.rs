@@ -154,7 +154,7 @@ impl World {
     fn set_lock_option(&mut self, u: &mut Unstructured) -> Result<()> {
         let (handle, live) = self.handles.pick(u, Kind::LockOptions)?;
         let (options, mut place) = (handle.cast(), Place::pick(u)?);
-        let (which, ms) = (u.int_in_range(0..=10u8)?, values::ms(u)?);
+        let (which, ms) = (u.int_in_range(0..=12u8)?, values::ms(u)?);
         let (yes, label) = (u.arbitrary()?, values::label(u)?);
         let at = place.pointer();
         let (status, fine) = match which {
@@ -177,6 +177,8 @@ impl World {
             7 => (pl_lock_options_set_disclose(options, yes, at), true),
             8 => (pl_lock_options_set_session_timeout(options, ms, at), values::is_span(ms, 100)),
             9 => (pl_lock_options_set_grace(options, ms, at), values::is_span(ms, 0)),
+            10 => (pl_lock_options_set_reconnect(options, yes, at), true),
+            11 => (pl_lock_options_set_fencing_clock(options, yes, at), true),
             _ => (pl_lock_options_set_label(options, label.pointer(), at), label.is_text(0, 256)),
         };
         self.settle(status, place, if live && fine { PL_OK } else { PL_INVALID });

@@ -180,12 +180,27 @@ pub struct Run {
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = session_seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub session_timeout: Duration,
+    /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
+    ///
+    /// In return, the next command waits for the session timeout and the grace after a crash of this one, and after
+    /// the start of a server. Give all clients of the lock this option, and the same times.
+    #[arg(long, help_heading = "Lock")]
+    pub reconnect: bool,
     /// A text for clients that ask who holds the lock, up to 256 bytes
     #[arg(long, value_name = "TEXT", help_heading = "Lock")]
     pub label: Option<String>,
     /// Draw a fencing token, a number that rises with each exclusive grant, for PORTALOCK_FENCING_TOKEN
     #[arg(long, help_heading = "Lock")]
     pub fence_env: bool,
+    /// Like --fence-env, with a token that is at least the server's time in microseconds
+    ///
+    /// Tokens then rise even if the server loses its counter.
+    #[arg(long, help_heading = "Lock")]
+    pub fence_clock: bool,
+    /// Let the server drop its counter so long after the latest token; all clients of the lock need --fence-clock
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_clock")]
+    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
+    pub fence_expiry: Option<Duration>,
     /// Run this with the shell: $SHELL -c, or /bin/sh -c
     #[arg(short = 'c', long = "command", value_name = "COMMAND", conflicts_with = "program")]
     #[arg(value_hint = ValueHint::CommandString, help_heading = "Command")]
@@ -359,6 +374,9 @@ pub struct Doctor {
     /// Also check whether the user may use the channels and keys of this lock
     #[arg(short, long, value_name = "NAME")]
     pub lock: Option<String>,
+    /// Also check what the options reconnect and fencing_clock need
+    #[arg(long)]
+    pub reconnect: bool,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,

@@ -15,7 +15,11 @@ const ROUNDS: usize = 20;
 
 /// Prints the findings, the worst first. The exit status is that of the worst one.
 pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
-    let findings = client.examine(arguments.lock.as_deref(), arguments.timeout)?;
+    let mut findings = client.examine(arguments.lock.as_deref(), arguments.timeout)?;
+    if arguments.reconnect {
+        findings.extend(client.examine_reconnect(arguments.lock.as_deref(), arguments.timeout)?);
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    }
     let usage = match arguments.stats {
         true => Some(use_a_lock(client, arguments)),
         false => None,

@@ -157,8 +157,9 @@ fn unknown_as_json(unknown_subscribers: &UnknownSubscribers) -> Value {
     json!({"count": unknown_subscribers.count, "candidates": candidates})
 }
 
-fn member_as_json(Member { holder, database, .. }: &Member) -> Value {
+fn member_as_json(Member { holder, database, away, .. }: &Member) -> Value {
     let mut fields = member::as_json(holder);
     fields["database"] = json!(database);
+    fields["away"] = json!(away);
     fields
 }

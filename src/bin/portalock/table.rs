@@ -42,10 +42,10 @@ pub fn or_none(text: Option<String>) -> String {
     text.unwrap_or_else(|| NONE.to_owned())
 }
 
-fn row(Member { holder: one, database, .. }: &Member, now_ms: u64) -> [String; 9] {
+fn row(Member { holder: one, database, away, .. }: &Member, now_ms: u64) -> [String; 9] {
     let seconds = |time: Duration| span(Duration::from_secs(time.as_secs()));
     [
-        member::state(one.state).to_owned(),
+        if *away { "away" } else { member::state(one.state) }.to_owned(),
         or_none(one.mode.or(one.wants).map(|mode| member::mode(mode).to_owned())),
         or_none(one.host.as_deref().map(plain)),
         or_none(one.pid.map(|pid| pid.to_string())),

@@ -93,6 +93,22 @@ impl Connection {
         stopped
     }
 
+    /// Ends a hold that is lost, or a return that is not wanted any more.
+    pub(crate) fn desert(&self, names: &Names, attempt: AttemptId) {
+        let mut core = self.lock();
+        let now = core.now();
+        core.session.desert(names, attempt, now);
+        self.update(&mut core);
+    }
+
+    /// Leaves a connection to the keep-alive thread after [`add`](Self::add), in place of [`serve`](Self::serve).
+    pub(crate) fn serve_in_background(&self, attempt: AttemptId) {
+        let core = self.lock();
+        if core.served_by == ServedBy::Caller(attempt) {
+            self.leave_to_keep_alive(core);
+        }
+    }
+
     /// Stops an attempt, unless it holds the lock.
     pub(crate) fn stop(&self, names: &Names, attempt: AttemptId, stop: Stop) -> Stopped {
         let mut core = self.lock();

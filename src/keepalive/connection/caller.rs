@@ -102,7 +102,7 @@ impl Connection {
         Some(waker)
     }
 
-    fn leave_to_keep_alive(&self, mut core: Guard<'_>) {
+    pub(super) fn leave_to_keep_alive(&self, mut core: Guard<'_>) {
         core.served_by = ServedBy::KeepAlive(None);
         self.update(&mut core);
     }

@@ -232,6 +232,18 @@ impl Connection {
         self.update(&mut core);
     }
 
+    /// Closes the sockets of a connection that has ended, because its holder does not need them any more.
+    pub(crate) fn stop_lingering(&self) {
+        let mut core = self.lock();
+        core.session.stop_lingering();
+        self.update(&mut core);
+    }
+
+    /// Whether its locks have reservations.
+    pub(super) fn is_reserving(&self) -> bool {
+        self.lock().session.is_reserving()
+    }
+
     fn lock(&self) -> Guard<'_> {
         Guard { core: lock(&self.core), ended: Vec::new() }
     }

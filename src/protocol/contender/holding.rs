@@ -8,6 +8,14 @@ use crate::protocol::confirmation::VERIFIES;
 use crate::protocol::message::Mode;
 
 impl Contender {
+    /// Makes a new contender that of a holder that returns. It joins and answers as a holder, and
+    /// asks nobody: its [reservation](crate::protocol::Reservation) has kept the lock for it.
+    #[must_use]
+    pub fn returning(mut self) -> Self {
+        self.stage = Stage::Held(Holding::default());
+        self
+    }
+
     pub(super) fn due_held(&self, holding: &Holding, timer: Timer) -> Option<Time> {
         match timer {
             Timer::Call => self.due_call(),

@@ -136,7 +136,7 @@ impl Contender {
 
     /// Moves the contender to a shared connection. Call this before any input.
     pub fn move_to_shared_connection(&mut self, shared_id: SharedConnectionId) {
-        if !matches!(self.stage, Stage::Joining { .. }) {
+        if !matches!(self.stage, Stage::Joining { .. } | Stage::Held(_)) {
             // Waiters of one client wait for each other first.
             self.counting = false;
             self.join_first();

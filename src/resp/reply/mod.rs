@@ -9,7 +9,7 @@ use redis::{ServerErrorKind, Value};
 use super::answer::{Answer, Expect, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
-use super::{refusal, rule};
+use super::{refusal, reservations, rule, script};
 use crate::base::error::{Error, Status};
 use crate::protocol::{Count, Ticket};
 
@@ -118,6 +118,17 @@ pub(super) fn read(
             return Err(no_counter("its next value is below 1"));
         }
         Expect::Token => Answer::Token(integer(value).ok_or(Refusal::Nonsense)?),
+        Expect::TimedToken => Answer::Token(
+            text_of(value).and_then(|text| text.parse().ok()).ok_or(Refusal::Nonsense)?,
+        ),
+        Expect::Claimed { id, .. } => {
+            Answer::Claimed(id, Ok(reservations::verdict(value).ok_or(Refusal::Nonsense)?))
+        }
+        Expect::Unreserved => Answer::Unreserved(Ok(())),
+        Expect::Looked => {
+            Answer::Looked { is_reserved: integer(value).ok_or(Refusal::Nonsense)? > 0 }
+        }
+        Expect::Entries => Answer::Entries(reservations::pongs(value)),
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
         Expect::Question => Answer::Said(Said::of(value)),
@@ -210,7 +221,24 @@ fn read_error(
         Expect::Hello | Expect::Login | Expect::ConnectionCheck => {
             Err(Refusal::Error(login_failure(expect, status, error, setting.login)))
         }
-        Expect::Token if is_no_counter(code, words) => Err(no_counter(&refusal::shown(error))),
+        Expect::Token | Expect::TimedToken if is_no_counter(code, words) => {
+            Err(no_counter(&refusal::shown(error)))
+        }
+        Expect::TimedToken => {
+            let key = rule::in_topology(rule::KEY, setting.in_cluster);
+            Err(Refusal::Error(script::failure("the fencing token", error, key)))
+        }
+        Expect::Claimed { id, is_renewal } => {
+            reservations::refused_claim((id, is_renewal), error, setting.in_cluster)
+                .map_err(Refusal::Error)
+        }
+        Expect::Unreserved => Ok(Answer::Unreserved(Err(refusal::shown(error)))),
+        Expect::Looked if reservations::hides_keys(error) => {
+            Ok(Answer::Looked { is_reserved: false })
+        }
+        // A node that is moving the slot still has one of the keys.
+        Expect::Looked if code == "TRYAGAIN" => Ok(Answer::Looked { is_reserved: true }),
+        Expect::Entries if reservations::hides_keys(error) => Ok(Answer::Entries(Vec::new())),
         _ => Err(Refusal::Error(failure(expect, status, error, setting.in_cluster))),
     }
 }

@@ -13,6 +13,7 @@ use crate::protocol::{
 };
 use crate::resp::{self, Commands, Deferrable, RespStream, rule};
 use crate::session::request::RequestEvent;
+use crate::session::reserved::Usage;
 use crate::transport::Transport;
 
 impl Membership {
@@ -23,6 +24,7 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) {
         self.contender.joins_at(self.time(now));
+        self.claim_early(now, stream);
         self.carry_out(Urgency::Deferrable(Deferrable::Join), now, stream);
     }
 
@@ -131,6 +133,23 @@ impl Membership {
         Some(match answer {
             // In a cluster, the slot has just moved away. With two connections, the other one reports that.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
+            Answer::Joined { members: 2.., .. } if self.usage == Usage::Returning => {
+                self.ask_for_rivals(now, stream);
+                return None;
+            }
+            Answer::Free { writers } => {
+                self.looked(false, now, stream);
+                Input::Joined { members: 1, writers, line: 0 }
+            }
+            Answer::Looked { is_reserved } => {
+                self.looked(is_reserved, now, stream);
+                return None;
+            }
+            Answer::Unreserved(Err(answer)) => {
+                let channel = self.owner.names.channel();
+                log::warn!(channel, answer = answer.as_str(); "a reservation is not removed, and has to expire");
+                return None;
+            }
             Answer::Joined { members, writers, line } => Input::Joined { members, writers, line },
             Answer::Ticket(ticket) => {
                 self.keep_counter(ticket, now, stream);
@@ -169,6 +188,7 @@ impl Membership {
                 self.request.prove();
                 return None;
             }
+            Answer::Claimed(..) | Answer::Unreserved(Ok(())) | Answer::Entries(_) => return None,
             Answer::Nothing | Answer::Said(_) | Answer::InLine(..) => return None,
         })
     }

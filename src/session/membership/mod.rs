@@ -7,6 +7,7 @@ mod databases;
 mod inputs;
 mod outputs;
 mod reaping;
+mod reserving;
 mod scan_state;
 
 use std::collections::VecDeque;
@@ -15,8 +16,12 @@ use std::time::{Duration, Instant};
 
 use self::scan_state::Reaping;
 use super::request::{AttemptId, Request, RequestEvent, RequestObserver};
+use super::reserved::Usage;
+use crate::base::error::{Error, Status};
+use crate::base::loss::LossReason;
 use crate::protocol::{
-    Contender, HolderId, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms, Time, Timer,
+    Contender, HolderId, Lookout, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms,
+    Time, Timer, Tokens,
 };
 use crate::resp::{Commands, Owner, RespStream};
 use crate::transport::Transport;
@@ -39,6 +44,10 @@ pub(crate) struct Membership {
     /// The database of the connection, from the first command on.
     database: i64,
     fault: Option<Fault>,
+    usage: Usage,
+    lookout: Lookout,
+    /// Whether the server answers looks for reservations, as far as the connection knows.
+    may_look: bool,
     /// Whether it is subscribed to the events channel.
     follows_events: bool,
     /// Whether the connection shows others that it is the turn of foreign members.
@@ -53,8 +62,24 @@ pub(crate) struct Membership {
     reaping: Option<Box<Reaping>>,
 }
 
-/// Why the answers of the server contradict each other. This ends the connection.
-pub(super) type Fault = &'static str;
+/// Why the connection has to end.
+#[derive(Clone)]
+pub(super) struct Fault {
+    pub(super) reason: LossReason,
+    pub(super) error: Box<Error>,
+}
+
+impl Fault {
+    /// The answers of the server contradict each other.
+    fn of_server(why: &str) -> Self {
+        Self { reason: LossReason::Protocol, error: Box::new(Error::new(Status::NotRedis, why)) }
+    }
+
+    /// A hold has ended. The other locks of the connection come back on another one.
+    fn of_hold(reason: LossReason, why: String) -> Self {
+        Self { reason, error: Box::new(Error::new(Status::Disconnected, why)) }
+    }
+}
 
 impl Membership {
     pub(crate) fn new(
@@ -74,6 +99,9 @@ impl Membership {
             joined: None,
             database: 0,
             fault: None,
+            usage: Usage::Plain,
+            lookout: Lookout::default(),
+            may_look: true,
             follows_events: false,
             marks_turn: false,
             is_queued: false,
@@ -84,8 +112,8 @@ impl Membership {
     }
 
     /// Makes exclusive grants draw a fencing token.
-    pub(crate) fn fenced(mut self) -> Self {
-        self.request.fence(self.contender.wants());
+    pub(crate) fn fenced(mut self, tokens: Tokens) -> Self {
+        self.request.fence(self.contender.wants(), tokens);
         self
     }
 
@@ -142,7 +170,8 @@ impl Membership {
 
     /// Whether it is a reader that does not hold yet, and knows of no member that comes first.
     pub(super) fn is_undecided_reader(&self) -> bool {
-        let is_blocked = self.is_queued && self.phase() != Phase::Held;
+        let is_blocked =
+            self.is_queued && self.phase() != Phase::Held || self.request.is_withheld();
         self.wants() == Mode::Shared && !self.request.is_held() && !is_blocked
     }
 
@@ -153,7 +182,7 @@ impl Membership {
 
     /// The reason why the connection has to end, if there is one.
     pub(super) fn fault(&self) -> Option<Fault> {
-        self.fault
+        self.fault.clone()
     }
 
     /// Whether the server has not answered anything yet.
@@ -204,6 +233,9 @@ impl Membership {
 
     /// Reports a grant to its request. If the grant is based on old answers, asks the server first.
     pub(super) fn report_grant<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        if self.is_withheld() {
+            return;
+        }
         let is_fresh = self.confirm_grant(&self.request, now, stream);
         if is_fresh.is_some_and(|is_fresh| self.request.report_grant(self.contender.id(), is_fresh))
         {
@@ -218,6 +250,9 @@ impl Membership {
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
+        if !other.is_covered() {
+            return;
+        }
         let is_fresh = self.confirm_grant(other, now, stream);
         if is_fresh.is_some_and(|is_fresh| other.report_grant(self.contender.id(), is_fresh)) {
             self.ask_alive(now, stream);
@@ -261,11 +296,12 @@ impl Membership {
         now: Instant,
         stream: &mut RespStream<T>,
     ) -> Request {
-        let before = std::mem::replace(&mut self.request, next);
+        let mut before = std::mem::replace(&mut self.request, next);
+        self.unreserve(&mut before, now, stream);
         self.request.notify(RequestEvent::Freed);
-        if !self.request.is_held() && !self.request.is_granted() {
+        if self.request.is_waiting() {
             let mut commands = Commands::of(&self.owner.names);
-            self.request.grant(&mut commands, self.owner.names.fence_key(), now);
+            self.request.grant(&mut commands, &self.owner.names, now);
             self.send(commands, now, stream);
         }
         before

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use super::Membership;
+use super::{Fault, Membership};
 use crate::protocol::{
-    Answer, Asker, Audience, Event, LineChannels, LineMessage, Mode, Name, Names, Output, Phase,
-    Ping, ReplyTo, State, Ticket, wire,
+    Answer, Asker, Audience, Event, LineChannels, LineMessage, Mode, Mutant, Name, Names, Output,
+    Phase, Ping, ReplyTo, State, Ticket, wire,
 };
 use crate::resp::{Commands, Deferrable, Members, RespStream};
 use crate::session::request::RequestEvent;
@@ -31,6 +31,7 @@ impl Membership {
     ) {
         let Some(first) = self.contender.next_output() else { return };
         self.database = stream.database();
+        self.may_look = stream.reservations.may_look(now);
         let mut commands = stream.commands(&self.owner.names);
         self.perform(first, urgency, now, &mut commands);
         while let Some(output) = self.contender.next_output() {
@@ -85,6 +86,7 @@ impl Membership {
             Output::Scan(from) => commands.scan(names, from),
             Output::Ask { number, exact, subscribe, drop, audience } => {
                 self.ask(number, exact, subscribe, audience, commands);
+                self.look(commands, Mutant::NoLookAtPing);
                 self.responses(drop).for_each(|old| commands.drop_response(old));
             }
             Output::ListMembers => self.list_members(commands),
@@ -100,6 +102,7 @@ impl Membership {
                 );
             }
             Output::LookForTurn => commands.look_for_turn(names),
+            Output::Pong { .. } if self.leaves_quietly() => {}
             Output::Pong { to, answer } => {
                 let (channel, payload) = (names.response_channel(&to), self.pong(answer, now));
                 match to {
@@ -112,7 +115,7 @@ impl Membership {
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
                 }
             }
-            Output::Granted => self.request.grant(commands, names.fence_key(), now),
+            Output::Granted => self.request.grant(commands, names, now),
             Output::Queued { ahead } => {
                 self.is_queued = true;
                 self.request.notify(RequestEvent::Queued(ahead));
@@ -133,7 +136,7 @@ impl Membership {
                 self.verifying.push_back((number, now));
             }
             Output::Verified { number } => self.verified(number),
-            Output::Broken(why) => self.fault = Some(why),
+            Output::Broken(why) => self.fault = Some(Fault::of_server(why)),
         }
     }
 
@@ -171,8 +174,9 @@ impl Membership {
             Mode::Exclusive => commands.join(&channels, names.mode_channel(Mode::Shared), line),
             Mode::Shared => commands.join_readers(&channels),
         }
+        self.look(commands, Mutant::NoLookAtJoin);
         if number == 0 {
-            self.request.joins(commands, names.fence_key());
+            self.request.joins(commands, &self.owner.names);
         }
     }
 
@@ -232,11 +236,16 @@ impl Membership {
 
     fn leave(&mut self, commands: &mut Commands) {
         let stays_in_line = self.contender.phase() == Phase::BackingOff;
+        if !stays_in_line && !self.mutation().is(Mutant::KeepEntry) {
+            self.request.unreserve(commands, &self.owner.names);
+        }
         match stays_in_line {
             true => self.unfollow_all(commands),
             false => commands.leave(&self.channels()),
         }
-        self.say_left(commands);
+        if !self.leaves_quietly() {
+            self.say_left(commands);
+        }
         self.clear_name(commands);
         if let Some(ticket) = self.ticket_channel().filter(|_| stays_in_line) {
             commands.subscribe(&[ticket]);
@@ -321,6 +330,7 @@ impl Membership {
             Phase::EnteringDirectly | Phase::InLine => {
                 wire::write_pong_in_line(sender, &holder_info)
             }
+            _ if self.is_withheld() => wire::write_pong_withheld(sender, answer, &holder_info),
             _ => wire::write_pong(sender, answer, &holder_info),
         }
     }

@@ -6,14 +6,14 @@ module Portalock
   module Arguments
     # The settings with a boolean value.
     FLAGS = %i[
-      fencing fail_when_locked disclose shared_connection tls_insecure_no_verification
+      fencing fencing_clock reconnect fail_when_locked disclose shared_connection tls_insecure_no_verification
     ].freeze
     # The settings with one or more texts.
     TEXTS = %i[label prefix password_file tls_ca_file tls_client_certificate tls_server_name].freeze
     # The settings with a time.
     SPANS = %i[
       connect_timeout keepalive session_timeout grace check_interval unavailable_timeout health_check_interval
-      idle_timeout hold_at_least
+      idle_timeout hold_at_least fencing_expiry
     ].freeze
 
     class << self

@@ -62,6 +62,12 @@ module Portalock
     # @param fencing [Boolean] give every exclusive grant a fencing token: {Lock#fencing_token}
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
     #   closed earlier. The release does not wait. The end of the process frees the lock. The default is 0
+    # @param fencing_clock [Boolean] like fencing, and each token is at least the server's time in microseconds.
+    #   Tokens then rise even if the server loses the counter
+    # @param fencing_expiry [Numeric] how long the server keeps the counter after the latest token, or 0 for ever.
+    #   All members of the lock need fencing_clock
+    # @param reconnect [Boolean] let a hold outlive its connection: a reset, a restart or a failover. In return, the
+    #   next holder has to wait for its reservation after a crash, and after the start of a server
     # @param label [String] a text for people who ask who holds the lock: at most 256 bytes
     # @param disclose [Boolean] show these people the host, the process, the label and the time. The default
     #   is true
@@ -82,7 +88,8 @@ module Portalock
     # @raise [TypeError] an argument has a wrong type
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
-             session_timeout: nil, grace: nil, hold_at_least: nil, &block)
+             session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
+             fencing_expiry: nil, &block)
       made = Lock.new(
         self, name,
         mode: (Arguments.mode(shared) unless shared.nil?),
@@ -90,7 +97,8 @@ module Portalock
         hold_at_least: hold_at_least,
         fail_when_locked: fail_when_locked, fencing: fencing, label: label, disclose: disclose,
         check_interval: check_interval, unavailable_timeout: unavailable_timeout,
-        health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace
+        health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace,
+        reconnect: reconnect, fencing_clock: fencing_clock, fencing_expiry: fencing_expiry
       )
       block ? made.synchronize(&block) : made
     ensure

@@ -13,8 +13,10 @@ module Portalock
   #   older.
   # - +reap_after+ is how many seconds it may be silent before a waiter reaps it: its session timeout plus its
   #   grace. It is nil if the member announces no time.
+  # - +away+ is true for a holder with +reconnect+ that does not answer. Its reservation keeps the lock until it
+  #   returns, or until the reservation expires.
   Holder = Struct.new(:id, :mode, :wants, :state, :host, :pid, :label, :since, :foreign, :legacy, :reap_after,
-                      keyword_init: true) do
+                      :away, keyword_init: true) do
     # @return [Boolean] whether it holds the lock
     def held?
       state == :held
@@ -59,14 +61,15 @@ module Portalock
           state: STATES[record[:state]], host: Native.text(record[:host]),
           label: Native.text(record[:label]), pid: (pid unless pid.negative?),
           since: (Time.at(0, since, :millisecond) unless since.negative?),
-          foreign: record[:foreign], legacy: record[:legacy], reap_after: Native.seconds(record[:reap_after_ms])
+          foreign: record[:foreign], legacy: record[:legacy], reap_after: Native.seconds(record[:reap_after_ms]),
+          away: record[:away]
         ).freeze
       end
     end
   end
 
   # The loss of a held lock. +reason+ is +:disconnected+, +:unsubscribed+, +:protocol+, +:unresponsive+,
-  # +:internal+, +:demoted+, +:evicted+ or +:unknown+. +message+ is a text for people.
+  # +:internal+, +:demoted+, +:evicted+, +:unreserved+ or +:unknown+. +message+ is a text for people.
   Loss = Struct.new(:reason, :message) do
     # @return [String]
     def to_s
@@ -78,7 +81,7 @@ module Portalock
   class Loss
     REASONS = {
       1 => :disconnected, 2 => :unsubscribed, 3 => :protocol, 4 => :unresponsive, 5 => :internal,
-      6 => :demoted, 7 => :evicted
+      6 => :demoted, 7 => :evicted, 8 => :unreserved
     }.freeze
     private_constant :REASONS
 

@@ -35,7 +35,7 @@ module Portalock
     class HolderRecord < FFI::Struct
       layout :id, :string, :mode, :int32, :wants, :int32, :state, :int32, :elected, :int32,
              :legacy, :bool, :foreign, :bool, :host, :string, :label, :string, :pid, :int64,
-             :since_ms, :int64, :reap_after_ms, :int64
+             :since_ms, :int64, :reap_after_ms, :int64, :away, :bool
     end
 
     # The pl_lock_in_use of the C library.
@@ -111,6 +111,9 @@ module Portalock
     fallible :pl_lock_options_set_unavailable_timeout, %i[pointer int64]
     fallible :pl_lock_options_set_health_check_interval, %i[pointer int64]
     fallible :pl_lock_options_set_fencing, %i[pointer bool]
+    fallible :pl_lock_options_set_fencing_clock, %i[pointer bool]
+    fallible :pl_lock_options_set_fencing_expiry, %i[pointer int64]
+    fallible :pl_lock_options_set_reconnect, %i[pointer bool]
     fallible :pl_lock_options_set_fail_when_locked, %i[pointer bool]
     fallible :pl_lock_options_set_hold_at_least, %i[pointer int64]
     fallible :pl_lock_options_set_label, %i[pointer string]

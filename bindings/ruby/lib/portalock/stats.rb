@@ -19,6 +19,7 @@ module Portalock
   #
   # Others:
   # - +losses+ are held locks that were lost.
+  # - +returns+ says how often a holder with +reconnect+ has kept its lock on a new connection.
   # - +reaps+ are connections of silent members that this client has ended.
   # - +health_checks+ are health checks that were sent.
   # - +connections+ are connections that were made.
@@ -26,7 +27,7 @@ module Portalock
   # - +waiting+ is the number of acquires that are running now.
   Stats = Struct.new(:acquires, :locked, :timeouts, :cancelled, :failed, :waits, :hand_overs, :losses, :reaps,
                      :health_checks, :connections, :held, :waiting, :wait_sum, :wait_max, :wait_percentiles,
-                     :wait_buckets, keyword_init: true)
+                     :wait_buckets, :returns, keyword_init: true)
 
   # Makes {Stats} from the numbers of the C library.
   # @api private
@@ -36,7 +37,8 @@ module Portalock
                 connections held waiting].freeze
     WAIT_SUM_US = 14
     WAIT_MAX_US = 15
-    private_constant :COUNTS, :WAIT_SUM_US, :WAIT_MAX_US
+    RETURNS = 16
+    private_constant :COUNTS, :WAIT_SUM_US, :WAIT_MAX_US, :RETURNS
 
     class << self
       def read(client)
@@ -55,6 +57,7 @@ module Portalock
         percentiles = [50, 90, 99].to_h { |at| [at, seconds(Native.pl_stats_wait_percentile_us(raw, at))] }
         new(
           **counts,
+          returns: Native.pl_stats_value(raw, RETURNS),
           wait_sum: seconds(Native.pl_stats_value(raw, WAIT_SUM_US)),
           wait_max: seconds(Native.pl_stats_value(raw, WAIT_MAX_US)),
           wait_percentiles: percentiles.freeze, wait_buckets: buckets(raw).freeze

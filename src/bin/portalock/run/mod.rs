@@ -79,7 +79,7 @@ fn run_once(
     }
     voice::settle();
     if let Some(code) = is_over(lock, inbox) {
-        let loss = release_lock(lock);
+        let loss = release_lock(lock, arguments);
         if code == exit::LOST {
             let why = loss.unwrap_or_else(|| "the lock was lost".to_owned());
             say(&format!("{}: {why}; the command did not start", quote(&arguments.name)));
@@ -94,10 +94,10 @@ fn run_once(
         // What the command has left in the background is not under the lock.
         guard.socket.order(Order::RunUntil(None));
         afterwards::keep_until(granted + span, &arguments.name, inbox);
-        release_lock(lock);
+        release_lock(lock, arguments);
         return Ok(End::Status(*code));
     }
-    let loss = release_lock(lock);
+    let loss = release_lock(lock, arguments);
     let (code, is_told) = outcome?;
     let Some(loss) = loss else {
         return Ok(End::Status(code));
@@ -139,7 +139,9 @@ fn lock_of(client: &Client, arguments: &Run) -> Result<Lock, Failure> {
 
 fn options(arguments: &Run) -> Result<LockOptions, Failure> {
     let mut options = LockOptions::new();
-    options.fencing(arguments.fence_env);
+    options.fencing(arguments.fence_env).fencing_clock(arguments.fence_clock);
+    options.fencing_expiry(arguments.fence_expiry.unwrap_or_default())?;
+    options.reconnect(arguments.reconnect);
     options.session_timeout(arguments.session_timeout)?;
     options.grace(deadline::announced(arguments.grace))?;
     if let Some(label) = &arguments.label {
@@ -150,7 +152,12 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
 
 /// Releases the lock. Returns a message if the lock was lost before the release, or if the server has not confirmed the
 /// release. Without the confirmation nobody knows whether the lock was held until then.
-fn release_lock(lock: &Lock) -> Option<String> {
+fn release_lock(lock: &Lock, arguments: &Run) -> Option<String> {
+    if arguments.reconnect {
+        // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
+        let error = lock.release_wait(arguments.session_timeout).err()?;
+        return (error.status() == Status::Lost).then(|| error.message().to_owned());
+    }
     let error = lock.release_wait(RELEASE).err()?;
     matches!(error.status(), Status::Lost | Status::Timeout).then(|| error.message().to_owned())
 }

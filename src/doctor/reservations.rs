@@ -1,0 +1,147 @@
+//! What the options `reconnect` and `fencing_clock` need from the master of a lock. `docs/reconnect.md` has the rules.
+
+use std::time::Duration;
+
+use super::ask::{config, questions};
+use super::finding::Finding;
+use super::rights::Permission;
+use super::seen::{Reading, number};
+use crate::api::Client;
+use crate::base::error::Result;
+use crate::protocol::{Mode, Names};
+use crate::resp::{Dialogue, rule};
+
+/// Stands for the key of the lock's writer, for the key of the master, and for the fencing counter.
+const HOLD: &str = "HOLD";
+const MASTER: &str = "MASTER";
+const FENCE: &str = "FENCE";
+
+/// A form of each command that changes nothing. The server checks the permission first, and then refuses the arguments.
+const NEEDED: [&[&str]; 14] = [
+    &["EVAL", "return 1", "0"],
+    &["TIME"],
+    &["INFO", "replication"],
+    &["GET", MASTER],
+    &["SET", MASTER, "", "wrong"],
+    &["SET", FENCE, "", "wrong"],
+    &["PEXPIREAT", FENCE, "later"],
+    &["HEXISTS", HOLD, ""],
+    &["HLEN", HOLD],
+    &["HGETALL", HOLD],
+    &["HSET", HOLD, "", "", "odd"],
+    &["HDEL", HOLD, ""],
+    &["PTTL", HOLD],
+    &["PEXPIRE", HOLD, "later"],
+];
+
+/// What every waiter and every observer needs to see a reservation.
+const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
+
+impl Client {
+    /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond [`examine`](Self::examine): the
+    /// permissions of the user, and that the server evicts no reservation. In a cluster it asks the master of the lock.
+    /// Changes nothing on the server.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses the login.
+    pub fn examine_reconnect(&self, name: Option<&str>, timeout: Duration) -> Result<Vec<Finding>> {
+        let names = self.names_of(name.unwrap_or("portalock-doctor"))?;
+        self.converse(names.slot(), timeout, |dialogue| {
+            let missing =
+                missing_rules(dialogue, &names, name.is_some(), &[&NEEDED[..], &TO_SEE].concat())?;
+            Ok(vec![of_rights(&missing), of_settings(&config(dialogue)?, names.slot().is_some())])
+        })
+    }
+}
+
+/// A finding if the user cannot see reservations. That is no problem unless a lock has `reconnect`.
+pub(super) fn of_looks(
+    dialogue: &mut Dialogue,
+    names: &Names,
+    named: bool,
+) -> Result<Option<Finding>> {
+    let missing = missing_rules(dialogue, names, named, &TO_SEE)?;
+    let found = format!(
+        "this user cannot see them without {missing}: it may take the lock of a holder with reconnect that is away"
+    );
+    Ok((!missing.is_empty()).then(|| Finding::fine("reservations", found)))
+}
+
+/// The ACL rules that these commands lack. The patterns of keys count only if the user has `named` the lock.
+fn missing_rules(
+    dialogue: &mut Dialogue,
+    names: &Names,
+    named: bool,
+    all: &[&[&str]],
+) -> Result<String> {
+    let keys = [
+        (HOLD, names.reservation_key(Mode::Exclusive).to_string(), rule::HOLD_KEY),
+        (MASTER, Names::master_key(names.slot()), rule::MASTER_KEY),
+        (FENCE, names.fence_key().to_string(), rule::KEY),
+    ];
+    let key_of = |word: &str| keys.iter().find(|(its, ..)| *its == word);
+    let real = |word| key_of(word).map_or(word, |(_, key, _)| key.as_str());
+    let sent: Vec<Vec<&str>> =
+        all.iter().map(|words| words.iter().copied().map(real).collect()).collect();
+    let mut missing = Vec::new();
+    for (words, said) in all.iter().zip(questions(dialogue, sent.iter().map(Vec::as_slice))?) {
+        let pattern = words.iter().find_map(|word| key_of(word)).map(|(.., pattern)| *pattern);
+        let rule = match (Permission::of(&said), pattern) {
+            (Permission::NoCommand | Permission::Missing, _) => {
+                format!("+{}", words[0].to_lowercase())
+            }
+            (Permission::NoName, Some(pattern)) if named || pattern == rule::MASTER_KEY => {
+                rule::in_topology(pattern, names.slot().is_some()).to_owned()
+            }
+            _ => continue,
+        };
+        if !missing.contains(&rule) {
+            missing.push(rule);
+        }
+    }
+    Ok(missing.join(" "))
+}
+
+fn of_rights(missing: &str) -> Finding {
+    const NAME: &str = "reconnect";
+    if missing.is_empty() {
+        return Finding::fine(NAME, "this user has all rights that reservations need");
+    }
+    let why = "acquires with reconnect or fencing_clock fail, or waiters do not see a holder that is away";
+    Finding::danger(
+        NAME,
+        format!("this user lacks {missing}"),
+        why,
+        &format!("ACL SETUSER … {missing}"),
+    )
+}
+
+fn of_settings(config: &Reading, in_cluster: bool) -> Finding {
+    const NAME: &str = "reservations";
+    let why = "a server that evicts a reservation ends its hold; if the holder is away, two clients hold the lock";
+    let fix = "CONFIG SET maxmemory-policy noeviction";
+    let config = match config {
+        Ok(config) => config,
+        Err(words) if in_cluster => {
+            let why = format!(
+                "{why}; so they can after a failover, if cluster-node-timeout is above 15 s"
+            );
+            return Finding::unclear(
+                NAME,
+                format!("cannot read the settings: {words}"),
+                &why,
+                "allow +config|get",
+            );
+        }
+        Err(words) => {
+            return Finding::unclear(NAME, format!("cannot read the settings: {words}"), why, fix);
+        }
+    };
+    match (number(config, "maxmemory"), config.get("maxmemory-policy")) {
+        // Reservations expire, so the `volatile` policies take them, too.
+        (Some(1..), Some(policy)) if policy != "noeviction" => {
+            Finding::danger(NAME, format!("maxmemory-policy is {policy}"), why, fix)
+        }
+        _ => Finding::fine(NAME, "the server evicts none"),
+    }
+}

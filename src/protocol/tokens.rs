@@ -1,0 +1,15 @@
+//! The kinds of fencing tokens.
+
+use super::Time;
+
+/// Where the tokens of a lock come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tokens {
+    /// From the counter alone.
+    Counted,
+    /// From the counter and the server's clock.
+    Timed {
+        /// How long the counter stays after its latest token. Zero for ever.
+        expiry: Time,
+    },
+}

@@ -1,0 +1,79 @@
+//! A server that has just started may have forgotten reservations.
+
+use std::time::Instant;
+
+use portalock::{LossReason, Mode, Status, Wait};
+
+use super::{has_returned, held, settled, waiter};
+use crate::proxy::Proxy;
+use crate::support::Server;
+use crate::support::locks::{client, lone_lock, sharing_client, watch};
+use crate::support::reconnect::{GRACE, TIMEOUT, options};
+use crate::{LONG, failure, ms};
+
+#[test]
+fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
+    let mut server = settled();
+    server.run::<()>(&["SET", "job-fence", "1000"]);
+    let own = client(&server.tcp_url());
+    let holder = held(&own, "job", Mode::Exclusive);
+    let losses = watch(&holder);
+    let (next, granted) = waiter(&client(&server.tcp_url()), options(), Mode::Exclusive);
+    server.restart();
+    assert!(has_returned(&own, 1));
+    assert!(granted.recv_timeout(TIMEOUT + GRACE + ms(1_200)).is_err());
+    assert_eq!(holder.fencing_token(), Some(1001));
+    holder.release().unwrap();
+    granted.recv_timeout(LONG).unwrap();
+    assert!(next.fencing_token() > Some(1001) && losses.try_recv().is_err());
+}
+
+#[test]
+fn exclusion_holds_if_the_holder_does_not_reach_the_new_server() {
+    let mut server = settled();
+    let proxy = Proxy::before(server.port());
+    let holder = held(&client(&proxy.url()), "job", Mode::Exclusive);
+    let losses = watch(&holder);
+    let (_next, granted) = waiter(&client(&server.tcp_url()), options(), Mode::Exclusive);
+    proxy.hold();
+    server.restart();
+    let (told, _) = losses.recv_timeout(LONG).unwrap();
+    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+}
+
+#[test]
+fn a_single_attempt_waits_for_a_new_server_and_a_short_one_names_the_cause() {
+    let started = Instant::now();
+    let server = Server::with(&[]);
+    let own = sharing_client(&server.url());
+    let short = own.lock("job", options()).unwrap();
+    let error = failure(short.acquire(Wait::For(ms(100))));
+    assert_eq!(error.status(), Status::Server);
+    assert!(error.message().contains("just started"), "{error}");
+
+    // The waiter ahead gives up, too. So nobody else would run the job.
+    short.start_acquire(None, Wait::For(ms(500)), Some(Box::new(|_| ()))).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| own.lock("other", options()).unwrap().try_acquire().unwrap());
+        client(&server.url()).lock("job", options()).unwrap().try_acquire().unwrap();
+    });
+    assert!(started.elapsed() > TIMEOUT + GRACE);
+}
+
+#[test]
+fn a_holder_that_returns_gives_way_to_one_without_the_option() {
+    let mut server = settled();
+    let proxy = Proxy::before(server.port());
+    let mut patient = options();
+    patient.session_timeout(LONG).unwrap();
+    let holder = client(&proxy.url()).lock("job", patient).unwrap();
+    holder.try_acquire().unwrap();
+    let losses = watch(&holder);
+    proxy.hold();
+    server.restart();
+    let rival = lone_lock(&server.url(), "job");
+    rival.try_acquire().unwrap();
+    proxy.resume();
+    assert_eq!(losses.recv_timeout(LONG).unwrap().1.reason, LossReason::Unreserved);
+    rival.verify(LONG).unwrap();
+}

@@ -1,0 +1,137 @@
+//! Servers that refuse reservations, and what the doctor says of them.
+
+use portalock::{Finding, Mode, Severity, Status, Wait};
+
+use super::{has_returned, held, keys, reset, settled};
+use crate::support::Server;
+use crate::support::locks::{client, lock, sharing_client, watch};
+use crate::support::reconnect::options;
+use crate::{LONG, failure, ms};
+
+/// The rule for all locks, and what `reconnect` adds to it.
+fn documented() -> [Vec<&'static str>; 2] {
+    [include_str!("../../../docs/operations.md"), include_str!("../../../docs/reconnect.md")].map(
+        |page| {
+            let line = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER portalock "));
+            line.unwrap().split(' ').collect()
+        },
+    )
+}
+
+/// Makes a user with the documented rules but one, and returns its URL.
+fn user_without(server: &Server, left_out: &[&str]) -> String {
+    let rules = documented()
+        .concat()
+        .into_iter()
+        .chain(["&portalock-*"])
+        .filter(|rule| !left_out.contains(rule));
+    server.run::<()>(&["ACL", "SETUSER", "portalock"].into_iter().chain(rules).collect::<Vec<_>>());
+    server.tcp_url().replace("//", "//portalock:secret@")
+}
+
+fn dangers(url: &str) -> Vec<Finding> {
+    let mut found = client(url).examine_reconnect(Some("jobs"), LONG).unwrap();
+    found.retain(|finding| finding.severity == Severity::Danger);
+    found
+}
+
+#[test]
+fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
+    let server = settled();
+    let mut all = options();
+    all.fencing_clock(true).fencing_expiry(LONG).unwrap();
+    let url = user_without(&server, &[]);
+    let own = client(&url);
+    let holder = own.lock("jobs", all.clone()).unwrap();
+    holder.try_acquire().unwrap();
+    reset(&server, &holder);
+    assert!(has_returned(&own, 1));
+    holder.release_wait(LONG).unwrap();
+    assert_eq!(dangers(&url), []);
+    assert_eq!(
+        server.run::<Vec<redis::Value>>(&["ACL", "LOG"]).len(),
+        1,
+        "only the doctor's CONFIG GET"
+    );
+
+    let slow = client(&user_without(&server, &["+evalsha"])).lock("jobs", all.clone()).unwrap();
+    slow.try_acquire().unwrap();
+    slow.verify(LONG).unwrap();
+    slow.release_wait(LONG).unwrap();
+
+    let [_, mut added] = documented();
+    added.retain(|rule| *rule != "+evalsha");
+    for (number, rule) in
+        added.into_iter().chain(["+eval", "+hgetall", "~jobs*-lock-hold*"]).enumerate()
+    {
+        let url = user_without(&server, &[rule]);
+        let named = rule.replace("jobs", "NAME");
+        let own = if number % 2 == 0 { client(&url) } else { sharing_client(&url) };
+        let error = failure(own.lock("jobs", all.clone()).unwrap().acquire(Wait::For(LONG)));
+        assert_eq!(error.status(), Status::Denied, "{rule}: {error}");
+        let missing = error.message().split_once("missing rule: ").unwrap().1;
+        assert!(
+            missing.trim_end_matches(')').split(' ').any(|its| its == named),
+            "{rule}: {error}"
+        );
+        assert!(dangers(&url).iter().any(|finding| finding.fix.contains(&named)), "{rule}");
+        for key in keys(&server) {
+            assert_ne!(
+                server.run::<i64>(&["PTTL", &key]),
+                -1,
+                "{rule} leaves a key without an expiry"
+            );
+            server.run::<()>(&["DEL", &key]);
+        }
+    }
+}
+
+#[test]
+fn a_user_that_may_not_look_locks_as_before_and_stops_asking() {
+    let server = settled();
+    let own = client(&user_without(&server, &["+exists", "+hgetall", "~jobs*-lock-hold*"]));
+    let plain = lock(&own, "jobs");
+    for _ in 0..10 {
+        plain.try_acquire().unwrap();
+        plain.release_wait(LONG).unwrap();
+    }
+    let stats: String = server.run(&["INFO", "commandstats"]);
+    assert!(
+        stats
+            .lines()
+            .any(|line| line.starts_with("cmdstat_exists") && line.contains("rejected_calls=1,"))
+    );
+    assert_eq!(own.holders("jobs", LONG).unwrap(), []);
+    let found = own.examine(Some("jobs"), LONG).unwrap();
+    assert!(
+        found
+            .iter()
+            .any(|finding| finding.subject == "reservations" && finding.found.contains("+exists"))
+    );
+}
+
+#[test]
+fn a_full_server_keeps_its_holders_and_refuses_new_ones() {
+    let server = settled();
+    let own = client(&server.url());
+    let holder = held(&own, "job", Mode::Shared);
+    server.run::<()>(&["CONFIG", "SET", "maxmemory", "1"]);
+    holder.verify(LONG).unwrap();
+    let error =
+        failure(own.lock("job", options()).unwrap().acquire_mode(Mode::Shared, Wait::For(ms(100))));
+    assert!(error.message().contains("refuses the reservation: OOM"), "{error}");
+    assert_eq!(dangers(&server.url()), []);
+    server.run::<()>(&["CONFIG", "SET", "maxmemory", "1gb"]);
+    server.run::<()>(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
+    assert!(dangers(&server.url())[0].found.contains("volatile-lru"));
+}
+
+#[test]
+fn a_hold_whose_renewals_are_refused_ends_with_the_cause() {
+    let server = settled();
+    let holder = held(&client(&server.url()), "job", Mode::Exclusive);
+    let losses = watch(&holder);
+    server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    let (_, loss) = losses.recv_timeout(LONG).unwrap();
+    assert!(loss.message.contains("NOREPLICAS"), "{loss:?}");
+}
