@@ -15,6 +15,7 @@ mod exclusion;
 mod partition;
 mod plain_url;
 mod recipes;
+mod reconnect;
 mod shared;
 #[cfg(feature = "tls")]
 mod tls;

@@ -15,6 +15,7 @@ mod exclusion;
 mod failover;
 mod finding;
 mod recipes;
+mod reconnect;
 #[cfg(feature = "tls")]
 mod tls;
 

@@ -12,7 +12,7 @@ pub const NODE_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// A time limit that is longer than any change of the cluster takes.
 const LONG: Duration = Duration::from_secs(40);
 /// The first slot of each master, and the end of the last range.
-const SLOTS: [u16; 4] = [0, 5_461, 10_923, 16_384];
+pub const SLOTS: [u16; 4] = [0, 5_461, 10_923, 16_384];
 
 /// A running cluster.
 pub struct Cluster {

@@ -1,10 +1,19 @@
 //! Locks with the option `reconnect`.
 
+pub mod holds;
+pub mod lag;
+pub mod split;
+
 use std::time::Duration;
 
 use portalock::LockOptions;
+use portalock::protocol::Names;
 
 use super::Server;
+use super::cluster::{Cluster, SLOTS};
+
+/// Longer than a failover and the wait of the new master take on a busy machine.
+const LONG: Duration = Duration::from_secs(60);
 
 /// The session timeout and the grace of [`options`].
 pub const TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,7 +29,18 @@ pub fn options() -> LockOptions {
 
 /// Notes at a server that it has been the master for long. So a test need not wait for its first grant.
 pub fn settle(server: &Server) {
+    settle_in(server, "portalock-master");
+}
+
+/// Does the same for the first masters of a cluster. Each has the key in its last slot.
+pub fn settle_cluster(cluster: &Cluster) {
+    for (node, end) in cluster.nodes.iter().zip(&SLOTS[1..]) {
+        settle_in(node, &Names::master_key(Some(end - 1)));
+    }
+}
+
+fn settle_in(server: &Server, key: &str) {
     let info: String = server.run(&["INFO", "replication"]);
     let id = info.lines().find_map(|line| line.strip_prefix("master_replid:")).unwrap();
-    server.run::<()>(&["SET", "portalock-master", &format!("{id} 0")]);
+    server.run::<()>(&["SET", key, &format!("{id} 0")]);
 }

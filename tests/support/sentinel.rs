@@ -1,11 +1,13 @@
 //! A master, its replicas and its sentinels, all on loopback. They end with the value, and with
 //! this process.
 
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::netns::Cable;
 use super::tls::{self, Authority, Settings};
 use super::{Server, die_with_parent, free_port, is_over, signal, stop, wait_until};
 
@@ -16,18 +18,23 @@ pub const DOWN_AFTER: Duration = Duration::from_millis(500);
 /// A time limit that is longer than any failover takes.
 const LONG: Duration = Duration::from_secs(40);
 
+/// The address at one end of a cable, and the first words of a command that runs there.
+type End<'a> = (&'static str, [&'a str; 4]);
+
 /// One sentinel.
 pub struct Sentinel {
     child: Option<Child>,
     port: u16,
     tls_port: Option<String>,
     dir: TempDir,
+    /// Its address and the command that starts it, if it is at an end of a cable.
+    end: Option<(&'static str, Vec<String>)>,
 }
 
 impl Sentinel {
     /// Starts a sentinel on free ports. Another process may take a port meanwhile. Then it tries
     /// other ports.
-    fn launch(lines: &str, tls: impl Fn() -> Settings) -> Self {
+    fn launch(lines: &str, tls: impl Fn() -> Settings, end: Option<End>) -> Self {
         let comes_up = |mut sentinel: Self| {
             let child = sentinel.child.take();
             let mut child = child.expect("the sentinel was started");
@@ -37,29 +44,35 @@ impl Sentinel {
             up.then_some(sentinel)
         };
         (0..20)
-            .find_map(|_| comes_up(Self::begin(lines, &tls())))
+            .find_map(|_| comes_up(Self::begin(lines, &tls(), end)))
             .expect("the sentinel does not start, after 20 attempts")
     }
 
-    fn begin(lines: &str, tls: &Settings) -> Self {
+    fn begin(lines: &str, tls: &Settings, end: Option<End>) -> Self {
         let (port, dir) = (free_port(), TempDir::new().unwrap());
         let tls_port = tls.iter().find(|(name, _)| *name == "tls-port");
         let tls_port = tls_port.map(|(_, port)| port.clone());
-        let mut sentinel = Self { child: None, port, tls_port, dir };
+        let host = end.map_or("127.0.0.1", |(address, _)| address);
+        let end = end.map(|(address, before)| (address, before.map(str::to_owned).to_vec()));
+        let mut sentinel = Self { child: None, port, tls_port, dir, end };
         let tls: String = tls.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
         let file = sentinel.dir.path().join("sentinel.conf");
-        std::fs::write(&file, format!("port {port}\nbind 127.0.0.1\n{tls}{lines}")).unwrap();
+        std::fs::write(&file, format!("port {port}\nbind {host}\n{tls}{lines}")).unwrap();
         sentinel.start();
         sentinel
     }
 
     /// Starts the sentinel. After a kill it still has its data.
     pub fn start(&mut self) {
-        let mut command = Command::new(super::server_program());
+        let before = self.end.iter().flat_map(|(_, before)| before.clone());
+        let words: Vec<_> = before.chain([super::server_program()]).collect();
+        let mut command = Command::new(&words[0]);
         command
+            .args(&words[1..])
             .arg(self.dir.path().join("sentinel.conf"))
             .arg("--sentinel")
             .args(["--dir".as_ref(), self.dir.path().as_os_str()])
+            .args(["--unixsocket".as_ref(), self.socket().as_os_str()])
             .args(["--loglevel", "notice", "--logfile", "sentinel.log"])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -72,8 +85,14 @@ impl Sentinel {
         self.port
     }
 
+    /// The socket for the test's own commands. It also leads into a network namespace.
+    fn socket(&self) -> PathBuf {
+        self.dir.path().join("sentinel.sock")
+    }
+
     /// Returns the address for clients.
     pub fn place(&self, host: &str) -> String {
+        let host = self.end.as_ref().map_or(host, |(address, _)| address);
         let port = self.tls_port.clone().unwrap_or_else(|| self.port.to_string());
         format!("{host}:{port}")
     }
@@ -99,7 +118,7 @@ impl Sentinel {
 
     /// Runs one command, which may fail.
     pub fn ask<T: redis::FromRedisValue>(&self, words: &[&str]) -> redis::RedisResult<T> {
-        let client = redis::Client::open(format!("redis://127.0.0.1:{}", self.port))?;
+        let client = redis::Client::open(format!("unix://{}", self.socket().display()))?;
         let mut connection = client.get_connection_with_timeout(Duration::from_secs(1))?;
         connection.set_read_timeout(Some(Duration::from_secs(5)))?;
         redis::cmd(words[0]).arg(&words[1..]).query(&mut connection)
@@ -162,12 +181,7 @@ impl Estate {
     fn build(settings: &[(&str, &str)], lines: &str, authority: Option<&Authority>) -> Self {
         let tls = || authority.map(Authority::settings_among_others).unwrap_or_default();
         let host = authority.map_or("127.0.0.1", |authority| authority.host);
-        let quick = [
-            ("repl-diskless-sync-delay", "0"),
-            ("repl-ping-replica-period", "1"),
-            ("replica-announce-ip", host),
-        ];
-        let settings: Vec<_> = quick.iter().chain(settings).copied().collect();
+        let settings = [&QUICK[..], &[("replica-announce-ip", host)], settings].concat();
         let server = |more: &[(&str, &str)]| {
             Server::with(&[&settings[..], &tls::borrowed(&tls()), more].concat())
         };
@@ -180,16 +194,56 @@ impl Estate {
         let named = authority.is_some_and(Authority::has_names);
         let names = if named { NAMES } else { "" };
         let lines = format!("{names}{}{lines}\n", watched(host, &port));
-        let follows =
-            || replica.run::<String>(&["INFO", "replication"]).contains("master_link_status:up");
-        assert!(wait_until(LONG, follows), "the replica does not follow");
-        let sentinels = (0..3).map(|_| Sentinel::launch(&lines, tls));
+        await_replication(&replica);
+        let sentinels = (0..3).map(|_| Sentinel::launch(&lines, tls, None));
         let scheme = if authority.is_some() { "rediss-sentinel" } else { "redis-sentinel" };
-        let estate =
-            Self { servers: vec![master, replica], sentinels: sentinels.collect(), scheme, host };
-        let ready = || estate.sentinels.iter().all(|sentinel| sentinel.is_ready(2, 1));
+        Self { servers: vec![master, replica], sentinels: sentinels.collect(), scheme, host }
+            .ready()
+    }
+
+    /// Does the same as [`start`](Self::start), with the master and the first sentinel at the near end of a cable, and
+    /// all others at the far end.
+    pub fn apart(cable: &Cable) -> Self {
+        let near = (Cable::near_address(), cable.at_near());
+        let far = (Cable::far_address(), cable.at_far());
+        let server = |(address, before): End, more: &[(&str, &str)]| {
+            let open = [("bind", address), ("protected-mode", "no")];
+            Server::under(&before, &[&QUICK[..], &open, more].concat())
+        };
+        let master = server(near, &[]);
+        let (host, port) = (near.0, master.port().to_string());
+        let replica = server(far, &[("replicaof", &format!("{host} {port}"))]);
+        await_replication(&replica);
+        let lines = format!("protected-mode no\n{}", watched(host, &port));
+        let sentinels =
+            [near, far, far].map(|end| Sentinel::launch(&lines, Settings::new, Some(end)));
+        let (servers, sentinels) = (vec![master, replica], sentinels.into());
+        Self { servers, sentinels, scheme: "redis-sentinel", host }.ready()
+    }
+
+    fn ready(self) -> Self {
+        let ready = || self.sentinels.iter().all(|sentinel| sentinel.is_ready(2, 1));
         assert!(wait_until(LONG, ready), "the sentinels do not find each other");
-        estate
+        self
+    }
+
+    /// Lets the last sentinel begin each failover. Sentinels that begin together split the vote, and then wait for seconds.
+    pub fn with_one_candidate(self) -> Self {
+        for (sentinel, (down_after, quorum)) in
+            self.sentinels.iter().zip([("2000", "2"), ("2000", "2"), ("1000", "1")])
+        {
+            let set = [
+                "SENTINEL",
+                "SET",
+                MASTER,
+                "down-after-milliseconds",
+                down_after,
+                "quorum",
+                quorum,
+            ];
+            sentinel.ask::<()>(&set).unwrap();
+        }
+        self
     }
 
     /// Returns the URL with all sentinels.
@@ -235,6 +289,16 @@ impl Estate {
             self.sentinels[0].ask(&["SENTINEL", "FAILOVER", MASTER]);
         asked.unwrap();
     }
+}
+
+/// The settings with which a replica follows soon.
+const QUICK: [(&str, &str); 2] =
+    [("repl-diskless-sync-delay", "0"), ("repl-ping-replica-period", "1")];
+
+fn await_replication(replica: &Server) {
+    let follows =
+        || replica.run::<String>(&["INFO", "replication"]).contains("master_link_status:up");
+    assert!(wait_until(LONG, follows), "the replica does not follow");
 }
 
 /// The settings with which sentinels accept and announce host names.
