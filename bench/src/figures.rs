@@ -9,6 +9,7 @@ mod hand_overs;
 mod idle;
 mod languages;
 mod pairs;
+mod recipes;
 mod server;
 
 use crate::process::{Server, Worker};
@@ -27,7 +28,7 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 9] = [
+pub const SECTIONS: [(&str, Steps); 10] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("baseline", &[Bench::baseline]),
@@ -36,6 +37,7 @@ pub const SECTIONS: [(&str, Steps); 9] = [
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
     ("contention", &[Bench::closed_loops, Bench::deadlines, Bench::fairness, Bench::timeouts]),
     ("crowds", &[Bench::rushes, Bench::readers]),
+    ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),
     ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs, Bench::waiters_at_rest]),
 ];
 
