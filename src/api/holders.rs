@@ -117,6 +117,17 @@ pub(crate) fn members(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Memb
     Ok(away.into_iter().map(|pong| member(true, pong)).chain(present).collect())
 }
 
+/// Reads a pong. A member that still waits for a reservation holds for other members, but not for an observer.
+pub(crate) fn read_as_observer(payload: &[u8], number: u32) -> wire::Pong {
+    let mut pong = wire::read_pong(payload, number);
+    if let Standing::Queue { state, .. } = &mut pong.record.standing
+        && wire::is_withheld(payload)
+    {
+        (*state, pong.holds) = (State::Waiting, None);
+    }
+    pong
+}
+
 fn waits(pong: &wire::Pong) -> bool {
     state_of(&pong.record.standing) != State::Held
 }
@@ -426,13 +437,7 @@ impl<'a> Probe<'a> {
         match frame {
             Frame::Message { channel, payload } if channel == self.response.as_bytes() => {
                 let number = u32::try_from(self.pongs.len()).unwrap_or(u32::MAX);
-                let mut pong = wire::read_pong(&payload, number);
-                if let Standing::Queue { state, .. } = &mut pong.record.standing
-                    && wire::is_withheld(&payload)
-                {
-                    (*state, pong.holds) = (State::Waiting, None);
-                }
-                self.pongs.push(pong);
+                self.pongs.push(read_as_observer(&payload, number));
             }
             Frame::Answer(Answer::Entries(pongs)) => {
                 self.lists_owed -= 1;

@@ -6,6 +6,7 @@
 pub(crate) mod descriptors;
 pub(crate) mod error;
 pub(crate) mod fork;
+pub(crate) mod glob;
 pub(crate) mod loss;
 pub(crate) mod mutex;
 pub(crate) mod options;

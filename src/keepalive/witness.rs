@@ -1,7 +1,7 @@
 //! The witness of an eviction: a connection whose end proves that somebody has the right to `CLIENT KILL`.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::pool::Pool;
 use super::thread::spawn;
@@ -12,9 +12,11 @@ use crate::session::Eviction;
 
 /// How long a witness stays open.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a fault may take to end all connections.
+const AFTERMATH: Duration = Duration::from_millis(100);
 
 impl Pool {
-    /// Opens a witness on a thread of its own. Ends the holds if the server closes it, and
+    /// Opens a witness on a thread of its own. Ends the holds if an operator ends it, and
     /// sends the receipt. Drops `is_open` when the witness has ended.
     pub(crate) fn witness(
         self: &Arc<Self>,
@@ -33,7 +35,7 @@ impl Pool {
 
     fn serve_eviction(&self, names: &Names, eviction: &Eviction, is_open: Arc<()>) -> Result<()> {
         let name = eviction::witness_name(names, eviction.connection);
-        if !self.talk(names, |dialogue| is_ended(dialogue, &name))? {
+        if !self.talk(names, |bystander| is_killed(bystander, &name))? {
             return Ok(());
         }
         eviction.holds.iter().for_each(|(observer, attempt)| observer.evict(*attempt));
@@ -58,6 +60,18 @@ impl Pool {
         }
         outcome
     }
+}
+
+/// Whether a witness with this name is ended, and the other connection stays. A restart, or a proxy that is reloaded,
+/// ends both.
+fn is_killed(mut bystander: Dialogue, name: &str) -> Result<bool> {
+    bystander.round_trip()?;
+    if !Dialogue::hold(bystander.server(), PATIENCE, |witness| is_ended(witness, name))? {
+        return Ok(false);
+    }
+    std::thread::sleep(AFTERMATH);
+    bystander.set_deadline(Instant::now() + PATIENCE);
+    Ok(bystander.round_trip().is_ok())
 }
 
 /// Whether the server closes the connection after it has got its name. It subscribes to nothing, so no publisher can

@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::frame::{Frame, bulk};
-use super::glob;
 use super::reservations::Master;
 use super::state::{Session, State};
+use crate::base::glob;
 use crate::resp::{CALL_FIRST, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
 
 impl State {

@@ -10,7 +10,6 @@ mod commands;
 #[cfg(feature = "simulation")]
 mod connection;
 mod frame;
-mod glob;
 mod known;
 mod reservations;
 mod state;

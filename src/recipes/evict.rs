@@ -24,7 +24,7 @@ impl Client {
     /// # Errors
     /// * `Denied`: the user may not list or end connections. No hold has ended.
     /// * `Unsupported`: a holder is portalocker, which cannot be told. No hold has ended.
-    /// * `Unclear`: a holder has not confirmed its eviction within `timeout`, or silent members stay.
+    /// * `Unclear`: a holder has not confirmed its eviction within `timeout`, a holder is away, or silent members stay.
     /// * Any other status says why the server cannot be used.
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let names = self.names_of(name)?;
@@ -52,7 +52,7 @@ fn evict(dialogue: &mut Dialogue, names: &Names) -> Result<Evicted> {
     let patience = PATIENCE.min(dialogue.time_left() / 4);
     let answers = survey(dialogue, &[names], patience, drop)?.swap_remove(0);
     let mut holders = BTreeMap::new();
-    for (pong, holder) in answers.holders() {
+    for (_, pong, holder) in answers.holders() {
         let (MemberId::Hex(id), false) = (pong.record.id, holder.foreign) else {
             let text =
                 "the holder is a client of portalocker, which cannot be told; end its process";
@@ -62,6 +62,10 @@ fn evict(dialogue: &mut Dialogue, names: &Names) -> Result<Evicted> {
     }
     let is_silent = answers.silent() > 0;
     let holders = tell(dialogue, names, holders)?;
+    if !is_silent && answers.away().next().is_some() {
+        let text = "a holder is away and cannot be told: it returns, or its reservation expires";
+        return Err(Error::new(Status::Unclear, text));
+    }
     if !is_silent {
         return Ok(Evicted { holders, reaped: 0 });
     }

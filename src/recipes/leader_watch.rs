@@ -14,7 +14,7 @@ use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::keepalive::spawn;
-use crate::protocol::{HolderId, Names, State, wire};
+use crate::protocol::{HolderId, Names, wire};
 use crate::resp::{Commands, Dialogue, Frame};
 
 /// The token of the watchers' channel. No ping has it.
@@ -174,9 +174,8 @@ impl Watcher {
         (turn.asks_at, turn.is_reporter) = (Instant::now() + EVERY, true);
         let read = |frame| self.read(frame, channel, turn);
         let answers = survey(dialogue, &[&self.names], PATIENCE, read)?.swap_remove(0);
-        let leader = answers.members().position(|(_, member)| member.state == State::Held);
-        let seen = match leader {
-            Some(at) => String::from_utf8_lossy(&answers.pongs[at]),
+        let seen = match answers.holders().chain(answers.away()).next() {
+            Some((pong, ..)) => String::from_utf8_lossy(pong),
             None if answers.silent() > 0 => SILENCE.into(),
             None => NOBODY.into(),
         };

@@ -1,12 +1,13 @@
 //! The list of all locks that are in use.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use super::question::{accepted, connections, send};
 use super::survey::{Answers, survey};
 use crate::api::{Client, Holder};
 use crate::base::error::{Error, Result, Status};
+use crate::base::glob;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::{HolderId, Names, State};
 use crate::resp::{Dialogue, Said, rule};
@@ -14,6 +15,9 @@ use crate::topology::Role;
 
 /// The channels of the line, the readers and the writers of all locks.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
+
+/// The search for reservations ends after this many steps of 10,000 keys, so that a large database costs little.
+const SCANS: usize = 10;
 
 /// How long members have for their answers. A member that has just left needs a second ping.
 const PATIENCE: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
@@ -87,12 +91,12 @@ impl Client {
     /// channel. Those of portalocker have the lock's name in that of their connection.
     fn find_locks(&self, dialogue: &mut Dialogue, pattern: &str) -> Result<Vec<Names>> {
         let prefix = self.pool.prefix();
-        let escaped: String = prefix.chars().flat_map(|c| ['\\', c]).collect();
+        let pattern = prefix.chars().flat_map(|c| ['\\', c]).collect::<String>() + pattern;
         let (command, rule) = match self.target().cluster() {
             Some(_) => ("SHARDCHANNELS", "+pubsub|shardchannels"),
             None => ("CHANNELS", "+pubsub|channels"),
         };
-        send(dialogue, &["PUBSUB", command, &(escaped + pattern)]);
+        send(dialogue, &["PUBSUB", command, &pattern]);
         send(dialogue, &["PUBSUB", command, BESIDE_LOCKS]);
         send(dialogue, &["CLIENT", "LIST"]);
         let mut channels = || accepted(dialogue.answer()?, rule).map(texts);
@@ -104,8 +108,11 @@ impl Client {
             subscribed.flat_map(connections).filter_map(|(_, name)| channel_of_member(name));
         let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
         let locks: HashSet<_> = own.chain(foreign.map(str::as_bytes)).collect();
-        let names = fitting.iter().filter(|channel| locks.contains(channel.as_bytes()));
-        Ok(names.filter_map(|channel| self.names_of(channel.strip_prefix(prefix)?).ok()).collect())
+        let mut found = reserved_channels(dialogue)?;
+        found.retain(|channel| glob::matches(pattern.as_bytes(), channel.as_bytes()));
+        found.extend(fitting.into_iter().filter(|channel| locks.contains(channel.as_bytes())));
+        let names = |channel: &String| self.names_of(channel.strip_prefix(prefix)?).ok();
+        Ok(found.iter().filter_map(names).collect())
     }
 
     /// Counts the line of each lock, and leaves out those whose channels the user may not use.
@@ -133,13 +140,14 @@ impl Client {
 
     /// `None` if the lock is not in use any more.
     fn describe(&self, names: &Names, in_line: u64, answers: &Answers) -> Option<LockInUse> {
-        let members = answers.members().map(|(_, member)| member);
+        let members = answers.members().chain(answers.away()).map(|(.., member)| member);
         let (mut holders, others): (Vec<_>, _) = members.partition(|one| one.state == State::Held);
         holders.sort_by_key(|holder| holder.since_ms.unwrap_or(u64::MAX));
         let waiters =
             in_line + others.iter().filter(|one| one.state == State::Waiting).count() as u64;
-        let (name, silent) =
-            (names.channel()[self.pool.prefix().len()..].to_owned(), answers.silent());
+        let name = names.channel()[self.pool.prefix().len()..].to_owned();
+        // The old connection of a holder that is away may still be there.
+        let silent = answers.silent().saturating_sub(answers.away().count() as u64);
         (!holders.is_empty() || waiters + silent > 0).then_some(LockInUse {
             name,
             holders,
@@ -147,6 +155,28 @@ impl Client {
             silent,
         })
     }
+}
+
+/// The channels of the locks that have a reservation: a holder that is away follows no channel. Empty for a user who
+/// may not run `SCAN`.
+fn reserved_channels(dialogue: &mut Dialogue) -> Result<BTreeSet<String>> {
+    let channel_of = |key: String| {
+        let stem = key.strip_suffix("-shared").unwrap_or(&key).strip_suffix("lock-hold")?;
+        String::from_utf8(Names::channel_of(format!("{stem}{:032x}", 0).as_bytes())?.to_vec()).ok()
+    };
+    let (mut channels, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    for _ in 0..SCANS {
+        send(
+            dialogue,
+            &["SCAN", &cursor, "MATCH", "*lock-hold*", "COUNT", "10000", "TYPE", "hash"],
+        );
+        let Said::Items(items) = dialogue.answer()? else { break };
+        let Ok([next, keys]) = <[Said; 2]>::try_from(items) else { break };
+        channels.extend(texts(keys).into_iter().filter_map(channel_of));
+        let Some(next) = next.text().filter(|next| next != "0") else { break };
+        cursor = next;
+    }
+    Ok(channels)
 }
 
 fn texts(said: Said) -> Vec<String> {

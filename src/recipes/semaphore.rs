@@ -21,7 +21,7 @@ const BUSY_GATE: usize = 1;
 const SIZE: usize = 2;
 const SLOTS: usize = 3;
 
-/// After this time without the slot that looked free, the waiter queues for all.
+/// After this time without the slot that looked free, the waiter queues for all. Its holder may be away.
 const WIDEN_AFTER: Duration = Duration::from_millis(100);
 
 impl Client {
@@ -53,9 +53,11 @@ impl Client {
         options.check()?;
         let mut unfenced = options.clone();
         unfenced.fencing(false).fencing_clock(false);
+        // The gate excludes nobody from a slot. Its reservation would stop the queue after a waiter's crash.
+        let at_gate = unfenced.clone().reconnect(false).clone();
         let mut parts = vec![
-            (gate.clone(), unfenced.clone()),
-            (gate, unfenced.clone().fail_when_locked(false).clone()),
+            (gate.clone(), at_gate.clone()),
+            (gate, at_gate.clone().fail_when_locked(false).clone()),
             (counted[permits as usize - 1].clone(), unfenced.clone().mode(Mode::Shared).clone()),
         ];
         let slots = &counted[MAX_PERMITS as usize..];

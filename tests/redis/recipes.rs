@@ -1,6 +1,7 @@
 //! Semaphores, lock sets, elections, the list and evictions. `tests/command/recipes.rs` has them with processes.
 
 mod faults;
+mod reconnect;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -52,13 +52,13 @@ pub fn allow_recipes(server: &Server) {
 pub struct Judge(Mutex<(Vec<String>, usize)>);
 
 impl Judge {
-    pub fn hold(&self, things: &[String], span: Duration) {
+    pub fn hold(&self, things: &[String], work: impl FnOnce()) {
         let mut book = self.0.lock().unwrap();
         assert!(things.iter().all(|thing| !book.0.contains(thing)), "two holders of {things:?}");
         book.0.extend_from_slice(things);
         book.1 = book.1.max(book.0.len());
         drop(book);
-        sleep(span);
+        work();
         self.0.lock().unwrap().0.retain(|thing| !things.contains(thing));
     }
 
@@ -86,7 +86,10 @@ fn check_semaphore(url: &str) {
                 for _ in 0..4 {
                     let hold = permit.hold(Wait::For(LONG)).unwrap();
                     assert!(hold.slot().unwrap() < 3 && hold.fencing_token().is_some());
-                    judge.hold(&[hold.slot().unwrap().to_string()], Duration::from_millis(60));
+                    judge.hold(&[hold.slot().unwrap().to_string()], || {
+                        assert!(wait_until(LONG, || judge.most_at_once() >= 3));
+                        sleep(Duration::from_millis(60));
+                    });
                     hold.release_wait(LONG).unwrap();
                 }
             });
@@ -113,7 +116,7 @@ fn check_sets(url: &str) {
                     set.acquire(Wait::For(LONG)).unwrap();
                     let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
                     assert!(names.iter().all(|name| set.fencing_token_of(name).is_some()));
-                    judge.hold(&names, Duration::from_millis(2));
+                    judge.hold(&names, || sleep(Duration::from_millis(2)));
                     set.release_wait(LONG).unwrap();
                 }
             });

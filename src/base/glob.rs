@@ -1,7 +1,7 @@
 //! The patterns of `PUBSUB CHANNELS`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a byte that means itself.
 
 /// Whether the whole text fits the pattern.
-pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Where to go on if the latest star has to take one more byte.
     let mut star = None;
     loop {

@@ -1,0 +1,114 @@
+//! Recipes with the option `reconnect`.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use portalock::{Lock, LockOptions, LossReason, Mode, Status, Wait};
+
+use crate::proxy::Proxy;
+use crate::support::locks::watch;
+use crate::support::recipes::await_leader;
+use crate::support::reconnect::{GRACE, options, settle};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, lock, ms, status};
+
+fn settled() -> Server {
+    let server = Server::with(&[]);
+    settle(&server);
+    server
+}
+
+/// Options for a holder that can stay away for the whole test.
+fn patient(label: &str) -> LockOptions {
+    options().label(label).unwrap().session_timeout(Duration::from_secs(60)).unwrap().clone()
+}
+
+fn held(lock: portalock::Result<Lock>) -> Lock {
+    let lock = lock.unwrap();
+    lock.acquire(Wait::For(LONG)).unwrap();
+    lock
+}
+
+/// Ends all connections but those of the test itself, as a proxy does that is reloaded.
+fn reset(server: &Server) {
+    for kind in ["normal", "pubsub"] {
+        server.run::<u64>(&["CLIENT", "KILL", "TYPE", kind]);
+    }
+}
+
+#[test]
+fn holders_that_are_away_are_shown_and_keep_exclusion() {
+    let server = settled();
+    let proxy = Proxy::before(server.port());
+    let (far, own) = (client(&proxy.url()), client(&server.url()));
+    let _leader = held(far.lock("leader", patient("far")));
+    let _permit = held(far.semaphore("gpu", 2, patient("far")));
+    proxy.hold();
+    reset(&server);
+
+    let listed = own.list("*", LONG).unwrap();
+    assert!(listed.iter().map(|lock| &lock.name).eq(["gpu-permit-0", "gpu-permits-2", "leader"]));
+    assert!(listed.iter().all(|lock| (lock.holders.len(), lock.waiters, lock.silent) == (1, 0, 0)));
+    assert_eq!(own.list("l*", LONG).unwrap(), listed[2..]);
+    assert_eq!(status(own.evict("leader", LONG)), Status::Unclear);
+
+    // This waiter is alone on the lock channel, and still does not lead.
+    let next = own.lock("leader", patient("next")).unwrap();
+    next.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+    assert!(wait_until(LONG, || own.list("leader", LONG).unwrap()[0].waiters == 1));
+    await_leader(&own.watch_leader("leader").unwrap(), "far");
+
+    let [second, third] = [(); 2].map(|()| own.semaphore("gpu", 2, patient("near")).unwrap());
+    second.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(second.slot(), Some(1));
+    assert_eq!(status(third.try_acquire()), Status::Locked);
+}
+
+#[test]
+fn permits_and_sets_return_and_keep_exclusion() {
+    let server = settled();
+    let (own, other) = (client(&server.url()), client(&server.url()));
+    let set = held(own.lock_set([("a", Mode::Exclusive), ("b", Mode::Shared)], options()));
+    let permit = held(own.semaphore("gpu", 1, options()));
+    reset(&server);
+    assert_eq!(status(lock(&other, "b").try_acquire()), Status::Locked);
+    assert_eq!(status(other.semaphore("gpu", 1, options()).unwrap().try_acquire()), Status::Locked);
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 4));
+    [set, permit].iter().for_each(|whole| whole.release_wait(LONG).unwrap());
+    assert_eq!(other.list("*", LONG).unwrap(), []);
+}
+
+#[test]
+fn a_reset_is_no_eviction_and_an_eviction_keeps_exclusion_for_the_grace() {
+    let server = settled();
+    let own = client(&server.url());
+    let holder = held(own.lock("job", patient("hangs")));
+    let losses = watch(&holder);
+    let presence = format!("job-{}", holder.holder_id().unwrap());
+    server.run::<u64>(&["PUBLISH", &presence, r#"{"message":"evict"}"#]);
+    assert!(wait_until(LONG, || server.client_names().iter().any(|n| n.ends_with("~witness"))));
+    reset(&server);
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 1));
+    assert!(losses.recv_timeout(ms(400)).is_err());
+
+    let (other, begun) = (client(&server.url()), Instant::now());
+    assert_eq!(other.evict("job", LONG).unwrap().holders.len(), 1);
+    assert_eq!(losses.recv_timeout(LONG).unwrap().1.reason, LossReason::Evicted);
+    // Long before the reservation would expire.
+    held(other.lock("job", options()));
+    assert!(begun.elapsed() >= GRACE);
+}
+
+#[test]
+fn a_least_hold_keeps_exclusion_through_a_reset() {
+    let server = settled();
+    let (own, other) = (client(&server.url()), client(&server.url()));
+    for (name, mut options, is_reset) in [("a", patient("cron"), false), ("b", options(), true)] {
+        let begun = Instant::now();
+        held(own.lock(name, options.hold_at_least(ms(500)).unwrap().clone())).release().unwrap();
+        sleep(ms(50));
+        is_reset.then(|| reset(&server));
+        lock(&other, name).acquire(Wait::For(LONG)).unwrap();
+        assert!(begun.elapsed() >= ms(500));
+    }
+}
