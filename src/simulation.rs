@@ -175,6 +175,11 @@ impl<P: Transport> Session<P> {
         self.inner.is_idle()
     }
 
+    /// Returns whether the server has accepted the login.
+    pub fn is_logged_in(&self) -> bool {
+        self.inner.is_logged_in()
+    }
+
     /// Returns whether the connection is open.
     pub fn is_open(&self) -> bool {
         self.inner.is_open()

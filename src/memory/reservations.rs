@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::resp::{RESERVE, RESERVE_HASH};
 
 /// What the script finds out about its server. Times are in milliseconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Master {
     /// The time by the server's clock.
     pub now: u64,
@@ -105,9 +105,12 @@ impl Reservations {
             }
         }
         let key = self.0.entry(own.to_vec()).or_default();
-        key.entries.retain(|_, entry| entry.expires >= now || entry.epoch != epoch);
-        key.entries.insert(id.to_vec(), Entry { epoch, expires: now + life, pong: pong.to_vec() });
         key.expires = key.expires.max(now + life);
+        for entry in key.entries.values_mut().filter(|entry| entry.epoch != epoch) {
+            (entry.epoch, entry.expires) = (epoch, key.expires);
+        }
+        key.entries.retain(|_, entry| entry.expires >= now);
+        key.entries.insert(id.to_vec(), Entry { epoch, expires: now + life, pong: pong.to_vec() });
         Some(0)
     }
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Counter {
     value: i64,
     expires_ms: Option<u64>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Keys {
     counters: BTreeMap<Vec<u8>, Counter>,
     now_ms: u64,
@@ -32,6 +32,12 @@ impl Keys {
         let value = counter.value;
         self.counters.insert(key.to_vec(), counter);
         value
+    }
+
+    /// Makes a counter at least this high.
+    pub fn raise(&mut self, key: &[u8], least: i64) {
+        let counter = self.counters.entry(key.to_vec()).or_default();
+        counter.value = counter.value.max(least);
     }
 
     /// `EXPIRE`

@@ -9,6 +9,7 @@
 //! * [`host`], [`acts`]: processes, and threads that acquire as `src/acquire/acquire.rs` does.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
 //! * [`world`]: one run. [`runs`]: many runs.
+//! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
 mod acts;
 mod agenda;
@@ -22,6 +23,7 @@ mod keys;
 mod net;
 mod node;
 mod promise;
+mod reconnect;
 mod resp;
 mod scenarios;
 mod setup;

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::mem::take;
 
 use portalock::protocol::wire::NOTED;
+use portalock::simulation::{Master, Reservations};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
@@ -35,6 +36,11 @@ pub struct Node {
     clients: BTreeMap<usize, Client>,
     channels: BTreeMap<Name, BTreeSet<usize>>,
     pub keys: Keys,
+    pub reservations: Reservations,
+    pub master: Master,
+    pub refuses_claims: bool,
+    /// The client whose next message is refused.
+    pub refuses_message_of: Option<usize>,
     /// Whether the reply to a publish comes before its message, as in Redis 7.2 and newer.
     pub reply_first: bool,
     /// `PUBSUB NUMSUB` is far too high for channels with these numbers of subscribers, as in Valkey 9.
@@ -123,12 +129,32 @@ impl Node {
         let words: Vec<Name> = items.into_iter().map(text).collect();
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.commands += 1;
-        self.run(conn, &words);
+        if self.refuses(conn, words[0]) {
+            self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
+        } else if let Some(number) = self.reserve(&words) {
+            self.reply(conn, |out| int(out, number));
+        } else {
+            self.run(conn, &words);
+        }
         if let Some(client) = self.clients.get_mut(&conn) {
             let late = take(&mut client.late);
             client.out.extend(late);
         }
         self.dirty.insert(conn);
+    }
+
+    fn refuses(&mut self, conn: usize, command: &[u8]) -> bool {
+        match command {
+            b"EVALSHA" => self.refuses_claims,
+            b"PUBLISH" => self.refuses_message_of.take_if(|of| *of == conn).is_some(),
+            _ => false,
+        }
+    }
+
+    /// Executes a command that is about reservations.
+    fn reserve(&mut self, words: &[&[u8]]) -> Option<i64> {
+        let count = |channel: &[u8]| self.channels.get(channel).map_or(0, BTreeSet::len);
+        self.reservations.execute(words, self.master, count)
     }
 
     fn run(&mut self, conn: usize, words: &[&[u8]]) {
@@ -188,7 +214,10 @@ impl Node {
                 self.publish_from(conn, channel, payload);
                 self.count(conn, &[channel]);
             }
-            [b"EXISTS", ..] => self.reply(conn, |out| int(out, 0)),
+            [b"EVAL", _, b"1", key, token] => {
+                self.keys.raise(key, number(token) as i64);
+                self.reply(conn, |out| int(out, 0));
+            }
             [b"INCR", key] => {
                 let value = self.keys.increment(key);
                 self.reply(conn, |out| int(out, value));

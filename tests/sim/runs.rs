@@ -30,7 +30,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
     world(seed, mutant).run()
 }
 
-fn setting(name: &str) -> Option<u64> {
+pub fn setting(name: &str) -> Option<u64> {
     let value = env::var(name).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{name} is not a number: {value}")))
 }

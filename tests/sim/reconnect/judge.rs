@@ -1,0 +1,88 @@
+//! The promises of the option `reconnect`.
+
+use std::collections::BTreeMap;
+
+use portalock::protocol::Mode;
+
+use super::plan::{GRACE, Weather};
+use crate::agenda::{MS, Moment};
+
+/// The longest time for which a lock may lie free without a failure. A reader asks for a reservation every 200 ms.
+const HAND_OVER: Moment = 600 * MS;
+
+/// A hold that its program has not released.
+struct Belief {
+    mode: Mode,
+    /// `is_held` is true before this time.
+    until: Moment,
+}
+
+pub struct Judge {
+    weather: Weather,
+    pub violation: Option<String>,
+    /// By the number of the attempt.
+    beliefs: BTreeMap<u64, Belief>,
+    /// For each master, the highest token that it has given, or that a holder has brought along.
+    tokens: BTreeMap<usize, u64>,
+    /// When the lock was last held, or not wanted.
+    busy_at: Moment,
+    pub returns: u64,
+    pub losses: u64,
+}
+
+impl Judge {
+    pub fn new(weather: Weather) -> Self {
+        let (beliefs, tokens) = Default::default();
+        Self { weather, violation: None, beliefs, tokens, busy_at: 0, returns: 0, losses: 0 }
+    }
+
+    pub fn violates(&mut self, what: String) {
+        self.violation.get_or_insert(what);
+    }
+
+    pub fn granted(&mut self, attempt: u64, mode: Mode, until: Moment, now: Moment) {
+        // The grace is measured by a clock that may be 1 % fast.
+        let is_at_work =
+            |old: &Belief| !old.mode.admits(mode) && old.until + GRACE * 99 / 100 > now;
+        if let Some((old, belief)) = self.beliefs.iter().find(|(_, old)| is_at_work(old)) {
+            self.violates(format!(
+                "{attempt} gets the lock at {now}, but {old} believes in it until {}",
+                belief.until
+            ));
+        }
+        self.beliefs.insert(attempt, Belief { mode, until });
+    }
+
+    pub fn token(&mut self, master: usize, token: u64, is_new: bool) {
+        let highest = self.tokens.get(&master).copied().unwrap_or(0);
+        if is_new && token <= highest {
+            self.violates(format!("token {token} comes after {highest}"));
+        }
+        self.tokens.insert(master, highest.max(token));
+    }
+
+    pub fn confirmed(&mut self, attempt: u64, until: Moment) {
+        self.beliefs.entry(attempt).and_modify(|belief| belief.until = belief.until.max(until));
+    }
+
+    pub fn lost(&mut self, attempt: u64, now: Moment) {
+        self.losses += 1;
+        self.beliefs.entry(attempt).and_modify(|belief| belief.until = belief.until.min(now));
+        if self.weather != Weather::Storm {
+            self.violates(format!("{attempt} loses the lock at {now}"));
+        }
+    }
+
+    /// The program has released the lock, or has died.
+    pub fn ended(&mut self, attempt: u64) {
+        self.beliefs.remove(&attempt);
+    }
+
+    pub fn look(&mut self, is_wanted: bool, now: Moment) {
+        if !is_wanted || !self.beliefs.is_empty() {
+            self.busy_at = now;
+        } else if self.weather == Weather::Calm && now > self.busy_at + HAND_OVER {
+            self.violates(format!("the lock lies free since {}", self.busy_at));
+        }
+    }
+}

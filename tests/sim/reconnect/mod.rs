@@ -1,0 +1,78 @@
+//! Holds with reservations, at servers that forget and fail over. Time goes in steps of a millisecond.
+//!
+//! * [`plan`]: what is simulated. [`world`]: one run, and its network.
+//! * [`masters`]: the servers. [`programs`]: the processes. [`judge`]: the checks.
+
+mod judge;
+mod masters;
+mod plan;
+mod programs;
+mod world;
+
+use std::time::{Duration, Instant};
+
+use portalock::protocol::Mutant;
+
+use self::plan::{Fault, Plan, Slip};
+use self::world::World;
+use crate::runs::setting;
+
+const SEEDS: u64 = 200;
+
+/// Runs seeds as long as `goes_on` says so. Returns the number of returns, and of losses.
+fn must_hold(first: u64, goes_on: impl Fn(u64) -> bool) -> (u64, u64) {
+    let (mut returns, mut losses) = (0, 0);
+    for seed in (first..).take_while(|seed| goes_on(*seed)) {
+        let judge = World::run(Plan::draw(seed, None, None)).judge;
+        assert_eq!(judge.violation, None, "seed {seed}; PORTALOCK_SIM_SEED prints its trace");
+        (returns, losses) = (returns + judge.returns, losses + judge.losses);
+    }
+    (returns, losses)
+}
+
+#[test]
+fn reservations_keep_their_promises() {
+    if let Some(seed) = setting("PORTALOCK_SIM_SEED") {
+        must_hold(seed, |its| its == seed);
+        return;
+    }
+    let (returns, losses) = must_hold(1, |seed| seed <= SEEDS);
+    assert!(returns > SEEDS && losses > SEEDS / 10, "{returns} returns, {losses} losses");
+}
+
+#[test]
+#[ignore = "long: ./dev soak sim"]
+fn soak_of_reservations_finds_no_violation() {
+    let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
+    let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));
+    let (returns, losses) = must_hold(first, |_| begun.elapsed() < span);
+    println!("{returns} returns, {losses} losses");
+}
+
+/// Each fault is looked for among the failures that show it. The same run must be right without it.
+#[test]
+fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
+    use {Fault::*, Mutant::*, Slip::*};
+    for (slip, faults) in [
+        (Client(GrantUnreserved), &[HalfClose][..]),
+        (Client(KeepEarlyEntry), &[]),
+        (Client(NoLookAtJoin), &[HalfClose]),
+        (Client(NoLookAtPing), &[HalfClose]),
+        (Client(LeaveAloud), &[RefuseMessage]),
+        (Client(KeepEarlyToken), &[Restart]),
+        (Client(AnyAnswerRenews), &[RefuseClaims, HalfClose]),
+        (Client(RenewAtArrival), &[HalfClose, Partition]),
+        (Client(NeverReplace), &[Blackhole]),
+        (Client(KeepEntry), &[]),
+        (NewMasterGrants, &[Restart, Partition]),
+        (StaleEntriesCount, &[Failover]),
+        (NoOverlap, &[Failover]),
+    ] {
+        let violation =
+            |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;
+        let found = (1..500).find_map(|seed| Some((seed, violation(seed, Some(slip))?)));
+        let (seed, what) = found.unwrap_or_else(|| panic!("{slip:?} is not found"));
+        println!("{slip:?}: seed {seed}: {what}");
+        assert_eq!(violation(seed, None), None, "{faults:?}, seed {seed}");
+    }
+}

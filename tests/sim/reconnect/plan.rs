@@ -1,0 +1,135 @@
+//! What one run simulates. All of it comes from the seed.
+
+use portalock::protocol::{Mutant, Terms};
+
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::dice::Dice;
+
+pub const TIMEOUT: Moment = SECOND;
+pub const GRACE: Moment = 100 * MS;
+/// No failure and no acquire begins after this time.
+pub const END: Moment = 20 * SECOND;
+
+/// A known fault: of the library's client, or of its script and the times that it gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Slip {
+    Client(Mutant),
+    /// A new master makes entries at once.
+    NewMasterGrants,
+    /// Entries from before a promotion keep a holder from returning.
+    StaleEntriesCount,
+    /// The reservation time leaves out how long an old master serves clients.
+    NoOverlap,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// The connections of a process are closed at both ends.
+    Reset,
+    /// They are closed at the server, and the process is not told.
+    HalfClose,
+    /// They fall silent for good. New ones work.
+    Blackhole,
+    /// A machine is cut off, in one direction or in both.
+    Partition,
+    Pause,
+    Crash,
+    /// The server refuses the next message of a process.
+    RefuseMessage,
+    RefuseClaims,
+    /// The server starts again, empty. Its connections may stay open.
+    Restart,
+    /// A replica that lags becomes the master. The old one goes on for the clients that do not know yet.
+    Failover,
+}
+
+/// How much a run demands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Weather {
+    /// No failure: the lock never lies free while somebody waits.
+    Calm,
+    /// Short failures, one at a time: no hold is lost.
+    Mild,
+    /// Anything at any time.
+    Storm,
+}
+
+pub struct Plan {
+    pub dice: Dice,
+    pub weather: Weather,
+    pub faults: Vec<Fault>,
+    pub hosts: Vec<Setting>,
+    /// For how long an old master may serve a client.
+    pub overlap: Moment,
+    pub latency: (Moment, Moment),
+    pub longest_section: Moment,
+    pub is_resp2: bool,
+    pub slip: Option<Slip>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Setting {
+    /// A process without the option has no failures of its own, because it promises nothing then.
+    pub reconnects: bool,
+    pub shares: bool,
+    pub threads: usize,
+    /// The number of readers in eight acquires.
+    pub reads: u64,
+    /// What its packets take more than others.
+    pub distance: Moment,
+}
+
+impl Plan {
+    /// Without `only`, the seed also chooses the kinds of failures.
+    pub fn draw(seed: u64, only: Option<&[Fault]>, slip: Option<Slip>) -> Self {
+        use Fault::*;
+        let mut dice = Dice::with_seed(seed);
+        let mut faults =
+            vec![Reset, HalfClose, Blackhole, Partition, Pause, Crash, RefuseMessage, RefuseClaims];
+        dice.shuffle(&mut faults);
+        faults.truncate(dice.pick(&[0, 1, 2, 3, 8]));
+        if !faults.is_empty() && dice.one_in(2) {
+            faults.extend([Restart, Failover]);
+        }
+        let faults = only.map_or(faults, <[Fault]>::to_vec);
+        let forgets = faults.contains(&Restart) || faults.contains(&Failover);
+        let weather = match faults[..] {
+            [] => Weather::Calm,
+            _ => dice.pick(&[Weather::Mild, Weather::Storm, Weather::Storm]),
+        };
+        let reads = dice.pick(&[0, 0, 3, 6]);
+        let count = dice.between(2, 4);
+        let setting = |number| Setting {
+            // After a server has forgotten, the promise needs the option on all members.
+            reconnects: forgets || number == 0 || dice.one_in(2),
+            shares: dice.one_in(2),
+            threads: dice.between(1, 2) as usize,
+            reads,
+            distance: if weather == Weather::Storm && number == 0 {
+                dice.pick(&[0, 90 * MS])
+            } else {
+                0
+            },
+        };
+        let hosts = (0..count).map(setting).collect();
+        Self {
+            weather,
+            faults,
+            hosts,
+            overlap: if forgets { dice.pick(&[0, 400 * MS, 2 * SECOND]) } else { 0 },
+            latency: dice.pick(&[(0, MS), (MS, 4 * MS), (2 * MS, 10 * MS)]),
+            longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
+            is_resp2: dice.one_in(5),
+            slip,
+            dice,
+        }
+    }
+
+    pub fn terms() -> Terms {
+        Terms::session(span(TIMEOUT), span(GRACE))
+    }
+
+    pub fn mutant(&self) -> Option<Mutant> {
+        if let Some(Slip::Client(mutant)) = self.slip { Some(mutant) } else { None }
+    }
+}

@@ -1,0 +1,245 @@
+//! One run: the connections, their packets, and the failures.
+
+use std::cell::RefCell;
+use std::mem::take;
+use std::rc::Rc;
+
+use super::judge::Judge;
+use super::masters::Masters;
+use super::plan::{END, Fault, Plan, TIMEOUT, Weather};
+use super::programs::Process;
+use crate::agenda::{MS, Moment, SECOND};
+use crate::clock::Clock;
+use crate::dice::Dice;
+use crate::net::{End, Lane, Packet, Plug, Socket};
+use crate::runs::setting;
+
+/// By this time after the last failure all acquires must have ended.
+const AFTERMATH: Moment = 120 * SECOND;
+
+struct Conn {
+    id: usize,
+    host: usize,
+    master: usize,
+    socket: Rc<RefCell<Socket>>,
+    up: Lane,
+    down: Lane,
+    /// Whether the client's close is on its way.
+    is_closing: bool,
+}
+
+pub struct World {
+    pub plan: Plan,
+    pub dice: Dice,
+    pub now: Moment,
+    pub masters: Masters,
+    pub processes: Vec<Process>,
+    pub judge: Judge,
+    /// The source of numbers for connections and attempts.
+    pub latest: u64,
+    conns: Vec<Conn>,
+    /// Until when the packets of each host are held back: to the server, and from it.
+    cut_until: Vec<[Moment; 2]>,
+    is_traced: bool,
+}
+
+impl World {
+    pub fn run(plan: Plan) -> Self {
+        let mut dice = plan.dice.clone();
+        let mut world = Self {
+            now: 0,
+            masters: Masters::new(Clock::draw(&mut dice, true)),
+            processes: plan
+                .hosts
+                .iter()
+                .map(|its| Process::new(*its, Clock::draw(&mut dice, true)))
+                .collect(),
+            judge: Judge::new(plan.weather),
+            latest: 0,
+            conns: Vec::new(),
+            cut_until: vec![[0; 2]; plan.hosts.len()],
+            is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
+            dice,
+            plan,
+        };
+        world.trace(|| {
+            format!(
+                "{:?} {:?} RESP2: {}",
+                world.plan.weather, world.plan.hosts, world.plan.is_resp2
+            )
+        });
+        let mut next_fault = SECOND;
+        while world.judge.violation.is_none()
+            && (world.now < END || world.processes.iter().any(Process::is_busy))
+        {
+            world.masters.advance(world.now, world.plan.slip);
+            if world.plan.weather != Weather::Calm && (next_fault..END).contains(&world.now) {
+                next_fault = world.now + world.mishap();
+            }
+            (0..world.processes.len()).for_each(|host| world.work(host));
+            world.carry();
+            world.judge.look(world.processes.iter().any(Process::is_busy), world.now);
+            world.now += MS;
+            if world.now > END + AFTERMATH {
+                world.judge.violates("an acquire never ends".to_owned());
+            }
+        }
+        world
+    }
+
+    pub fn trace(&self, what: impl FnOnce() -> String) {
+        if self.is_traced {
+            println!("{:>6} ms  {}", self.now / MS, what());
+        }
+    }
+
+    pub fn is_cut(&self, host: usize) -> bool {
+        self.cut_until[host].iter().any(|until| self.now < *until)
+    }
+
+    pub fn dial(&mut self, host: usize, master: usize) -> Plug {
+        self.latest += 1;
+        let socket = Rc::new(RefCell::new(Socket { room: usize::MAX / 2, ..Socket::default() }));
+        let (id, mut up) = (self.latest as usize, Lane::default());
+        up.push(self.now + self.plan.latency.1, Packet::Syn);
+        self.conns.push(Conn {
+            id,
+            host,
+            master,
+            socket: socket.clone(),
+            up,
+            down: Lane::default(),
+            is_closing: false,
+        });
+        Plug(socket)
+    }
+
+    /// Moves the packets that are due.
+    fn carry(&mut self) {
+        let (now, (least, most)) = (self.now, self.plan.latency);
+        for conn in &mut self.conns {
+            let (mut socket, server) =
+                (conn.socket.borrow_mut(), &mut self.masters.all[conn.master]);
+            let distance = self.plan.hosts[conn.host].distance;
+            let mut later = || now + distance + self.dice.between(least, most);
+            if !socket.outbox.is_empty() {
+                conn.up.push(later(), Packet::Data(take(&mut socket.outbox)));
+            }
+            // The socket of a process that has died has no other owner.
+            if (socket.closed || Rc::strong_count(&conn.socket) == 1)
+                && !std::mem::replace(&mut conn.is_closing, true)
+            {
+                conn.up.push(later(), Packet::Fin);
+            }
+            let [up, down] = self.cut_until[conn.host].map(|until| until <= now);
+            while let Some(packet) = up.then(|| conn.up.pop(now)).flatten() {
+                match packet {
+                    Packet::Syn if now < server.up_at => {
+                        conn.down.push(later(), Packet::Refused);
+                    }
+                    Packet::Syn => {
+                        server.node.accept(conn.id);
+                        conn.down.push(later(), Packet::Accepted);
+                    }
+                    Packet::Data(bytes) => server.node.feed(conn.id, &bytes),
+                    _ => server.node.drop_client(conn.id),
+                }
+            }
+            if let Some(output) = server.node.output(conn.id).filter(|output| !output.is_empty()) {
+                conn.down.push(later(), Packet::Data(take(output)));
+            }
+            while let Some(packet) = down.then(|| conn.down.pop(now)).flatten() {
+                match packet {
+                    Packet::Accepted => socket.connected = true,
+                    Packet::Data(bytes) => socket.inbox.extend(bytes),
+                    Packet::Refused => socket.ended = Some(End::Refused),
+                    _ => socket.ended = Some(End::Reset),
+                }
+            }
+        }
+        let kills = self.masters.all.iter_mut().flat_map(|server| server.node.take_kills());
+        for whom in kills.map(|kill| kill.whom).collect::<Vec<_>>() {
+            self.sever(|conn| conn.id == whom, true);
+        }
+        let masters = &self.masters.all;
+        self.conns.retain(|conn| {
+            !conn.is_closing || conn.up.len() > 0 || masters[conn.master].node.knows(conn.id)
+        });
+    }
+
+    /// Ends connections at the server.
+    fn sever(&mut self, which: impl Fn(&Conn) -> bool, tells: bool) {
+        for conn in self.conns.iter_mut().filter(|conn| which(conn)) {
+            self.masters.all[conn.master].node.drop_client(conn.id);
+            conn.up.truncate(0);
+            if tells {
+                conn.down.push(self.now + self.plan.latency.1, Packet::Reset);
+            }
+        }
+    }
+
+    /// Brings a failure. Returns the time until the next one.
+    fn mishap(&mut self) -> Moment {
+        let is_mild = self.plan.weather == Weather::Mild;
+        let (fault, now, master) =
+            (self.dice.pick(&self.plan.faults), self.now, self.masters.latest());
+        let until = now + self.dice.between(MS, if is_mild { TIMEOUT / 3 } else { 3 * TIMEOUT });
+        let hosts: Vec<_> =
+            (0..self.processes.len()).filter(|host| self.plan.hosts[*host].reconnects).collect();
+        // Failures of holders matter most.
+        let holder = hosts.iter().copied().find(|host| self.processes[*host].holds());
+        let host =
+            holder.filter(|_| !self.dice.one_in(4)).unwrap_or_else(|| self.dice.pick(&hosts));
+        self.trace(|| format!("FAULT {fault:?} of host {host} until {} ms", until / MS));
+        match fault {
+            Fault::Reset | Fault::HalfClose => {
+                self.sever(|conn| conn.host == host, fault == Fault::Reset)
+            }
+            Fault::Blackhole => {
+                for conn in self.conns.iter_mut().filter(|conn| conn.host == host) {
+                    (conn.up.blocked_until, conn.down.blocked_until) =
+                        (END + AFTERMATH, END + AFTERMATH);
+                }
+            }
+            Fault::Partition => {
+                self.cut_until[host] = self.dice.pick(&[[until; 2], [until, 0], [0, until]])
+            }
+            Fault::Pause => self.processes[host].paused_until = until,
+            Fault::Crash => self.crash(host),
+            Fault::RefuseMessage => {
+                let own: Vec<_> = self
+                    .conns
+                    .iter()
+                    .filter(|conn| conn.host == host)
+                    .map(|conn| conn.id)
+                    .collect();
+                self.masters.all[master].node.refuses_message_of =
+                    (!own.is_empty()).then(|| self.dice.pick(&own));
+            }
+            Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
+            Fault::Restart => {
+                let tells = self.dice.one_in(2);
+                self.sever(|conn| conn.master == master, tells);
+                self.masters.all[master].up_at = Moment::MAX;
+                self.masters.add(until.min(now + TIMEOUT / 5), None);
+                let on_it = self.processes.iter_mut().filter(|process| process.master == master);
+                on_it.for_each(|process| process.master = master + 1);
+            }
+            Fault::Failover => {
+                let lag = self.dice.skewed(0, 60) as usize;
+                self.masters.add(now, Some(lag));
+                for process in &mut self.processes {
+                    // A holder that stays at the old master while the others go on may have to give up.
+                    let at = now + self.dice.below(if is_mild { 1 } else { self.plan.overlap + 1 });
+                    process.learns_at = Some(process.learns_at.map_or(at, |before| before.min(at)));
+                }
+            }
+        }
+        match is_mild {
+            true => 2 * TIMEOUT + self.plan.overlap,
+            // The next one meets what this one has left.
+            false if self.dice.one_in(2) => until - now,
+            false => self.dice.skewed(10 * MS, 3 * SECOND),
+        }
+    }
+}
