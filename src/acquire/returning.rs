@@ -140,7 +140,7 @@ impl Return {
             Progress::Back(id) => {
                 let Some(connection) = lock(&self.new).take() else { return Next::Sleep };
                 let away_ms = absence.since.elapsed().as_millis();
-                log::info!(channel = core.names.channel(), holder:% = id, state = "held", away_ms; "returned");
+                log::warn!(channel = core.names.channel(), holder:% = id, state = "held", away_ms; "returned");
                 core.pool.counters().returned();
                 (held.holder, held.connection, held.absence) = (id, connection, None);
                 Next::Arrive

@@ -68,17 +68,19 @@ impl Orphans {
     fn run(&self) {
         let mut patience = PATIENCE.0;
         while let Some(mut batch) = self.next_batch() {
-            let removed = self.target.access().try_in(|| self.remove(&batch, patience));
-            if let Err(error) =
-                removed.inspect_err(|error| log::debug!("a reservation stays: {error}"))
-                && error.is_retryable()
-            {
-                self.target.cluster().into_iter().for_each(|cluster| cluster.distrust());
-                patience = (patience * 2).min(PATIENCE.1);
-                let later: Vec<_> =
-                    batch.extract_if(.., |one| Instant::now() < one.expires).collect();
-                lock(&self.waiting).get_or_insert_default().extend(later);
-                std::thread::sleep(PAUSE);
+            match self.target.access().try_in(|| self.remove(&batch, patience)) {
+                Ok(()) => {}
+                Err(error) if error.is_retryable() => {
+                    self.target.cluster().into_iter().for_each(|cluster| cluster.distrust());
+                    patience = (patience * 2).min(PATIENCE.1);
+                    let later: Vec<_> =
+                        batch.extract_if(.., |one| Instant::now() < one.expires).collect();
+                    lock(&self.waiting).get_or_insert_default().extend(later);
+                    std::thread::sleep(PAUSE);
+                }
+                Err(error) => {
+                    log::warn!("a reservation cannot be removed, and has to expire: {error}")
+                }
             }
             batch.into_iter().for_each(|orphan| (orphan.done)());
         }
@@ -119,7 +121,7 @@ impl Orphans {
 
 fn await_removal(dialogue: &mut Dialogue) -> Result<()> {
     loop {
-        if let Frame::Answer(Answer::Unreserved(outcome)) =
+        if let Frame::Answer(Answer::Unreserved(_, outcome)) =
             dialogue.next()?.ok_or_else(|| dialogue.silence())?
         {
             let is_denied = |words: &str| words.starts_with("NOPERM");

@@ -64,8 +64,8 @@ pub(crate) enum Expect {
     TimedToken,
     /// To a claim for the reservation with this id.
     Claimed { id: HolderId, is_renewal: bool },
-    /// To the removal of a reservation.
-    Unreserved,
+    /// To the removal of the reservation with this id.
+    Unreserved(HolderId),
     /// Whether a reservation excludes the member.
     Looked,
     /// The reservations of one mode.
@@ -203,8 +203,8 @@ pub(crate) enum Answer {
     Token(u64),
     /// What has become of the claim for the reservation with this id.
     Claimed(HolderId, Result<Verdict, Box<Error>>),
-    /// The reservation is removed, or the server's error.
-    Unreserved(Result<(), String>),
+    /// The reservation with this id is removed, or the server's error.
+    Unreserved(HolderId, Result<(), String>),
     /// Whether a reservation excludes the member. Not if the user may not ask.
     Looked { is_reserved: bool },
     /// The connection has joined, and is alone. The look behind the join has found no reservation.

@@ -16,7 +16,7 @@ use crate::protocol::{Claim, Entry, HolderId, Mode, Name, Names, Verdict};
 /// Makes or renews an entry. `src/memory/reservations.rs` does the same in Rust.
 ///
 /// An entry is `<replication id> <expiry> <pong>`. Only the expiry of the whole key ends a reservation; that of an entry
-/// serves to remove dead readers.
+/// serves to remove dead readers. One from the clock of another master is set anew.
 pub(crate) const RESERVE: &str = script!(
     r"
 local own, claim, id, life, pong, other, reads, master, count = KEYS[1], unpack(ARGV)
@@ -59,10 +59,11 @@ end
 -- After this write, a full server lets the script go on.
 local left = math.max(life, call('pttl', own))
 call('pexpire', own, left)
-local all = call('hlen', own) <= 64 and call('hgetall', own) or {}
+local all = call('hlen', own) <= 64 and call('hgetall', own) or redis.pcall('hscan', own, 0, 'count', 64)[2] or {}
 for i = 2, #all, 2 do
-  local of, expiry = all[i]:match('^(%x+) (%d+)')
-  if (expiry or 0) + (of == epoch and 0 or 3600000) < now then call('hdel', own, all[i - 1]) end
+  local of, expiry, rest = all[i]:match('^(%x+) (%d+)(.*)')
+  if of ~= epoch then call('hset', own, all[i - 1], epoch .. ' ' .. (now + left) .. (rest or ''))
+  elseif expiry + 0 < now then call('hdel', own, all[i - 1]) end
 end
 call('hset', own, id, epoch .. ' ' .. (now + life) .. ' ' .. pong)
 call('pexpire', own, left)
@@ -170,7 +171,7 @@ impl Commands {
     /// Removes an entry.
     pub(crate) fn unreserve(&mut self, names: &Names, entry: &Entry) {
         let (key, id) = (names.reservation_key(entry.mode), entry.id.hex());
-        self.push(Expect::Unreserved, &["HDEL".into(), key.into(), id[..].into()]);
+        self.push(Expect::Unreserved(entry.id), &["HDEL".into(), key.into(), id[..].into()]);
     }
 
     /// Asks whether a reservation excludes a member that wants this mode.
@@ -230,9 +231,10 @@ fn other_sending(error: &ServerError) -> Option<Sending> {
     }
 }
 
-/// Whether the server does not show reservations to this user, or is moving the slot and has none.
+/// Whether the server does not show reservations to this user, is moving the slot and has none, or is loading its data.
+/// Locks without the option need no keys, and have to go on working.
 pub(super) fn hides_keys(error: &ServerError) -> bool {
-    error.code() == "ASK" || is_forbidden(error)
+    matches!(error.code(), "ASK" | "LOADING") || is_forbidden(error)
 }
 
 /// Whether the server will never answer this command to this user.

@@ -98,7 +98,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         Expect::Killed => Some(KILL),
         Expect::TimedToken
         | Expect::Claimed { .. }
-        | Expect::Unreserved
+        | Expect::Unreserved(_)
         | Expect::Looked
         | Expect::Entries
         | Expect::Alive

@@ -26,7 +26,11 @@ pub(super) fn failure(what: &str, error: &ServerError, keys: &str) -> Error {
     let (said, command) = shown.rsplit_once(" @").unwrap_or((&shown, ""));
     let is_denied = ["NOPERM", "user executing the script", "ACL failure"];
     if !is_denied.iter().any(|words| said.contains(words)) {
-        let status = refusal::status_of(error.code(), refusal::details(error));
+        let status = match said.contains("non local key") {
+            // The slot of the master's key has moved. The next attempt asks the cluster anew.
+            true => Status::Disconnected,
+            false => refusal::status_of(error.code(), refusal::details(error)),
+        };
         return Error::new(status, format!("the server refuses {what}: {said}"));
     }
     let missing = match command {

@@ -378,6 +378,12 @@ impl ChannelState {
             }
             return;
         };
+        if let Answer::Unreserved(id, Err(_)) = answer {
+            let released = self.released.iter().map(|(_, request)| request);
+            return released
+                .chain([&membership.request])
+                .for_each(|request| request.stays_reserved(id));
+        }
         if let Answer::Claimed(id, verdict) = answer {
             return membership.claimed(&mut self.readers, (id, verdict), now, stream);
         }

@@ -8,6 +8,8 @@ use crate::transport::Transport;
 pub(super) struct Lingering<T> {
     stream: RespStream<T>,
     end: End,
+    /// Whether it alone gives a holder its grace.
+    pub(super) is_needed: bool,
 }
 
 enum End {
@@ -18,7 +20,7 @@ enum End {
 
 impl<T: Transport> Lingering<T> {
     pub(super) fn new(stream: RespStream<T>, span: Duration) -> Self {
-        Self { stream, end: End::After(span) }
+        Self { stream, end: End::After(span), is_needed: false }
     }
 
     pub(super) fn next_timer(&self) -> Instant {

@@ -315,6 +315,15 @@ impl Request {
         }
     }
 
+    /// Has another connection repeat a removal that the server has refused, for example because it is moving the key. A
+    /// request that still waits may need the id again.
+    pub(super) fn stays_reserved(&self, id: HolderId) {
+        let is_own = self.reserved.as_ref().is_some_and(|reserved| reserved.entry.id == id);
+        if is_own && matches!(self.state, State::Releasing | State::GivingUp) {
+            self.notify(RequestEvent::Orphaned);
+        }
+    }
+
     /// Removes its reservation.
     pub(super) fn unreserve(&mut self, commands: &mut Commands, names: &Names) {
         if let Some(reserved) = &mut self.reserved

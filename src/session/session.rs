@@ -200,15 +200,21 @@ impl<T: Transport> Session<T> {
                 | LossReason::Unreserved
         );
         if reason == LossReason::Internal {
-            self.stop_lingering();
+            self.lingering.take().into_iter().for_each(|mut lingering| lingering.close());
         }
         self.end(error.clone(), lingers);
+        if let (Some(lingering), LossReason::Unreserved) = (&mut self.lingering, reason) {
+            lingering.is_needed = true;
+        }
         self.channels.abort(reason, error);
     }
 
-    /// Closes the sockets of a connection that has ended.
+    /// Closes the sockets of a connection that has ended, unless one of its holders has lost its reservation.
     pub(crate) fn stop_lingering(&mut self) {
-        self.lingering.take().into_iter().for_each(|mut lingering| lingering.close());
+        self.lingering
+            .take_if(|lingering| !lingering.is_needed)
+            .into_iter()
+            .for_each(|mut lingering| lingering.close());
     }
 
     /// Whether its locks have reservations.

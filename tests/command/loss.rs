@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
-use crate::support::{Server, is_alive, wait_until};
+use crate::support::reconnect::settle;
+use crate::support::{Server, field, is_alive, wait_until};
 
 /// Scripts for the command.
 const STUBBORN: &str = "trap 'echo told' TERM; echo in; while :; do sleep 0.01; done";
@@ -27,6 +28,42 @@ fn a_loss_ends_the_command() {
     assert_eq!((ended.code(), ended.out.as_str()), (75, "in\ntold\n"));
     assert!(ended.err.contains("\"x\" is lost: "), "{}", ended.err);
     assert!(ended.err.contains("portalock ends the command"), "{}", ended.err);
+}
+
+#[test]
+fn with_reconnect_the_command_outlives_the_connection() {
+    let server = Server::with(&[]);
+    settle(&server);
+    let ended =
+        run_and_lose(&server, &["--reconnect", "--fence-clock", "--fence-expiry=1h"], BRIEF).wait();
+    assert_eq!((ended.code(), ended.out.as_str()), (4, "in\ndone\n"));
+    assert_eq!(server.run::<Vec<String>>(&["KEYS", "x-*"]), ["x-fence"]);
+    assert!(server.run::<i64>(&["TTL", "x-fence"]) > 3_000);
+}
+
+#[test]
+fn a_holder_that_is_away_is_shown_and_awaited() {
+    let server = Server::with(&[]);
+    settle(&server);
+    let running = portalock(&server).args(&["run", "--reconnect", "x", "-c", POLITE]).start();
+    running.await_out("in");
+    // The server takes no further connection of this user, but the observer has another one.
+    server.run::<()>(&["ACL", "SETUSER", "observer", "on", ">secret", "~*", "&*", "+@all"]);
+    let member = server.member("x").unwrap();
+    let clients = server.clients();
+    let line = clients.iter().find(|line| field(line, "name") == member).unwrap();
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("ACL").arg(&["SETUSER", "default", "off"]).cmd("CLIENT").arg(&[
+        "KILL",
+        "ID",
+        field(line, "id"),
+    ]);
+    pipeline.exec(&mut server.connection()).unwrap();
+    let url = server.tcp_url().replace("//", "//observer:secret@");
+    let observe = |words: &[&str]| portalock(&server).args(&["--url", &url]).args(words).run();
+    assert!(observe(&["holders", "x"]).out.contains("  away "));
+    assert!(observe(&["holders", "--json", "x"]).out.contains(r#""away":true"#));
+    assert_eq!(observe(&["wait", "-w", "0.2", "x"]).code(), 1);
 }
 
 #[test]

@@ -11,6 +11,19 @@
 
 namespace pl = portalock;
 
+static void a_hold_with_reconnect_outlives_its_connection(const pl::client &client)
+{
+    pl::lock_options options;
+    options.reconnect().session_timeout(2s).grace(0s).fencing_clock().fencing_expiry(1h);
+    pl::lock kept(client, "kept", options);
+    kept.lock();
+    const auto token = kept.fencing_token();
+    lose(kept);
+    AWAIT(client.stats().value(pl::stat::returns) == 1);
+    CHECK(kept.fencing_token() == token && !client.probe_holders("kept", 5s)[0].away());
+    kept.release();
+}
+
 // Each thread has its own objects, and names the locks in another order. std::scoped_lock must avoid the deadlock.
 static void several_locks_can_be_taken_in_any_order(const pl::client &client)
 {
@@ -238,6 +251,7 @@ int main(int argc, char **argv)
     a_condition_variable_works_with_a_lock(client);
     locks_and_events_outlive_their_client(argv[1]);
     moved_locks_stay_held(client);
+    a_hold_with_reconnect_outlives_its_connection(client);
     a_callback_whose_copy_throws_changes_nothing(client);
     extreme_time_points_do_not_overflow(client);
 #ifdef PORTALOCK_HAS_STOP_TOKEN

@@ -60,6 +60,11 @@ fn semaphores_sets_and_elections_keep_exclusion() {
 }
 
 #[test]
+fn a_hold_outlives_its_connection() {
+    passes("test_reconnect.rb");
+}
+
+#[test]
 fn credentials_can_change() {
     passes("test_credentials.rb");
 }

@@ -156,15 +156,22 @@ fn a_reader_that_is_away_keeps_out_only_writers() {
 }
 
 #[test]
-fn the_entry_of_a_dead_reader_ends_although_others_go_on_reading() {
+fn the_entries_of_dead_readers_end_although_others_go_on_reading() {
     let server = settled();
     let proxy = Proxy::before(server.port());
-    let dead = held(&client(&proxy.url()), "job", Mode::Shared);
+    let own = sharing_client(&proxy.url());
+    let dead: Vec<_> = (0..100).map(|_| held(&own, "job", Mode::Shared)).collect();
+    server.run::<()>(&[
+        "HSET",
+        "job-lock-hold-shared",
+        "of an earlier master",
+        "abc 99999999999999 {}",
+    ]);
     let _alive = held(&client(&server.url()), "job", Mode::Shared);
     proxy.hold();
-    reset(&server, &dead);
+    reset(&server, &dead[0]);
     let entries = || server.run::<u64>(&["HLEN", "job-lock-hold-shared"]);
-    assert_eq!(entries(), 2);
+    assert_eq!(entries(), 102);
     assert!(wait_until(LONG, || entries() == 1));
 }
 

@@ -124,7 +124,7 @@ pub(super) fn read(
         Expect::Claimed { id, .. } => {
             Answer::Claimed(id, Ok(reservations::verdict(value).ok_or(Refusal::Nonsense)?))
         }
-        Expect::Unreserved => Answer::Unreserved(Ok(())),
+        Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
         Expect::Looked => {
             Answer::Looked { is_reserved: integer(value).ok_or(Refusal::Nonsense)? > 0 }
         }
@@ -232,7 +232,7 @@ fn read_error(
             reservations::refused_claim((id, is_renewal), error, setting.in_cluster)
                 .map_err(Refusal::Error)
         }
-        Expect::Unreserved => Ok(Answer::Unreserved(Err(refusal::shown(error)))),
+        Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
         Expect::Looked if reservations::hides_keys(error) => {
             Ok(Answer::Looked { is_reserved: false })
         }

@@ -145,11 +145,6 @@ impl Membership {
                 self.looked(is_reserved, now, stream);
                 return None;
             }
-            Answer::Unreserved(Err(answer)) => {
-                let channel = self.owner.names.channel();
-                log::warn!(channel, answer = answer.as_str(); "a reservation is not removed, and has to expire");
-                return None;
-            }
             Answer::Joined { members, writers, line } => Input::Joined { members, writers, line },
             Answer::Ticket(ticket) => {
                 self.keep_counter(ticket, now, stream);
@@ -188,7 +183,7 @@ impl Membership {
                 self.request.prove();
                 return None;
             }
-            Answer::Claimed(..) | Answer::Unreserved(Ok(())) | Answer::Entries(_) => return None,
+            Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Entries(_) => return None,
             Answer::Nothing | Answer::Said(_) | Answer::InLine(..) => return None,
         })
     }

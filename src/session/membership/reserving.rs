@@ -173,7 +173,7 @@ impl Membership {
         match step {
             Step::Send(claim) => {
                 let entry = reserved.entry.clone();
-                let token = reserved.token.take();
+                let token = reserved.token;
                 let info =
                     wire::HolderInfo { db: Some(stream.database()), ..request.holder_info(now) };
                 let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
@@ -183,6 +183,8 @@ impl Membership {
             }
             Step::Remove => commands.unreserve(names, &reserved.entry),
             Step::Confirmed(at) => {
+                // A server that has refused a claim has refused the token behind it, too.
+                reserved.token = None;
                 request.renewed(id, at, stream.timeline.instant(at));
                 if request.is_withheld() {
                     request.grant(&mut commands, names, now);

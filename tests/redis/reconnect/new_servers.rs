@@ -6,9 +6,9 @@ use portalock::{LossReason, Mode, Status, Wait};
 
 use super::{has_returned, held, settled, waiter};
 use crate::proxy::Proxy;
-use crate::support::Server;
 use crate::support::locks::{client, lone_lock, sharing_client, watch};
-use crate::support::reconnect::{GRACE, TIMEOUT, options};
+use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
+use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
 
 #[test]
@@ -26,6 +26,44 @@ fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
     holder.release().unwrap();
     granted.recv_timeout(LONG).unwrap();
     assert!(next.fencing_token() > Some(1001) && losses.try_recv().is_err());
+}
+
+#[test]
+fn a_server_that_loads_old_data_serves_plain_locks_and_gets_the_token_of_a_holder() {
+    let slow = [
+        ("key-load-delay", "1000"),
+        ("loading-process-events-interval-bytes", "1024"),
+        ("rdbcompression", "no"),
+    ];
+    let mut server = Server::with(&slow);
+    settle(&server);
+    let mut fill = redis::pipe();
+    (0..1_000).for_each(|n| _ = fill.cmd("SET").arg(n).arg("x".repeat(200)));
+    fill.cmd("SAVE").cmd("SET").arg("job-fence").arg(1_000).exec(&mut server.connection()).unwrap();
+    let own = client(&server.tcp_url());
+    let mut patient = options();
+    patient.session_timeout(LONG).unwrap();
+    let holder = own.lock("job", patient).unwrap();
+    holder.try_acquire().unwrap();
+    let url = server.tcp_url();
+    let is_loading = || {
+        let connection =
+            redis::Client::open(url.split('?').next().unwrap()).unwrap().get_connection();
+        connection.is_ok_and(|mut its| {
+            redis::cmd("PING").exec(&mut its).is_err_and(|why| why.code() == Some("LOADING"))
+        })
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            assert!(wait_until(LONG, is_loading));
+            lone_lock(&url, "other").try_acquire().unwrap();
+        });
+        server.restart();
+    });
+    assert!(has_returned(&own, 1));
+    holder.verify(LONG).unwrap();
+    assert!(server.run::<String>(&["INFO", "errorstats"]).contains("errorstat_LOADING"));
+    assert_eq!(server.run::<u64>(&["GET", "job-fence"]), 1_001);
 }
 
 #[test]

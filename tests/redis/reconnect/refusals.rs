@@ -3,9 +3,9 @@
 use portalock::{Finding, Mode, Severity, Status, Wait};
 
 use super::{has_returned, held, keys, reset, settled};
-use crate::support::Server;
 use crate::support::locks::{client, lock, sharing_client, watch};
 use crate::support::reconnect::options;
+use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
 
 /// The rule for all locks, and what `reconnect` adds to it.
@@ -60,7 +60,7 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
     slow.release_wait(LONG).unwrap();
 
     let [_, mut added] = documented();
-    added.retain(|rule| *rule != "+evalsha");
+    added.retain(|rule| !["+evalsha", "+hscan"].contains(rule));
     for (number, rule) in
         added.into_iter().chain(["+eval", "+hgetall", "~jobs*-lock-hold*"]).enumerate()
     {
@@ -124,6 +124,20 @@ fn a_full_server_keeps_its_holders_and_refuses_new_ones() {
     server.run::<()>(&["CONFIG", "SET", "maxmemory", "1gb"]);
     server.run::<()>(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
     assert!(dangers(&server.url())[0].found.contains("volatile-lru"));
+}
+
+#[test]
+fn a_removal_that_is_refused_is_repeated() {
+    let server = settled();
+    let mut patient = options();
+    patient.grace(LONG * 3).unwrap();
+    let holder = client(&server.url()).lock("job", patient).unwrap();
+    holder.try_acquire().unwrap();
+    server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    holder.release_wait(LONG).unwrap();
+    assert_eq!(keys(&server), ["job-lock-hold"]);
+    server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    assert!(wait_until(LONG, || keys(&server).is_empty()));
 }
 
 #[test]
