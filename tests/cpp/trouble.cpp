@@ -19,7 +19,7 @@ static void a_hold_with_reconnect_outlives_its_connection(const pl::client &clie
     kept.lock();
     const auto token = kept.fencing_token();
     lose(kept);
-    AWAIT(client.stats().value(pl::stat::returns) == 1);
+    AWAIT(client.stats()[pl::stat::returns] == 1);
     CHECK(kept.fencing_token() == token && !client.probe_holders("kept", 5s)[0].away());
     kept.release();
 }
