@@ -34,6 +34,8 @@ struct Entry {
     asked: Option<Instant>,
     /// Whether it has to keep the lock for as long as it believes that it holds.
     stays: bool,
+    /// Whether it has been told so in this section.
+    is_staying: bool,
     excuses: Excuses,
     sections: u64,
     expected: bool,
@@ -44,7 +46,9 @@ pub struct Report {
     pub sections: u64,
     fewest: u64,
     pub unexcused: u64,
-    excused: BTreeMap<&'static str, u64>,
+    pub excused: BTreeMap<&'static str, u64>,
+    /// Sections whose token was not above all earlier ones.
+    pub low_tokens: u64,
     losses: u64,
     released_lost: u64,
     writes: u64,
@@ -74,6 +78,7 @@ impl fmt::Display for Report {
         let excused: u64 = self.excused.values().sum();
         writeln!(f, "overlaps after a fault        {excused}: {:?}", self.excused)?;
         writeln!(f, "overlaps without a reason     {}", self.unexcused)?;
+        writeln!(f, "tokens that did not rise      {}", self.low_tokens)?;
         writeln!(f, "writes, stale ones refused    {}, {}", self.writes, self.stale)?;
         self.details.iter().try_for_each(|detail| writeln!(f, "  {detail}"))
     }
@@ -132,6 +137,13 @@ impl Checker {
         self.state().entry(number).inside.is_some()
     }
 
+    /// Returns the token of a holder that has been told to stay.
+    pub fn staying_holder(&self) -> Option<u64> {
+        let state = self.state();
+        let stays = |entry: &&Entry| entry.inside.is_some() && entry.is_staying;
+        state.workers.values().find(stays).map(|entry| entry.token)
+    }
+
     pub fn count(&self, how: &'static str) {
         *self.state().report.faults.entry(how).or_default() += 1;
     }
@@ -185,7 +197,11 @@ impl State {
                 (entry.inside, entry.asked) = (None, Some(Instant::now()));
                 return !self.over;
             }
-            ["stay?"] => return self.entry(number).stays,
+            ["stay?"] => {
+                let entry = self.entry(number);
+                entry.is_staying = entry.stays;
+                return entry.stays;
+            }
             ["enter", token, waited, name] => {
                 let waited = Duration::from_millis(waited.parse().unwrap());
                 self.enter(number, token.parse().unwrap(), waited, name);
@@ -218,10 +234,12 @@ impl State {
         let entry = self.entry(number);
         entry.inside = Some(name.to_owned());
         entry.token = token;
+        entry.is_staying = false;
         entry.sections += 1;
         entry.expected = false;
         self.report.sections += 1;
         self.report.longest_wait = self.report.longest_wait.max(waited);
+        self.report.low_tokens += u64::from(token <= self.highest);
         self.highest = self.highest.max(token);
     }
 

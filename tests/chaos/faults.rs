@@ -64,7 +64,7 @@ impl Chaos {
             _ => self.server.tcp_url(),
         };
         let seed = self.dice.below(1 << 31);
-        spawn(number, &url, &self.server.dir().join("checker.sock"), seed)
+        spawn(number, &url, &self.server.dir().join("checker.sock"), seed, false)
     }
 
     /// Silences the path of a holder until it is reaped, without another fault that could excuse an overlap.

@@ -3,6 +3,7 @@
 //!
 //! * `PORTALOCK_CHAOS_SECONDS`: how long faults are injected (default 20).
 //! * `PORTALOCK_CHAOS_PROCESSES`: how many processes contend (default 12).
+//! * `PORTALOCK_CHAOS_FAILOVERS`: how many failovers and restarts the test of `reconnect` makes (default 102).
 //! * `PORTALOCK_SEED`: repeats the choice of faults of an earlier run. Their effects depend on the machine.
 //! * `PORTALOCK_SERVER`: another server program.
 //!
@@ -12,6 +13,7 @@
 //! * [`checker`]: checks that no two hold the lock at the same time without a reason.
 //! * [`excuses`]: says which faults are such a reason.
 //! * [`faults`]: injects the faults.
+//! * [`failovers`]: replaces the master under processes with `reconnect`. Only `./dev soak chaos` runs it.
 //! * [`proxy`]: a network path that can be cut or silenced.
 
 #[path = "../support/mod.rs"]
@@ -19,6 +21,7 @@ mod support;
 
 mod checker;
 mod excuses;
+mod failovers;
 mod faults;
 mod proxy;
 mod worker;

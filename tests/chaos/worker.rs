@@ -17,12 +17,15 @@ pub const NAME: &str = "chaos";
 /// Short, so that many faults outlast it.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts a worker with this number.
-pub fn spawn(number: usize, url: &str, checker: &Path, seed: u64) -> Child {
+/// Starts a worker with this number. With `reconnect` it has the default times, and every second worker has a shared connection.
+pub fn spawn(number: usize, url: &str, checker: &Path, seed: u64, reconnect: bool) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args(["--exact", "worker_entry", "--nocapture", "--test-threads=1"])
-        .env("PORTALOCK_CHAOS_WORKER", format!("{number}\n{url}\n{}\n{seed}", checker.display()))
+        .env(
+            "PORTALOCK_CHAOS_WORKER",
+            format!("{number}\n{url}\n{}\n{seed}\n{reconnect}", checker.display()),
+        )
         .stdin(Stdio::null())
         .stdout(Stdio::null());
     die_with_parent(&mut command);
@@ -35,15 +38,19 @@ pub fn serve() {
         return;
     };
     let words: Vec<_> = job.split('\n').collect();
-    let [number, url, checker, seed] = words[..] else { panic!("{words:?}") };
+    let [number, url, checker, seed, reconnect] = words[..] else { panic!("{words:?}") };
     let checker = Arc::new(Connection::new(UnixStream::connect(checker).unwrap()));
     assert!(checker.ask(&format!("here {number}")));
-    let client = Client::new(url, ClientOptions::new()).unwrap();
-    let mut options = LockOptions::new();
-    options.fencing(true).session_timeout(SESSION_TIMEOUT).unwrap();
-    // A waiter that went by its own time would reap long before the deadline of the holder.
-    options.unavailable_timeout(SESSION_TIMEOUT / 4).unwrap();
-    let lock = client.lock(NAME, options).unwrap();
+    let (mut client, mut options) = (ClientOptions::new(), LockOptions::new());
+    if reconnect.parse().unwrap() {
+        client.shared_connection(number.parse::<usize>().unwrap() % 2 == 1);
+        options.reconnect(true).fencing_clock(true);
+    } else {
+        options.fencing(true).session_timeout(SESSION_TIMEOUT).unwrap();
+        // A waiter that went by its own time would reap long before the deadline of the holder.
+        options.unavailable_timeout(SESSION_TIMEOUT / 4).unwrap();
+    }
+    let lock = Client::new(url, client).unwrap().lock(NAME, options).unwrap();
     let told = checker.clone();
     lock.on_lost(Some(Box::new(move |_| {
         told.ask("lost");

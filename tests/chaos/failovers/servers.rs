@@ -1,0 +1,160 @@
+//! The ways in which each topology gets a new master.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::LONG;
+use crate::support::cluster::Cluster;
+use crate::support::dice::Dice;
+use crate::support::reconnect::lag::stop_replication;
+use crate::support::sentinel::{Estate, MASTER};
+use crate::support::{Server, wait_until};
+use crate::worker::NAME;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    EmptyRestart,
+    StaleRestart,
+    Manual,
+    Kill,
+    KillWithLag,
+    Stop,
+}
+
+const FAILOVERS: [Fault; 4] = [Fault::Manual, Fault::Kill, Fault::KillWithLag, Fault::Stop];
+
+impl Fault {
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::EmptyRestart => "restart, empty",
+            Self::StaleRestart => "restart with old data",
+            Self::Manual => "manual failover",
+            Self::Kill => "master killed",
+            Self::KillWithLag => "master killed, replica lags",
+            Self::Stop => "master stopped until replaced",
+        }
+    }
+}
+
+pub trait Servers {
+    fn url(&self) -> String;
+    /// Waits until the servers are healthy, and chooses the next fault. From then on the next master may miss writes.
+    fn prepare(&mut self, dice: &mut Dice) -> Fault;
+    /// Returns when there is a new master.
+    fn inject(&mut self, fault: Fault, dice: &mut Dice);
+}
+
+impl Servers for Server {
+    fn url(&self) -> String {
+        self.tcp_url()
+    }
+
+    fn prepare(&mut self, dice: &mut Dice) -> Fault {
+        let _ = std::fs::remove_file(self.dir().join("dump.rdb"));
+        let fault = dice.pick(&[Fault::EmptyRestart, Fault::StaleRestart]);
+        if fault == Fault::StaleRestart {
+            self.run::<()>(&["SAVE"]);
+        }
+        fault
+    }
+
+    fn inject(&mut self, _: Fault, dice: &mut Dice) {
+        self.kill();
+        sleep(Duration::from_millis(dice.below(1_500)));
+        self.restart();
+    }
+}
+
+impl Servers for Estate {
+    fn url(&self) -> String {
+        self.url()
+    }
+
+    fn prepare(&mut self, dice: &mut Dice) -> Fault {
+        self.await_replicas();
+        choose_failover(&self.servers, [0, 1], dice)
+    }
+
+    fn inject(&mut self, fault: Fault, _: &mut Dice) {
+        let [old, new] = master_first(&self.servers, [0, 1]);
+        fail(&mut self.servers[old], fault);
+        if fault == Fault::Manual {
+            // A sentinel refuses while it still ends the last failover.
+            let begins = || self.sentinels[2].ask::<()>(&["SENTINEL", "FAILOVER", MASTER]).is_ok();
+            assert!(wait_until(LONG, begins), "the sentinel begins no failover");
+        }
+        self.await_master(&self.servers[new]);
+        revive(&mut self.servers[old], fault);
+    }
+}
+
+impl Servers for Cluster {
+    fn url(&self) -> String {
+        self.url()
+    }
+
+    fn prepare(&mut self, dice: &mut Dice) -> Fault {
+        self.await_health();
+        choose_failover(&self.nodes, shard(self), dice)
+    }
+
+    fn inject(&mut self, fault: Fault, _: &mut Dice) {
+        let [old, new] = master_first(&self.nodes, shard(self));
+        fail(&mut self.nodes[old], fault);
+        if fault == Fault::Manual {
+            // The replica gives up if the masters have voted too recently.
+            let begins = |_| {
+                self.nodes[new].run::<()>(&["CLUSTER", "FAILOVER"]);
+                wait_until(LONG / 15, || is_master(&self.nodes[new]))
+            };
+            assert!((0..15).any(begins), "the replica does not take over");
+        }
+        self.await_master(new, &Vec::from_iter((0..6).filter(|at| *at != old)));
+        revive(&mut self.nodes[old], fault);
+    }
+}
+
+/// Returns the two nodes with the slot of the lock.
+fn shard(cluster: &Cluster) -> [usize; 2] {
+    let home = cluster.home_of(NAME);
+    [home, home + 3]
+}
+
+fn replication(server: &Server) -> String {
+    server.run(&["INFO", "replication"])
+}
+
+fn is_master(server: &Server) -> bool {
+    replication(server).contains("role:master")
+}
+
+fn master_first(servers: &[Server], [one, other]: [usize; 2]) -> [usize; 2] {
+    if is_master(&servers[one]) { [one, other] } else { [other, one] }
+}
+
+fn choose_failover(servers: &[Server], pair: [usize; 2], dice: &mut Dice) -> Fault {
+    let follows = |at: &usize| replication(&servers[*at]).contains("master_link_status:up");
+    assert!(wait_until(LONG, || pair.iter().any(follows)), "no replica follows");
+    let fault = dice.pick(&FAILOVERS);
+    if fault == Fault::KillWithLag {
+        stop_replication(&servers[master_first(servers, pair)[0]]);
+    }
+    fault
+}
+
+fn fail(master: &mut Server, fault: Fault) {
+    match fault {
+        Fault::Kill | Fault::KillWithLag => master.kill(),
+        Fault::Stop => master.stop(),
+        _ => {}
+    }
+}
+
+/// The old master comes back in the belief that it is still the master.
+fn revive(old: &mut Server, fault: Fault) {
+    match fault {
+        Fault::Kill | Fault::KillWithLag => old.restart(),
+        Fault::Stop => old.cont(),
+        _ => {}
+    }
+}
