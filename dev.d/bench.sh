@@ -8,8 +8,18 @@ BENCH_PAIR=$TARGET/bench/pair
 BENCH_BASELINE=8f6f558
 export PORTALOCK_BENCH_PYTHON=$BENCH_PYTHON PORTALOCK_BENCH_NODE=$BENCH_NODE PORTALOCK_BENCH_PAIR=$BENCH_PAIR
 
+# As with Redis, the package contains a service that nobody needs: the bench starts its own servers.
+need_etcd() {
+    need etcdctl etcd-client || return
+    command -v etcd >/dev/null && return
+    install etcd-server || return
+    as_root update-rc.d etcd disable >/dev/null 2>&1
+    as_root service etcd stop >/dev/null 2>&1
+    return 0
+}
+
 need_bench() {
-    need_rust && need_redis && need_ruby &&
+    need_rust && need_redis && need_etcd && need_ruby &&
         need node nodejs npm npm go golang-go pkg-config pkg-config strace strace || return
     need_python "${BENCH_PYTHON%/bin/python}" portalocker,redis,redis_lock \
         portalocker==4.5.0 redis==8.1.0 python-redis-lock==4.0.1 || return

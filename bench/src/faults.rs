@@ -1,4 +1,5 @@
 //! Injects one fault into a held lock, and finds out whether two processes then believe that they hold it.
+pub mod etcd;
 pub mod member;
 
 use std::thread::sleep;
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 use crate::process::{Server, Worker};
 use crate::proxy::Proxy;
-use crate::work::now;
+use crate::work::{RECONNECT, now};
+use etcd::{ETCD, Etcdctl};
 
 /// How long a trial goes on after the start of its fault, in nanoseconds. It is longer than any lease.
 const WATCH: u64 = 13_000_000_000;
@@ -63,7 +65,7 @@ impl Fault {
         }
     }
 
-    fn inject(self, holder: &Worker, proxy: &Proxy, server: &mut Server) {
+    fn inject(self, holder: &dyn Member, proxy: &Proxy, server: &mut Server) {
         match self {
             Self::Crash => holder.signal(libc::SIGKILL),
             Self::Pause(span) => stop_for(span, |signal| holder.signal(signal)),
@@ -89,20 +91,28 @@ impl Fault {
 
     /// Runs the fault on a server of its own, when the lock `who` has been held for `calm`.
     pub fn trial(self, who: &str, calm: Duration) -> Outcome {
-        let mut server = Server::start();
+        let mut server = if who == ETCD { Server::of(etcd::launch) } else { Server::start() };
+        if who == RECONNECT {
+            server.settle();
+        }
         let proxy = Proxy::start(&server, Duration::ZERO);
-        let join = |url: &str| Worker::own(&["member", who, url]);
+        let join = |url: &str| -> Box<dyn Member> {
+            match who {
+                ETCD => Box::new(Etcdctl::join(url)),
+                _ => Box::new(Worker::own(&["member", who, url])),
+            }
+        };
         let mut holder = join(&proxy.url);
-        time_of(Event::Granted, &mut holder, now() + START).expect("a free lock was not granted");
+        time_of(Event::Granted, &mut *holder, now() + START).expect("a free lock was not granted");
         let waiter = (self != Self::LateWaiter).then(|| join(&server.url));
         sleep(calm);
         let begun = now();
-        self.inject(&holder, &proxy, &mut server);
+        self.inject(&*holder, &proxy, &mut server);
         let mut waiter = waiter.unwrap_or_else(|| join(&server.url));
-        let granted = time_of(Event::Granted, &mut waiter, begun + WATCH);
+        let granted = time_of(Event::Granted, &mut *waiter, begun + WATCH);
         let told = match self {
             Self::Crash => Some(begun),
-            _ => time_of(Event::Told, &mut holder, begun + WATCH),
+            _ => time_of(Event::Told, &mut *holder, begun + WATCH),
         };
         match (told, granted) {
             (None, None) => Outcome::Kept,
@@ -124,6 +134,24 @@ fn stop_for(span: Duration, signal: impl Fn(i32)) {
     signal(libc::SIGCONT);
 }
 
+/// A process that waits for the lock, and then holds it.
+trait Member {
+    /// Returns the time of each [`Event`] so far.
+    fn times(&mut self) -> [Option<u64>; 2];
+    fn signal(&self, number: i32);
+}
+
+impl Member for Worker {
+    fn times(&mut self) -> [Option<u64>; 2] {
+        self.go();
+        self.json()
+    }
+
+    fn signal(&self, number: i32) {
+        Worker::signal(self, number);
+    }
+}
+
 /// In the order of a member's answer.
 #[derive(Clone, Copy)]
 enum Event {
@@ -132,10 +160,9 @@ enum Event {
 }
 
 /// Waits until `end` for an event. The member takes the time itself, so it is enough to ask seldom.
-fn time_of(event: Event, member: &mut Worker, end: u64) -> Option<u64> {
+fn time_of(event: Event, member: &mut dyn Member, end: u64) -> Option<u64> {
     loop {
-        member.go();
-        let time = member.json::<[Option<u64>; 2]>()[event as usize];
+        let time = member.times()[event as usize];
         if time.is_some() || now() >= end {
             return time;
         }

@@ -17,12 +17,12 @@ pub fn baseline() -> Option<PathBuf> {
     folder.join("libportalock.so.0").exists().then_some(folder)
 }
 
-fn signal(child: &Child, signal: i32) {
+pub fn signal(child: &Child, signal: i32) {
     // SAFETY: a plain system call, for a child that has not been waited for.
     unsafe { libc::kill(child.id() as i32, signal) };
 }
 
-fn die_with_parent(command: &mut Command) {
+pub fn die_with_parent(command: &mut Command) {
     // SAFETY: prctl is safe to call between fork and exec.
     unsafe {
         command.pre_exec(|| {
@@ -36,27 +36,35 @@ pub fn url_of(port: u16) -> String {
     format!("redis://127.0.0.1:{port}")
 }
 
-/// A redis-server for one run, on loopback TCP.
+/// Starts a server with this port and folder. Returns the process when it listens, or `None` if it has ended.
+type Launch = fn(u16, &Path) -> Option<Child>;
+
+/// A server for one run, on loopback TCP.
 pub struct Server {
     child: Child,
     pub url: String,
     pub port: u16,
     dir: TempDir,
+    launch: Launch,
 }
 
 impl Server {
+    /// Starts a redis-server.
     pub fn start() -> Self {
+        Self::of(Self::launch)
+    }
+
+    pub fn of(launch: Launch) -> Self {
         // Another program can take the port before the server has it.
         let attempt = |_| {
             let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
             let dir = TempDir::new().unwrap();
-            let child = Self::launch(port, dir.path())?;
-            Some(Self { child, url: url_of(port), port, dir })
+            let child = launch(port, dir.path())?;
+            Some(Self { child, url: url_of(port), port, dir, launch })
         };
-        (0..5).find_map(attempt).expect("redis-server does not start")
+        (0..5).find_map(attempt).expect("the server does not start")
     }
 
-    /// Returns the process when it listens, or `None` if it has ended.
     fn launch(port: u16, dir: &Path) -> Option<Child> {
         let mut command = Command::new("redis-server");
         command
@@ -74,11 +82,22 @@ impl Server {
         None
     }
 
-    /// Kills the server, and starts an empty one on the same port.
+    /// Kills the server, and starts it on the same port. A redis-server is then empty.
     pub fn restart(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        self.child = Self::launch(self.port, self.dir.path()).expect("redis-server does not start");
+        self.child = (self.launch)(self.port, self.dir.path()).expect("the server does not start");
+    }
+
+    /// Notes that the server has been the master for long. So the first lock with `reconnect` need not wait.
+    pub fn settle(&self) {
+        let mut connection = self.connection();
+        let text: String = redis::cmd("INFO").arg("replication").query(&mut connection).unwrap();
+        let id = text.lines().find_map(|line| line.strip_prefix("master_replid:")).unwrap();
+        redis::cmd("SET")
+            .arg(("portalock-master", format!("{id} 0")))
+            .exec(&mut connection)
+            .unwrap();
     }
 
     pub fn signal(&self, number: i32) {

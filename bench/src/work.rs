@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
 
 pub const LEASE: Duration = Duration::from_secs(10);
+pub const RECONNECT: &str = "portalock with `reconnect`";
 const WARM_UP: usize = 20;
 
 /// A lock on an open connection.
@@ -84,12 +85,19 @@ pub fn connect(url: &str) -> TcpStream {
     stream
 }
 
+/// Returns the default options, but for [`RECONNECT`].
+pub fn options_of(who: &str) -> LockOptions {
+    let mut options = LockOptions::new();
+    options.reconnect(who == RECONNECT);
+    options
+}
+
 pub fn peer(who: &str, url: &str, name: &str) -> Box<dyn Peer> {
     match who {
         "ping" => Box::new(Ping(connect(url))),
-        "portalock" => {
+        "portalock" | RECONNECT => {
             let client = Client::new(url, ClientOptions::new()).unwrap();
-            Box::new(client.lock(name, LockOptions::new()).unwrap())
+            Box::new(client.lock(name, options_of(who)).unwrap())
         }
         "minimal" => {
             let mut connection = redis::Client::open(url).unwrap().get_connection().unwrap();

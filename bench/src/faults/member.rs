@@ -3,9 +3,9 @@ use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use portalock::{Client, ClientOptions, LockOptions, Wait};
+use portalock::{Client, ClientOptions, Wait};
 
-use crate::work::{LEASE, now};
+use crate::work::{LEASE, now, options_of};
 
 /// The lock on a key that expires.
 pub const KEY: &str = "a key with a renewed lease of 10 s";
@@ -25,12 +25,12 @@ pub fn run(who: &str, url: &str) {
             println!("{}", serde_json::json!([GRANTED.get(), TOLD.get()]));
         }
     });
-    if who == KEY { hold_key(url) } else { hold_portalock(url) }
+    if who == KEY { hold_key(url) } else { hold_portalock(who, url) }
 }
 
-fn hold_portalock(url: &str) {
+fn hold_portalock(who: &str, url: &str) {
     let client = Client::new(url, ClientOptions::new()).unwrap();
-    let lock = client.lock("job", LockOptions::new()).unwrap();
+    let lock = client.lock("job", options_of(who)).unwrap();
     lock.on_lost(Some(Box::new(|_| {
         TOLD.get_or_init(now);
     })));

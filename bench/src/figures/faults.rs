@@ -1,10 +1,12 @@
-//! The table of faults: portalock beside a key that expires.
+//! The table of faults: portalock beside a key that expires, and beside etcd.
 use std::thread::sleep;
 use std::time::Duration;
 
 use super::{Bench, OURS, side_by_side, time};
+use crate::faults::etcd::ETCD;
 use crate::faults::member::{KEY, RENEWAL};
 use crate::faults::{Fault, Outcome};
+use crate::work::RECONNECT;
 
 const SHORT: Duration = Duration::from_millis(2500);
 const FAULTS: [Fault; 11] = [
@@ -26,8 +28,10 @@ impl Bench {
     pub fn faults(&mut self) {
         let (runs, gap) =
             self.pick((10, Duration::from_millis(200)), (1, Duration::from_millis(50)));
-        let cases: Vec<_> =
-            FAULTS.iter().flat_map(|fault| [(*fault, OURS), (*fault, KEY)]).collect();
+        let columns = |fault| [OURS, RECONNECT, KEY, ETCD].map(|who| (fault, who));
+        let mut cases: Vec<_> = FAULTS.into_iter().flat_map(columns).collect();
+        // An etcd takes much processor time to start.
+        cases.retain(|(fault, who)| !self.quick || *who != ETCD || *fault == Fault::Crash);
         let outcomes = side_by_side(0..cases.len() as u32 * runs, |number| {
             let (fault, who) = cases[(number / runs) as usize];
             // Processes that start together would delay each other.
@@ -38,13 +42,13 @@ impl Bench {
         self.report.table("fault");
         for ((fault, who), outcomes) in cases.into_iter().zip(outcomes.chunks(runs as usize)) {
             self.report.cell(&fault.words(), who, summary(fault, outcomes));
-            if who == OURS {
-                outcomes.iter().for_each(|outcome| self.judge(fault, *outcome));
+            if [OURS, RECONNECT].contains(&who) {
+                outcomes.iter().for_each(|outcome| self.judge(who, fault, *outcome));
             }
         }
     }
 
-    fn judge(&mut self, fault: Fault, outcome: Outcome) {
+    fn judge(&mut self, who: &str, fault: Fault, outcome: Outcome) {
         match fault {
             Fault::Pause(SHORT) | Fault::Blip(SHORT) | Fault::Stall(SHORT) => {
                 self.report.target("a pause of 2.5 s loses nothing", outcome == Outcome::Kept);
@@ -56,6 +60,12 @@ impl Bench {
                 );
                 let target = "a cut-off holder is told `grace` ahead, and followed within 6 s";
                 self.report.target(target, met);
+            }
+            Fault::Reset | Fault::HalfClose | Fault::Restart | Fault::Replace
+                if who == RECONNECT =>
+            {
+                let target = "with `reconnect`, a closed connection and a restart lose nothing";
+                self.report.target(target, outcome == Outcome::Kept);
             }
             _ => {}
         }

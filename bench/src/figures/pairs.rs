@@ -7,7 +7,7 @@ use super::{Bench, NATIVE, OURS, all_locks, quantile, time};
 use crate::cores::on_core;
 use crate::process::{BASELINE, Server, Worker, baseline};
 use crate::proxy::Proxy;
-use crate::work::{now, peer};
+use crate::work::{RECONNECT, now, peer};
 
 /// The times of many pairs, in nanoseconds.
 #[derive(Default)]
@@ -17,11 +17,21 @@ pub struct Samples {
     pings: Vec<u64>,
 }
 
+/// Returns these locks, with [`RECONNECT`] after portalock.
+fn with_reconnect(locks: impl IntoIterator<Item = &'static str>) -> Vec<&'static str> {
+    let mut locks = Vec::from_iter(locks);
+    locks.insert(1, RECONNECT);
+    locks
+}
+
 type ByLock = BTreeMap<&'static str, Samples>;
 
 /// Measures `count` pairs of each lock in each round. The locks take turns, because the speed of a machine drifts.
 fn in_turns(server: &Server, locks: &[&'static str], rounds: usize, count: usize) -> ByLock {
     let mut all = ByLock::new();
+    if locks.contains(&RECONNECT) {
+        server.settle();
+    }
     for who in locks.repeat(rounds) {
         let (program, work, count) = match who {
             OURS => ("C", "pairs after 1 PING", count),
@@ -49,11 +59,11 @@ fn median_pair(all: &mut ByLock, who: &str) -> f64 {
 impl Bench {
     pub fn pairs(&mut self) {
         let (rounds, count) = self.pick((7, 400), (1, 50));
-        let mut two = in_turns(&self.server, &Vec::from_iter(all_locks()), rounds, count);
+        let mut two = in_turns(&self.server, &with_reconnect(all_locks()), rounds, count);
         self.report.interpreter("Python", &std::env::var("PORTALOCK_BENCH_PYTHON").unwrap());
         self.report.interpreter("Node.js", "node");
         self.report.table("lock");
-        for who in all_locks() {
+        for who in with_reconnect(all_locks()) {
             let samples = two.get_mut(who).unwrap();
             self.report.cell(who, "acquire", time(quantile(&mut samples.acquires, 0.5)));
             self.times(who, "pair", &mut samples.pairs);
@@ -63,14 +73,22 @@ impl Bench {
         let [ours, minimal] = [OURS, "minimal"].map(|who| median_pair(&mut two, who));
         self.report.target("a pair is faster than `minimal` on two cores", ours < minimal);
         self.report.headlines.extend([("pair", time(ours)), ("minimal", time(minimal))]);
+        self.judge_reconnect(&mut two, "two cores");
 
-        let mut one = self.pairs_on_one_core(&NATIVE);
+        let mut one = self.pairs_on_one_core(&with_reconnect(NATIVE));
         self.report.table("lock");
-        for who in NATIVE {
+        for who in with_reconnect(NATIVE) {
             self.report.cell(who, "pair on one core", time(median_pair(&mut one, who)));
         }
         let met = median_pair(&mut one, OURS) < median_pair(&mut one, "rslock");
         self.report.target("a pair is faster than rslock on one core", met);
+        self.judge_reconnect(&mut one, "one core");
+    }
+
+    fn judge_reconnect(&mut self, all: &mut ByLock, cores: &str) {
+        let met = median_pair(all, RECONNECT) <= 2.0 * median_pair(all, "minimal");
+        let target = format!("a pair with `reconnect` is at most 2 times `minimal` on {cores}");
+        self.report.target(&target, met);
     }
 
     /// Server and client share a processor. So their times add up, and no other processor hides a part of them.
@@ -83,7 +101,8 @@ impl Bench {
     pub fn round_trips(&mut self) {
         let delay = Duration::from_millis(25);
         let proxy = Proxy::start(&self.server, delay);
-        for who in NATIVE {
+        self.server.settle();
+        for who in with_reconnect(NATIVE) {
             let mut lock = peer(who, &proxy.url, &format!("far-{who}"));
             let (mut acquire, mut pair) = (Vec::new(), Vec::new());
             for _ in 0..self.pick(7, 3) {
@@ -99,8 +118,11 @@ impl Bench {
                 .map(|mut spans| quantile(&mut spans, 0.5) as u128 / delay.as_nanos());
             self.report.cell(who, "round trips: acquire", acquire.to_string());
             self.report.cell(who, "round trips: pair", pair.to_string());
-            if who == OURS {
-                self.report.target("a free lock takes one round trip", acquire == 1);
+            if [OURS, RECONNECT].contains(&who) {
+                self.report.target(
+                    "a free lock takes one round trip, with or without `reconnect`",
+                    acquire == 1,
+                );
             }
         }
     }
@@ -108,7 +130,8 @@ impl Bench {
     /// Measures the first acquires of new processes, with the connect.
     pub fn cold(&mut self) {
         let mut samples: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-        for (i, who) in NATIVE.repeat(self.pick(100, 3)).into_iter().enumerate() {
+        self.server.settle();
+        for (i, who) in with_reconnect(NATIVE).repeat(self.pick(100, 3)).into_iter().enumerate() {
             let mut worker =
                 Worker::start(who, "cold", &self.server.url, &format!("cold-{i}"), 1, 0);
             samples.entry(who).or_default().push(worker.json());
