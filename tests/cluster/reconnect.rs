@@ -1,7 +1,7 @@
 //! Holds with the option `reconnect` when their slot gets another master. All clients have exactly the documented ACL rules.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use portalock::LockOptions;
 
@@ -75,6 +75,8 @@ fn exclusion_and_holds_outlive_the_move_of_a_slot() {
     for hold in &reset {
         assert!(cluster.nodes[0].kill_client(&hold.lock.client_name().unwrap()));
     }
+    // Their reservations would not expire before this time.
+    let expiry = Instant::now() + PATIENT;
     released.iter().for_each(Hold::release);
     // Each holder meets the move with a renewal.
     thread::sleep(PATIENT / 4);
@@ -83,7 +85,9 @@ fn exclusion_and_holds_outlive_the_move_of_a_slot() {
 
     let holds: Vec<_> = kept.into_iter().chain(reset).collect();
     holds.iter().for_each(|hold| hold.has_returned(1));
-    released.iter().for_each(|hold| _ = hold.is_followed());
+    released
+        .iter()
+        .for_each(|hold| assert!(hold.is_followed() < expiry, "a released reservation stays"));
     outlive_the_change(&url, &stem, &holds);
 }
 
