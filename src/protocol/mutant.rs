@@ -64,6 +64,8 @@ pub enum Mutant {
     KeepEarlyToken,
     /// Waits for the answers on a silent connection until the deadline.
     NeverReplace,
+    /// Keeps a grant that waits for a reservation, although its holder has returned.
+    IgnoreReturn,
     /// Reports no loss at the deadline.
     NoDeadline,
     /// Counts the session timeout from the arrival of an answer.

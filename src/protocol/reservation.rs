@@ -161,10 +161,17 @@ impl Reservation {
         })
     }
 
-    /// Records that the join has not led to a grant.
+    /// Records that the join has not led to a grant, or that the contender has given its grant back.
     pub fn waits(&mut self) -> Option<Step> {
-        let is_early = matches!(self.state, State::Ready(_));
-        (is_early && !self.mutation.is(Mutant::KeepEarlyEntry)).then(|| self.remove())?
+        match self.state {
+            State::Ready(_) if self.mutation.is(Mutant::KeepEarlyEntry) => None,
+            State::Ready(_) | State::Wanted(Turn::SentAt(_)) => self.remove(),
+            State::Wanted(Turn::DueAt(_)) => {
+                self.state = State::Idle;
+                None
+            }
+            _ => None,
+        }
     }
 
     /// Records the contender's grant.

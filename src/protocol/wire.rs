@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::contender::{KnownBy, Suspect};
-use super::id::{HolderId, MemberId, SharedConnectionId, Ticket};
+use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 use super::message::{
     Answer, Asker, Audience, Event, ForeignStanding, LineMessage, Mode, Ping, Record, Standing,
     State,
@@ -182,6 +182,21 @@ pub fn write_pong_withheld(
     fields["withheld"] = true.into();
     fields.to_string().into_bytes()
 }
+
+/// Writes the ping of a holder that has returned. It is that of an observer, with one more field.
+pub fn write_return(names: &Names, reply_to: ReplyTo) -> Vec<u8> {
+    let mut ping =
+        write_ping(names, &Ping { reply_to, asker: Asker::Observer, audience: Audience::All });
+    ping.pop();
+    [&ping, RETURNED].concat()
+}
+
+/// Tells whether a ping is one of [`write_return`].
+pub fn is_return(payload: &[u8]) -> bool {
+    payload.ends_with(RETURNED)
+}
+
+const RETURNED: &[u8] = br#","returned":true}"#;
 
 /// Tells whether an answer is one of [`write_pong_withheld`].
 pub fn is_withheld(payload: &[u8]) -> bool {

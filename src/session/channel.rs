@@ -14,7 +14,7 @@ use super::request::{AttemptId, Request, RequestEvent};
 use super::reserved::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
-use crate::protocol::{Input, Mode, Names, Phase, Stake, Stop, Time};
+use crate::protocol::{Input, Mode, Names, Phase, Stake, Stop, Time, wire};
 use crate::resp::{Answer, Purpose, RespStream};
 use crate::transport::Transport;
 
@@ -413,6 +413,9 @@ impl ChannelState {
             return membership.yield_to_rival(&mut self.readers);
         }
         if let Some(input) = membership.read(channel, payload, legacy) {
+            if matches!(input, Input::Ping(_)) && wire::is_return(payload) {
+                membership.meet_returned(self.readers.is_empty());
+            }
             if let Input::Event(_) = input {
                 let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
                 readers.for_each(|reader| reader.request.notify(RequestEvent::Freed));

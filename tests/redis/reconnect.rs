@@ -209,11 +209,28 @@ fn a_release_that_waits_returns_when_another_connection_has_removed_the_reservat
 }
 
 #[test]
-fn exclusion_holds_if_the_reservation_is_removed() {
+fn exclusion_holds_if_the_reservation_is_removed_after_a_return() {
+    std::thread::scope(|scope| {
+        for waiting in [options(), LockOptions::new()] {
+            scope.spawn(|| loses_its_reservation(waiting));
+        }
+    });
+}
+
+fn loses_its_reservation(waiting: LockOptions) {
     let server = settled();
-    let holder = held(&client(&server.url()), "job", Mode::Exclusive);
+    let proxy = Proxy::before(server.port());
+    let own = client(&proxy.url());
+    let holder = held(&own, "job", Mode::Exclusive);
     let losses = watch(&holder);
-    let (_next, granted) = waiter(&client(&server.url()), options(), Mode::Exclusive);
+    proxy.hold();
+    reset(&server, &holder);
+    let (_next, granted) = waiter(&client(&server.url()), waiting, Mode::Exclusive);
+    assert!(wait_until(LONG, || server.members("job") == 1));
+    proxy.resume();
+    assert!(has_returned(&own, 1));
+    holder.verify(LONG).unwrap();
+    holder.verify(LONG).unwrap();
     server.run::<()>(&["DEL", "job-lock-hold"]);
     let (told, loss) = losses.recv_timeout(LONG).unwrap();
     assert_eq!(loss.reason, LossReason::Unreserved);

@@ -1,7 +1,7 @@
 //! What a holder does by itself. Health checks and the deadline belong to its connection.
 
 use super::io::{Output, Timer};
-use super::stage::{Holding, Stage};
+use super::stage::{Holding, Return, Stage};
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::confirmation::VERIFIES;
@@ -14,6 +14,16 @@ impl Contender {
     pub fn returning(mut self) -> Self {
         self.stage = Stage::Held(Holding::default());
         self
+    }
+
+    /// Records that a holder has returned, which no earlier probe has counted. A waiter has to ask
+    /// again before it holds. With `is_withheld`, a grant that was not reported is given back.
+    pub fn meet_returned(&mut self, is_withheld: bool) {
+        match &mut self.stage {
+            Stage::Waiting(waiting) => waiting.needs_new_ping = true,
+            Stage::Held(_) if is_withheld => self.back_off(Return::As(self.id)),
+            _ => {}
+        }
     }
 
     pub(super) fn due_held(&self, holding: &Holding, timer: Timer) -> Option<Time> {

@@ -233,7 +233,7 @@ impl Membership {
 
     /// Reports a grant to its request. If the grant is based on old answers, asks the server first.
     pub(super) fn report_grant<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
-        if self.is_withheld() {
+        if !self.has_grant() {
             return;
         }
         let is_fresh = self.confirm_grant(&self.request, now, stream);

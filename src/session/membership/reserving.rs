@@ -7,8 +7,8 @@ use super::{Fault, Membership};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::{
-    Answer, Asker, Audience, End, Entry, HolderId, MemberId, Mode, Mutant, Phase, Ping, ReplyTo,
-    Reservation, Standing, State, Step, Verdict, wire,
+    Answer, End, Entry, HolderId, MemberId, Mode, Mutant, Phase, ReplyTo, Reservation, Standing,
+    State, Step, Verdict, wire,
 };
 use crate::resp::{Commands, RespStream};
 use crate::session::request::{AttemptId, Request, RequestEvent};
@@ -34,7 +34,7 @@ impl Membership {
 
     /// Whether its request has a grant to learn of.
     pub(in crate::session) fn has_grant(&self) -> bool {
-        self.request.is_granted() && !self.is_withheld()
+        self.request.is_granted() && self.phase() == Phase::Held && !self.is_withheld()
     }
 
     /// Whether the contender's grant does not count yet.
@@ -69,7 +69,7 @@ impl Membership {
         let granted = (self.phase() == Phase::Held).then(|| self.wants());
         if self.lookout.answered(self.time(now), is_reserved, granted) {
             self.request.withhold(self.contender.mutation());
-        } else if self.lookout.is_clear() && self.request.is_withheld() {
+        } else if granted.is_some() && self.lookout.is_clear() && self.request.is_withheld() {
             let mut commands = Commands::of(&self.owner.names);
             self.request.grant(&mut commands, &self.owner.names, now);
             self.send(commands, now, stream);
@@ -217,13 +217,25 @@ impl Membership {
     /// Lets a holder that returns ask who else is there. Members that do not see reservations may have taken the lock.
     pub(super) fn ask_for_rivals<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
         let (names, reply_to) = (&self.owner.names, ReplyTo::Token(self.contender.reply_to(0)));
-        let ping = Ping { reply_to, asker: Asker::Observer, audience: Audience::All };
-        let (mut commands, ping) = (Commands::of(names), wire::write_ping(names, &ping));
+
+        let (mut commands, ping) = (Commands::of(names), wire::write_return(names, reply_to));
         match self.wants() {
             Mode::Exclusive => commands.ask_members(names.channel(), &ping),
             Mode::Shared => commands.ping_writers(0, names, self.response(0), &ping),
         }
         self.send(commands, now, stream);
+    }
+
+    /// Lets the subscription of a holder that has returned keep this member out again, and not only its reservation.
+    /// `is_alone` says that no further request holds by this membership.
+    pub(in crate::session) fn meet_returned(&mut self, is_alone: bool) {
+        if self.usage != Usage::Returning && !self.mutation().is(Mutant::IgnoreReturn) {
+            let is_withheld = is_alone && self.is_withheld();
+            if is_withheld {
+                self.request.withhold(self.contender.mutation());
+            }
+            self.contender.meet_returned(is_withheld);
+        }
     }
 
     /// Whether a message is the answer of another holder to [`ask_for_rivals`](Self::ask_for_rivals).

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use portalock::protocol::Mode;
 
-use super::plan::{GRACE, Weather};
+use super::plan::{Fault, GRACE, Plan, Weather};
 use crate::agenda::{MS, Moment};
 
 /// The longest time for which a lock may lie free without a failure. A reader asks for a reservation every 200 ms.
@@ -19,6 +19,7 @@ struct Belief {
 
 pub struct Judge {
     weather: Weather,
+    may_lose: bool,
     pub violation: Option<String>,
     /// By the number of the attempt.
     beliefs: BTreeMap<u64, Belief>,
@@ -31,9 +32,20 @@ pub struct Judge {
 }
 
 impl Judge {
-    pub fn new(weather: Weather) -> Self {
+    pub fn new(plan: &Plan) -> Self {
+        let (weather, may_lose) =
+            (plan.weather, plan.weather == Weather::Storm || plan.faults.contains(&Fault::Flush));
         let (beliefs, tokens) = Default::default();
-        Self { weather, violation: None, beliefs, tokens, busy_at: 0, returns: 0, losses: 0 }
+        Self {
+            weather,
+            may_lose,
+            violation: None,
+            beliefs,
+            tokens,
+            busy_at: 0,
+            returns: 0,
+            losses: 0,
+        }
     }
 
     pub fn violates(&mut self, what: String) {
@@ -68,7 +80,7 @@ impl Judge {
     pub fn lost(&mut self, attempt: u64, now: Moment) {
         self.losses += 1;
         self.beliefs.entry(attempt).and_modify(|belief| belief.until = belief.until.min(now));
-        if self.weather != Weather::Storm {
+        if !self.may_lose {
             self.violates(format!("{attempt} loses the lock at {now}"));
         }
     }

@@ -63,6 +63,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
         (Client(AnyAnswerRenews), &[RefuseClaims, HalfClose]),
         (Client(RenewAtArrival), &[HalfClose, Partition]),
         (Client(NeverReplace), &[Blackhole]),
+        (Client(IgnoreReturn), &[HalfClose, Flush]),
         (Client(KeepEntry), &[]),
         (NewMasterGrants, &[Restart, Partition]),
         (StaleEntriesCount, &[Failover]),

@@ -37,6 +37,8 @@ pub enum Fault {
     /// The server refuses the next message of a process.
     RefuseMessage,
     RefuseClaims,
+    /// The reservations are removed. Nothing protects a holder that is away then, so this needs mild weather.
+    Flush,
     /// The server starts again, empty. Its connections may stay open.
     Restart,
     /// A replica that lags becomes the master. The old one goes on for the clients that do not know yet.
@@ -95,6 +97,7 @@ impl Plan {
         let forgets = faults.contains(&Restart) || faults.contains(&Failover);
         let weather = match faults[..] {
             [] => Weather::Calm,
+            _ if faults.contains(&Flush) => Weather::Mild,
             _ => dice.pick(&[Weather::Mild, Weather::Storm, Weather::Storm]),
         };
         let reads = dice.pick(&[0, 0, 3, 6]);

@@ -54,7 +54,7 @@ impl World {
                 .iter()
                 .map(|its| Process::new(*its, Clock::draw(&mut dice, true)))
                 .collect(),
-            judge: Judge::new(plan.weather),
+            judge: Judge::new(&plan),
             latest: 0,
             conns: Vec::new(),
             cut_until: vec![[0; 2]; plan.hosts.len()],
@@ -216,6 +216,7 @@ impl World {
                 self.masters.all[master].node.refuses_message_of =
                     (!own.is_empty()).then(|| self.dice.pick(&own));
             }
+            Fault::Flush => self.masters.all[master].node.reservations = Default::default(),
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
             Fault::Restart => {
                 let tells = self.dice.one_in(2);
