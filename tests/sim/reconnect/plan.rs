@@ -102,17 +102,16 @@ impl Plan {
         };
         let reads = dice.pick(&[0, 0, 3, 6]);
         let count = dice.between(2, 4);
+        let is_resp2 = dice.one_in(5);
+        // With RESP2 a reap scan takes so many round trips that a distant waiter would never finish one.
+        let has_far_host = weather == Weather::Storm && !is_resp2;
         let setting = |number| Setting {
             // After a server has forgotten, the promise needs the option on all members.
             reconnects: forgets || number == 0 || dice.one_in(2),
             shares: dice.one_in(2),
             threads: dice.between(1, 2) as usize,
             reads,
-            distance: if weather == Weather::Storm && number == 0 {
-                dice.pick(&[0, 90 * MS])
-            } else {
-                0
-            },
+            distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
         let hosts = (0..count).map(setting).collect();
         Self {
@@ -122,7 +121,7 @@ impl Plan {
             overlap: if forgets { dice.pick(&[0, 400 * MS, 2 * SECOND]) } else { 0 },
             latency: dice.pick(&[(0, MS), (MS, 4 * MS), (2 * MS, 10 * MS)]),
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
-            is_resp2: dice.one_in(5),
+            is_resp2,
             slip,
             dice,
         }
