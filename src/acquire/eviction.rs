@@ -19,8 +19,9 @@ impl LockCore {
         }
     }
 
-    /// Tells the program that the lock is lost, and leaves the lock channel after the grace.
-    pub(super) fn end_by_eviction(&self, attempt: AttemptId) {
+    /// Tells the program that the lock is lost, and leaves the lock channel after the grace. Returns `false` if the hold was
+    /// over.
+    pub(super) fn end_by_eviction(&self, attempt: AttemptId) -> bool {
         let end = || Instant::now() + self.options.grace_period();
         let mut inner = self.inner();
         let (LockState::Held(held), true) = (&inner.state, inner.latest == attempt) else {
@@ -30,5 +31,6 @@ impl LockCore {
         let message = "an operator has evicted the holder".to_owned();
         self.lose(&mut inner, Loss { reason: LossReason::Evicted, message });
         inner.late_leaves.add(leave, end());
+        true
     }
 }

@@ -32,10 +32,10 @@ impl LateLeaves {
         self.0.push(Arc::downgrade(&leave));
     }
 
-    /// Lets the membership of this attempt leave by this time.
-    pub(super) fn bring_forward(&self, attempt: AttemptId, time: Instant) {
+    /// Lets the membership of this attempt leave by this time. Returns `false` if it has left.
+    pub(super) fn bring_forward(&self, attempt: AttemptId, time: Instant) -> bool {
         let own = self.0.iter().filter_map(Weak::upgrade).filter(|leave| leave.attempt == attempt);
-        own.for_each(|leave| leave.alarm.by(Some(time)));
+        own.inspect(|leave| leave.alarm.by(Some(time))).count() > 0
     }
 }
 

@@ -403,8 +403,8 @@ impl RequestObserver for LockCore {
         self.open_witness(eviction);
     }
 
-    fn evict(&self, attempt: AttemptId) {
-        self.end_by_eviction(attempt);
+    fn evict(&self, attempt: AttemptId) -> bool {
+        self.end_by_eviction(attempt)
     }
 }
 

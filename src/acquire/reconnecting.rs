@@ -112,8 +112,8 @@ impl RequestObserver for Reconnecting {
         self.core.asked_to_evict(eviction);
     }
 
-    fn evict(&self, attempt: AttemptId) {
-        self.core.evict(attempt);
+    fn evict(&self, attempt: AttemptId) -> bool {
+        self.core.evict(attempt)
     }
 }
 

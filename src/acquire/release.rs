@@ -20,6 +20,14 @@ use crate::session::{Ask, AttemptId, Stopped};
 /// The least time for an answer. A lost packet, which TCP sends again, must not look like a lost lock.
 const LEAST_ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
+/// A release that is on its way to the server.
+pub(super) struct SentLeave {
+    connection: Arc<Connection>,
+    attempt: AttemptId,
+    ask: Ask,
+    stopped: Stopped,
+}
+
 impl LockCore {
     /// How long to wait for the server's answer before the lock counts as lost.
     fn answer_limit(&self) -> Duration {
@@ -51,7 +59,7 @@ impl LockCore {
     }
 
     /// The connection of a held lock, and the attempt that has acquired it.
-    pub(super) fn hold(&self) -> Result<(Arc<Connection>, AttemptId)> {
+    fn hold(&self) -> Result<(Arc<Connection>, AttemptId)> {
         let inner = self.inner();
         match &inner.state {
             LockState::Held(held) => Ok((held.connection.clone(), inner.latest)),
@@ -111,11 +119,17 @@ impl LockCore {
     /// Releases the lock. First reads everything that has arrived, including the end of the connection. If the server
     /// has been silent for so long that the lock may be lost, waits for its answer.
     pub(crate) fn release(&self, only: Option<HoldId>) -> Result<()> {
+        let (ask, limit) = self.plain_release();
+        self.release_asking(only, ask, |now| now + limit)
+    }
+
+    /// When a plain release asks the server, and how long it then waits.
+    pub(super) fn plain_release(&self) -> (Ask, Duration) {
         // A pause that the hold would survive must not turn its release into a loss.
         let limit = self.answer_limit().max(self.options.terms().certain_for());
         // A reservation is certain until the deadline.
         let doubtless = if self.options.reconnect { Duration::MAX } else { self.doubtless_age() };
-        self.release_asking(only, Ask::After(doubtless), |now| now + limit)
+        (Ask::After(doubtless), limit)
     }
 
     /// Releases the lock, and waits until the server has confirmed that it was held until now.
@@ -136,7 +150,7 @@ impl LockCore {
     ) -> Result<()> {
         let outcome = match self.least_hold_ends() {
             Some(end) => self.release_late(only, ask, end),
-            None => self.leave(only, ask, until),
+            None => self.send_leave(only, ask).and_then(|leave| self.finish_leave(leave, until)),
         };
         outcome.map_err(|error| {
             let loss = only.and_then(|hold| self.inner().lost_holds.take(hold));
@@ -172,18 +186,23 @@ impl LockCore {
         LateLeave { pool, names, connection, attempt, alarm: Alarm::default() }
     }
 
-    fn leave(
-        &self,
-        only: Option<HoldId>,
-        ask: Ask,
-        until: impl Fn(Instant) -> Instant,
-    ) -> Result<()> {
+    pub(super) fn send_leave(&self, only: Option<HoldId>, ask: Ask) -> Result<SentLeave> {
         if self.options.reconnect {
             self.lose_if_overdue();
         }
         let (connection, attempt, absence) = self.begin_release(only, true)?;
         let stopped = connection.release(&self.names, attempt, ask);
         absence.into_iter().for_each(|absence| absence.task.release());
+        Ok(SentLeave { connection, attempt, ask, stopped })
+    }
+
+    /// Waits for the server's answer if the result depends on it, and frees the lock object.
+    pub(super) fn finish_leave(
+        &self,
+        leave: SentLeave,
+        until: impl Fn(Instant) -> Instant,
+    ) -> Result<()> {
+        let SentLeave { connection, attempt, ask, stopped } = leave;
         // Another connection removes the reservation.
         let awaits_removal =
             self.options.reconnect && stopped == Stopped::Ended && matches!(ask, Ask::Always);

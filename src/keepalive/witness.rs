@@ -38,7 +38,11 @@ impl Pool {
         if !self.talk(names, |bystander| is_killed(bystander, &name))? {
             return Ok(());
         }
-        eviction.holds.iter().for_each(|(observer, attempt)| observer.evict(*attempt));
+        // The witness may be that of an earlier request, for holds that have ended since.
+        if eviction.holds.iter().filter(|(observer, attempt)| observer.evict(*attempt)).count() == 0
+        {
+            return Ok(());
+        }
         // The next request may come as soon as the receipt has arrived.
         drop(is_open);
         self.talk(names, |mut dialogue| {

@@ -1,6 +1,7 @@
 //! A lock set: several locks, all or none.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use crate::acquire::{Composite, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
@@ -50,7 +51,7 @@ impl Client {
             Ok((self.names_of(name)?, options.clone().mode(*mode).clone()))
         };
         let parts = modes.iter().map(part).collect::<Result<_>>()?;
-        let recipe = InOrder { held: 0 };
+        let recipe = InOrder { held: 0, overtime: options.unavailable_timeout };
         Ok(Lock::new(Composite::new((&self.pool, &self.events), first, options, recipe, parts)))
     }
 }
@@ -58,6 +59,8 @@ impl Client {
 /// Waits in the queue of each lock in turn, and keeps those before it.
 struct InOrder {
     held: usize,
+    /// For how long after the timeout it still takes locks that are free.
+    overtime: Duration,
 }
 
 impl Recipe for InOrder {
@@ -66,11 +69,19 @@ impl Recipe for InOrder {
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
+        let count = parts.len();
         while let Some(part) = parts.get_mut(self.held) {
             if !part.acquire(limit.rest())? {
                 return Ok(None);
             }
             self.held += 1;
+            if self.held < count
+                && matches!(limit, Limit::Until(end) if end + self.overtime < Instant::now())
+            {
+                let text =
+                    format!("the time is up after {} of the {count} locks of the set", self.held);
+                return Err(Error::new(Status::Timeout, text));
+            }
         }
         Ok(Some(Granted::default()))
     }

@@ -67,7 +67,7 @@ impl Client {
             permits: permits as usize,
             counted: counted.iter().map(|names| names.channel().to_owned()).collect(),
             patience: options.unavailable_timeout,
-            step: Step::Queued(GATE),
+            step: Step::Queued,
         };
         let client = (self.sharing_pool(), &self.events);
         Ok(Lock::new(Composite::new(client, name, options, recipe, parts)))
@@ -92,14 +92,17 @@ struct Semaphore {
     permits: usize,
     /// The lock channels for each number of permits, and then those of the slots.
     counted: Vec<String>,
-    /// How long the server has for the count, and others have at the gate if the acquire does not wait.
+    /// How long the server has for a count.
     patience: Duration,
     step: Step,
 }
 
 enum Step {
-    /// It waits for the gate, with this part.
-    Queued(usize),
+    /// It waits for the gate.
+    Queued,
+    /// It does not wait for a permit, but others are at the gate. It queues behind them as long as a slot looks free.
+    /// It counts the slots at `next`, or waits for the count until then.
+    Busy { count: Option<Count>, next: Instant },
     /// It holds the gate, and waits for the count until this time.
     Counting { gate: usize, count: Count, until: Instant },
     /// It tries one slot that looks free, until this time.
@@ -112,14 +115,14 @@ enum Step {
 
 impl Recipe for Semaphore {
     fn restart(&mut self) {
-        self.step = Step::Queued(GATE);
+        self.step = Step::Queued;
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
         while let Some(step) = self.next(parts, limit).map_err(|error| self.describe(error))? {
             self.step = step;
         }
-        if matches!(self.step, Step::Queued(_) | Step::Counting { .. }) {
+        if matches!(self.step, Step::Queued | Step::Busy { .. } | Step::Counting { .. }) {
             return Ok(None);
         }
         // The gate stays shut until the next one there can see the number.
@@ -135,21 +138,32 @@ impl Semaphore {
     /// The next step, if the present one is done.
     fn next(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Step>> {
         match &mut self.step {
-            &mut Step::Queued(gate) => {
-                let wait = if gate == GATE { limit.rest() } else { Wait::For(self.patience) };
-                match parts[gate].acquire(wait) {
-                    // Others at the gate do not mean that no permit is free.
-                    Err(error) if error.status() == Status::Locked && gate == GATE => {
-                        Ok(Some(Step::Queued(BUSY_GATE)))
+            Step::Queued => match parts[GATE].acquire(limit.rest()) {
+                // Others at the gate do not mean that no permit is free.
+                Err(error) if error.status() == Status::Locked => {
+                    Ok(Some(Step::Busy { count: None, next: Instant::now() }))
+                }
+                is_held => Ok(is_held?.then(|| self.counting(parts, GATE))),
+            },
+            Step::Busy { count, next } => {
+                let wait = if let Limit::Once = limit { Wait::Forever } else { limit.rest() };
+                let gate = &mut parts[BUSY_GATE];
+                if gate.acquire(wait)? {
+                    return Ok(Some(self.counting(parts, BUSY_GATE)));
+                }
+                match (count.as_ref().map(|count| lock(count).take()), is_due(gate, *next)) {
+                    (Some(Some(used)), _) if used.iter().all(|is_used| *is_used) => {
+                        Err(Error::new(Status::Locked, "others wait for one"))
                     }
-                    Err(error) if error.status() == Status::Timeout && gate == BUSY_GATE => {
-                        Err(Error::new(Status::Locked, error.message()))
+                    (Some(Some(_)), _) => {
+                        Ok(Some(Step::Busy { count: None, next: Instant::now() + WIDEN_AFTER }))
                     }
-                    is_held => Ok(is_held?.then(|| Step::Counting {
-                        gate,
-                        count: parts[gate].count(&self.counted),
-                        until: Instant::now() + self.patience,
-                    })),
+                    (_, false) => Ok(None),
+                    (Some(None), true) => Err(no_answer()),
+                    (None, true) => {
+                        let count = Some(gate.count(&self.counted[MAX_PERMITS as usize..]));
+                        Ok(Some(Step::Busy { count, next: Instant::now() + self.patience }))
+                    }
                 }
             }
             Step::Counting { gate, count, until } => {
@@ -157,10 +171,8 @@ impl Semaphore {
                 match followed {
                     Some(followed) => self.choose(&followed).map(Some),
                     None if !is_due(&parts[gate], until) => Ok(None),
-                    None if limit.is_over() => {
-                        Err(Error::new(Status::Unresponsive, "the server does not answer"))
-                    }
-                    None => Ok(Some(Step::Queued(gate))),
+                    None if limit.is_over() => Err(no_answer()),
+                    None => Ok(Some(self.counting(parts, gate))),
                 }
             }
             &mut Step::Trying { slot, until } => match parts[SLOTS + slot].acquire(limit.rest()) {
@@ -173,6 +185,14 @@ impl Semaphore {
                 Ok(first_of(slots, &mut parts[SLOTS..], limit)?.map(Step::Seated))
             }
             Step::Seated(_) => Ok(None),
+        }
+    }
+
+    fn counting(&self, parts: &[Part], gate: usize) -> Step {
+        Step::Counting {
+            gate,
+            count: parts[gate].count(&self.counted),
+            until: Instant::now() + self.patience,
         }
     }
 
@@ -223,6 +243,10 @@ fn first_of(slots: &mut Vec<usize>, parts: &mut [Part], limit: Limit) -> Result<
         }
     }
     Ok(None)
+}
+
+fn no_answer() -> Error {
+    Error::new(Status::Unresponsive, "the server does not answer")
 }
 
 fn is_taken(error: &Error) -> bool {

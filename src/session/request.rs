@@ -74,8 +74,11 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn holder_info(&self) -> Option<HolderInfo>;
     /// Reports that somebody asks for an eviction. That alone proves no right to it.
     fn asked_to_evict(&self, _eviction: Eviction) {}
-    /// Ends the hold of this attempt by an eviction. Unlike the others, it is called without the mutex.
-    fn evict(&self, _attempt: AttemptId) {}
+    /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. Unlike the others, it is called
+    /// without the mutex.
+    fn evict(&self, _attempt: AttemptId) -> bool {
+        false
+    }
 }
 
 /// The holds of one lock on one connection that somebody wants to end.

@@ -1,5 +1,6 @@
 //! Semaphores, lock sets, elections, the list and evictions. `tests/command/recipes.rs` has them with processes.
 
+mod distance;
 mod faults;
 mod reconnect;
 

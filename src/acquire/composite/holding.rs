@@ -18,6 +18,7 @@ use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::{LockOptions, Wait};
 use crate::protocol::{HolderId, Mode};
+use crate::session::Ask;
 
 impl Composite {
     fn held(&self) -> Option<Arc<Grant>> {
@@ -60,22 +61,28 @@ impl Composite {
         Ok(grant)
     }
 
-    /// Releases the parts. After the first error the others do not wait for the server.
+    /// Releases all parts, and only then waits for the server. `asks` says when a part asks it, and until when it waits.
     fn release_each(
         &self,
         only: Option<HoldId>,
-        release: impl Fn(&LockCore) -> Result<()>,
+        asks: impl Fn(&LockCore) -> (Ask, Instant),
     ) -> Result<()> {
         let grant = self.begin_release(only)?;
-        let end = self.options.least_hold_ends(grant.since);
-        let mut outcome = Ok(());
-        for core in grant.cores.iter().rev() {
-            match end {
-                Some(end) => outcome = outcome.and(core.leave_at(None, end)),
-                None if outcome.is_ok() => outcome = release(core),
-                None => core.abandon(None),
+        let cores = grant.cores.iter().rev();
+        let outcome = match self.options.least_hold_ends(grant.since) {
+            Some(end) => first_error(cores.map(|core| core.leave_at(None, end))),
+            None => {
+                let send = |core: &LockCore| {
+                    let (ask, until) = asks(core);
+                    core.send_leave(None, ask).map(|leave| (leave, until))
+                };
+                let sent: Vec<_> = cores.map(|core| (core, send(core))).collect();
+                let finished = sent.into_iter().map(|(core, sent)| {
+                    sent.and_then(|(leave, until)| core.finish_leave(leave, |_| until))
+                });
+                first_error(finished)
             }
-        }
+        };
         let mut inner = lock(&self.inner);
         let is_lost = outcome.as_ref().is_err_and(|error| error.status() == Status::Lost);
         let mut losses = grant.cores.iter().filter_map(|core| core.loss_of(core.latest_hold()));
@@ -86,6 +93,11 @@ impl Composite {
         inner.state = State::Idle;
         outcome
     }
+}
+
+/// Runs all steps, also after an error.
+fn first_error(steps: impl Iterator<Item = Result<()>>) -> Result<()> {
+    steps.reduce(Result::and).unwrap_or(Ok(()))
 }
 
 impl Lockable for Composite {
@@ -190,18 +202,18 @@ impl Lockable for Composite {
     }
 
     fn release(&self, only: Option<HoldId>) -> Result<()> {
-        self.release_each(only, |core| core.release(None))
+        self.release_each(only, |core| {
+            let (ask, limit) = core.plain_release();
+            (ask, Instant::now() + limit)
+        })
     }
 
     fn release_wait(&self, only: Option<HoldId>, until: Instant) -> Result<()> {
-        self.release_each(only, |core| core.release_wait(None, until))
+        self.release_each(only, |_| (Ask::Always, until))
     }
 
     fn abandon(&self, only: Option<HoldId>) {
-        let _ = self.release_each(only, |core| {
-            core.abandon(None);
-            Ok(())
-        });
+        let _ = self.release_each(only, |_| (Ask::Never, Instant::now()));
     }
 
     fn close(&self) {

@@ -63,12 +63,19 @@ impl Part {
         self.core.abandon(None);
     }
 
-    /// Asks, on the connection of this held lock, which of these channels have subscribers. In a cluster they have to
+    /// Asks, on the connection of this lock, which of these channels have subscribers. In a cluster they have to
     /// be in its slot. No answer comes if the connection ends.
     pub(crate) fn count(&self, channels: &[String]) -> Count {
         let count = Count::default();
         let (answer, alarm) = (count.clone(), self.alarm.clone());
-        if let Ok((connection, _)) = self.core.hold() {
+        let connection = match &self.core.inner().state {
+            LockState::Held(held) => Some(held.connection.clone()),
+            LockState::Acquiring(acquiring) => {
+                acquiring.attempt.as_ref().map(|attempt| attempt.connection.clone())
+            }
+            _ => None,
+        };
+        if let Some(connection) = connection {
             let then = move |followed| {
                 *lock(&answer) = Some(followed);
                 alarm.wake();
