@@ -25,7 +25,7 @@ const SECTIONS: u64 = 20;
 const LONG: Duration = Duration::from_secs(90);
 
 #[test]
-#[ignore = "takes ten minutes: ./dev soak chaos"]
+#[ignore = "takes twelve minutes: ./dev soak chaos"]
 fn holders_with_reconnect_never_overlap_in_restarts_and_failovers() {
     let each = number("PORTALOCK_CHAOS_FAILOVERS", 102).div_ceil(3);
     let mut dice = Dice::new();
