@@ -11,6 +11,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
+pub use crate::memory::call::{ScriptHost, run_call};
 pub use crate::memory::{Master, MemoryConnection, Reservations};
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Contender, Entry, Names, Phase, SharedConnectionId, Stop, Terms, Tokens};
@@ -183,11 +184,6 @@ impl<P: Transport> Session<P> {
     /// Returns whether the connection is open.
     pub fn is_open(&self) -> bool {
         self.inner.is_open()
-    }
-
-    /// Returns since when an attempt on the lock channel waits for the first answers of the other members.
-    pub fn unanswered_since(&self, attempt: u64) -> Option<Instant> {
-        self.inner.unanswered_since(self.names.get(&attempt)?, AttemptId(attempt))
     }
 
     /// Returns the phase of an attempt.

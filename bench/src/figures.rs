@@ -4,6 +4,7 @@ use std::time::Duration;
 
 mod contention;
 mod crowds;
+mod distance;
 mod faults;
 mod hand_overs;
 mod idle;
@@ -28,7 +29,7 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 10] = [
+pub const SECTIONS: [(&str, Steps); 11] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("baseline", &[Bench::baseline]),
@@ -36,6 +37,7 @@ pub const SECTIONS: [(&str, Steps); 10] = [
     ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder]),
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
     ("contention", &[Bench::closed_loops, Bench::deadlines, Bench::fairness, Bench::timeouts]),
+    ("distance", &[Bench::distance]),
     ("crowds", &[Bench::rushes, Bench::readers]),
     ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),
     ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs, Bench::waiters_at_rest]),

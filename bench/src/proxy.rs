@@ -1,8 +1,8 @@
 //! A proxy on loopback that delays data, holds it back, or closes connections.
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
-use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::sync::{Arc, Condvar, Mutex, mpsc};
+use std::time::{Duration, Instant};
 
 use crate::process::{Server, url_of};
 use crate::relay;
@@ -64,6 +64,27 @@ impl Proxy {
             let _ = connection.shutdown(Shutdown::Both);
         }
     }
+}
+
+/// Returns a URL by which each round trip to the server takes `round_trip` longer. As in a network, and unlike in a
+/// [`Proxy`], a write does not wait for the delay of the one before it.
+pub fn distant_url(server: &Server, round_trip: Duration) -> String {
+    url_of(relay::listen("127.0.0.1", server.port, move |client, server| {
+        for (from, to) in [(&client, &server), (&server, &client)] {
+            let (send, under_way) = mpsc::channel::<(Instant, Vec<u8>)>();
+            let mut end = to.try_clone().unwrap();
+            std::thread::spawn(move || {
+                under_way.iter().try_for_each(|(at, data)| {
+                    std::thread::sleep(at.saturating_duration_since(Instant::now()));
+                    end.write_all(&data)
+                })
+            });
+            relay::forward(from, to, move |data, _| {
+                send.send((Instant::now() + round_trip / 2, data.to_vec()))
+                    .map_err(std::io::Error::other)
+            });
+        }
+    }))
 }
 
 impl Drop for Proxy {

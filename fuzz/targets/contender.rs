@@ -154,15 +154,21 @@ fn of_the_line(u: &mut Unstructured) -> Result<Input> {
     Ok(match u.int_in_range(0..=7u8)? {
         0 => Input::Drawn(some_ticket(u)?),
         7 => Input::Alive,
-        1 | 2 => {
-            let (writers, nearest) = (count(u)?, some_ticket(u)?);
-            Input::Ahead { writers, nearest, present: u.int_in_range(0..=16)?, line: count(u)? }
+        2 => Input::Follows(id(u)?),
+        3 => Input::Called(None),
+        4 => {
+            let passed = some_ticket(u)?.zip(some_ticket(u)?);
+            Input::Come(Come {
+                after: id(u)?,
+                passed: passed.map(|(head, until)| Passed { head, until }),
+            })
         }
-        3 => Input::ToldAhead { receivers: count(u)? },
-        4 if u.arbitrary()? => Input::Line(LineMessage::Come { after: id(u)? }),
-        4 => Input::Line(LineMessage::Behind { ticket: ticket(u)? }),
-        5 => Input::Called { ticket: ticket(u)?, receivers: count(u)? },
-        _ => Input::Scanned { first: some_ticket(u)?, line: count(u)? },
+        _ => {
+            let [length, seated, members] = [count(u)?, count(u)?, count(u)?].map(|n| n as u32);
+            let (head, last) = (ticket(u)?, ticket(u)?);
+            let called = some_ticket(u)?.map(|first| Called { head, first, last });
+            Input::Called(Some(Front { length, seated, members, called }))
+        }
     })
 }
 
@@ -265,6 +271,7 @@ struct Watch {
     leaving: bool,
     counting: bool,
     gone_off: bool,
+    in_line: bool,
     /// The number of the latest ping.
     asked: Option<u32>,
     /// The members that have said that they hold, since the echo of the latest ping.
@@ -284,6 +291,7 @@ impl Watch {
             leaving: false,
             counting: false,
             gone_off: false,
+            in_line: false,
             asked: None,
             holders: BTreeMap::new(),
             listed: Vec::new(),
@@ -361,7 +369,6 @@ impl Watch {
             assert!(!self.over, "{output:?} comes after the end of the contender");
             self.check(output);
         }
-        // A contender that leaves in a hurry may call several waiters.
         assert!(outputs <= 12 + suspects, "{outputs} outputs of one input");
         outputs
     }
@@ -375,9 +382,7 @@ impl Watch {
                     "the number of a ping must not repeat"
                 );
                 self.holders.clear();
-                // After a liveness check the contender may go back into the line.
-                self.gone_off = false;
-                assert!(!self.leaving);
+                assert!(!self.leaving && !self.in_line);
             }
             Output::Ask { number, subscribe, .. } => {
                 let next = if subscribe { self.asked.map(|n| n + 1) } else { Some(number) };
@@ -420,7 +425,7 @@ impl Watch {
                     self.holders
                 );
             }
-            Output::Leave => {
+            Output::Leave | Output::LeaveForLine { .. } => {
                 assert!(!self.leaving, "the contender must leave only once");
                 self.leaving = true;
                 self.holders.clear();
@@ -437,40 +442,24 @@ impl Watch {
                     "readers must not go into the line"
                 );
             }
-            Output::EnterLine { .. } => {
-                assert!(!self.gone_off, "the contender must not go into the line twice in a row");
+            Output::EnterLine => {
+                assert!(!self.gone_off, "the contender must go into the line only once");
                 assert!(!self.leaving && self.contender.ticket().is_some());
-                (self.gone_off, self.leaving) = (true, true);
-                self.holders.clear();
+                (self.gone_off, self.in_line) = (true, true);
             }
-            Output::LeaveLine { confirm } => {
-                assert!(self.contender.ticket().is_some());
-                let waits = !self.leaving && phase != Phase::OutOfTime;
+            Output::LeaveLine { confirm } | Output::DropSeat { confirm } => {
+                let was_in_line = std::mem::take(&mut self.in_line);
+                assert_eq!(was_in_line, matches!(output, Output::LeaveLine { .. }));
+                let waits = !self.leaving && phase == Phase::Leaving;
                 assert_eq!(confirm, waits, "leaving needs exactly one confirmation");
                 self.leaving |= confirm;
             }
-            Output::FollowTicket { from, until }
-            | Output::EnterLineDirectly { from, until }
-            | Output::LookAhead { from, until } => {
-                assert!(
-                    from == until || Some(until) <= self.contender.ticket(),
-                    "the contender must only check the tickets before its own"
-                );
-                assert!(from >= Ticket(1) && from <= until && until.0 - from.0 <= 1024);
+            Output::Call(Call { count, .. }) => {
+                assert!(count <= 256);
+                assert_eq!(self.contender.wants(), Mode::Exclusive, "readers must not call");
             }
-            Output::DropTicket => {
-                assert!(self.contender.ticket().is_some(), "the contender has no ticket to drop");
-            }
-            Output::CallFirst { after, .. } => {
-                let is_in_line = self.contender.phase() == Phase::InLine;
-                assert!(is_in_line || after >= self.contender.id());
-            }
-            Output::Call { ticket, after } => {
-                assert!(
-                    after >= self.contender.id(),
-                    "{ticket:?} must take its place after the caller"
-                );
-            }
+            Output::TakeSeat => assert_eq!(self.contender.wants(), Mode::Exclusive),
+            Output::AskAlive => assert!(self.in_line),
             Output::Verify { .. } | Output::Verified { .. } => {
                 assert_eq!(phase, Phase::Held);
             }
@@ -480,10 +469,9 @@ impl Watch {
             Output::CheckPresence(watched) => assert!(watched.iter().all(|one| one.id().is_some())),
             Output::Note { suspect, limit } => assert!(suspect.announced().unwrap() <= limit),
             Output::Gone | Output::Broken(_) => self.over = true,
-            Output::TellAhead(ahead) => assert!(Some(ahead) < self.contender.ticket()),
             Output::OfferTurn => assert_eq!(phase, Phase::Held),
-            Output::AskAlive | Output::ListMembers | Output::Queued { .. } => {}
-            Output::MetLine(_) | Output::Scan(_) => {}
+            Output::ListMembers | Output::Queued { .. } | Output::Unqueued | Output::MetLine(_) => {
+            }
         }
         assert_eq!(self.over, phase == Phase::Gone && self.over);
     }
@@ -495,7 +483,7 @@ impl Watch {
         let (state, holds) = match self.phase {
             Phase::Held => (State::Held, Some(me.wants())),
             Phase::Joining | Phase::Waiting => (State::Waiting, None),
-            Phase::EnteringDirectly | Phase::InLine => (State::Waiting, None),
+            Phase::InLine => (State::Waiting, None),
             _ => (State::Leaving, self.granted.then_some(me.wants())),
         };
         assert_eq!(answer.state, state);
@@ -508,14 +496,7 @@ impl Watch {
         assert_eq!(self.over, me.phase() == Phase::Gone);
         let due = Timer::ALL.into_iter().filter_map(|timer| me.due(timer)).min();
         assert_eq!(me.next_timer().map(|(at, _)| at), due);
-        let has_timers = [
-            Phase::Waiting,
-            Phase::BeforeLine,
-            Phase::LookingAhead,
-            Phase::InLine,
-            Phase::BackedOff,
-            Phase::Held,
-        ];
+        let has_timers = [Phase::Waiting, Phase::InLine, Phase::BackedOff, Phase::Held];
         if !has_timers.contains(&me.phase()) {
             assert_eq!(
                 due, None,

@@ -30,24 +30,28 @@ fn read_all(names: &Names, payload: &[u8]) {
         read_pong(payload, 7),
         read_event(payload),
         read_health(payload),
-        read_line(payload),
+        read_come(payload),
     );
     assert_eq!(read.0, meant_as_ping(names, &value));
     assert_eq!(read.1, meant_as_pong(&value));
     assert_eq!(read.2, meant_as_event(&value));
     assert_eq!(read.3, meant_as_health(&value).filter(|number| write_health(*number) == payload));
-    assert_eq!(read.4, meant_as_line(&value));
+    assert_eq!(read.4, meant_as_come(&value));
+    assert_eq!(
+        read_wait(payload),
+        hex(text(&value, "after")).filter(|_| text(&value, "line") == "wait")
+    );
     if json.is_some() {
         // The same JSON in another form: other escapes, other white space, and each key once.
         let again = serde_json::to_vec_pretty(&value).unwrap();
         assert_eq!(read.0, read_ping(names, &again));
         assert_eq!(read.1, read_pong(&again, 7));
         assert_eq!(read.2, read_event(&again));
-        assert_eq!(read.4, read_line(&again));
+        assert_eq!(read.4, read_come(&again));
     }
     rewrite(names, read.0, read.2, read.3);
     if let Some(message) = read.4 {
-        assert_eq!(read_line(&write_line(message)), Some(message));
+        assert_eq!(read_come(&write_come(message)), Some(message));
     }
 }
 
@@ -90,15 +94,16 @@ fn hex(text: &str) -> Option<HolderId> {
 const MAX_TICKET: u64 = (1 << 52) - 1;
 
 fn ticket(value: &Value) -> Option<Ticket> {
-    value["ticket"].as_u64().filter(|number| (1..=MAX_TICKET).contains(number)).map(Ticket)
+    value.as_u64().filter(|number| (1..=MAX_TICKET).contains(number)).map(Ticket)
 }
 
-fn meant_as_line(value: &Value) -> Option<LineMessage> {
-    match text(value, "line") {
-        "come" => hex(text(value, "after")).map(|after| LineMessage::Come { after }),
-        "behind" => ticket(value).map(|ticket| LineMessage::Behind { ticket }),
+fn meant_as_come(value: &Value) -> Option<Come> {
+    let after = hex(text(value, "after")).filter(|_| text(value, "line") == "come")?;
+    let passed = match (ticket(&value["head"]), ticket(&value["until"])) {
+        (Some(head), Some(until)) => Some(Passed { head, until }),
         _ => None,
-    }
+    };
+    Some(Come { after, passed })
 }
 
 fn meant_as_ping(names: &Names, value: &Value) -> Option<Ping> {
@@ -117,7 +122,7 @@ fn meant_as_ping(names: &Names, value: &Value) -> Option<Ping> {
         _ if says_nothing => Asker::Observer,
         (Some(id), Some(wants)) => {
             let shared_id = hex(text(value, "link")).map(|id| SharedConnectionId(id.0));
-            Asker::Member { id, wants, shared_id, ticket: ticket(value) }
+            Asker::Member { id, wants, shared_id, ticket: ticket(&value["ticket"]) }
         }
         _ => Asker::Foreign,
     };
@@ -161,7 +166,7 @@ fn meant_as_pong(value: &Value) -> Pong {
         record: Record {
             id: hex(id).map_or_else(|| MemberId::Text(id.into()), MemberId::Hex),
             shared_id: hex(text(value, "link")).map(|id| SharedConnectionId(id.0)),
-            ticket: ticket(value),
+            ticket: ticket(&value["ticket"]),
             standing: standing.map_or(Standing::Foreign(foreign), |(wants, state)| {
                 Standing::Queue { wants, state }
             }),
@@ -227,11 +232,8 @@ fn write_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
     let record = Record { id: MemberId::Hex(id), shared_id, ticket, standing };
     assert_eq!((in_line.record, in_line.in_line, in_line.holds), (record, true, None));
 
-    let come = LineMessage::Come { after: id };
-    let behind = LineMessage::Behind { ticket: ticket.unwrap_or(Ticket(1)) };
-    for message in [come, behind] {
-        assert_eq!(read_line(&write_line(message)), Some(message));
-    }
+    let come = Come { after: id, passed: ticket.map(|head| Passed { head, until: Ticket(1) }) };
+    assert_eq!(read_come(&write_come(come)), Some(come));
 
     let member = Asker::Member { id, wants, shared_id, ticket };
     let asker = *u.choose(&[member, Asker::Observer, Asker::Foreign])?;

@@ -38,8 +38,9 @@ const STEPS: u32 = 4;
 const BRIEF: Duration = Duration::from_secs(1);
 /// How long a contender waits for answers to its first ping before it asks again.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// How many waiters stay on the lock channel. With two, the next waiter is already there when its turn comes.
-const CHANNEL_WAITERS: u32 = 2;
+/// How many waiters stay on the lock channel. A called waiter needs three round trips to join and to ping, and a
+/// hand-over takes one.
+const CHANNEL_WAITERS: u32 = 3;
 /// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
 /// every few seconds.
 const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
@@ -137,6 +138,7 @@ impl Acquire {
         core.latest_hold.store(attempt.0, Ordering::Release);
         let back_off_until = inner.back_off_until.take().filter(|until| policy.outlasts(*until));
         let line = inner.line;
+        inner.line.timed_out = false;
         let expects_turn = inner.met_turn.is_some_and(|end| now < end + TURNS_REMEMBERED);
         drop(inner);
         core.pool.counters().begins();
@@ -192,9 +194,6 @@ impl Acquire {
                     {
                         self.policy.stepped(at);
                     }
-                    self.policy.await_members(now, || {
-                        connection.unanswered_since(&self.core.names, self.attempt)
-                    });
                     match self.conclude(connection, *at_once, now) {
                         None => return Progress::Pending(self.policy.next_look(now)),
                         Some(Ok(())) => return Progress::Ended(self.end(Ok(()))),
@@ -299,9 +298,7 @@ impl Acquire {
                 self.core.pool.counters().ends(error.status(), waited);
                 let (channel, holder) = (self.core.names.channel(), Or(acquiring.holder));
                 log::info!(channel, holder:%, state = "failed", status:? = error.status(); "{error}");
-                if error.status() == Status::Timeout {
-                    inner.line.timed_out();
-                }
+                inner.line.timed_out = error.status() == Status::Timeout;
                 inner.state = LockState::Idle;
                 outcome
             }

@@ -48,6 +48,8 @@ pub(super) struct Attempt {
     pub(super) failure: Option<Box<Error>>,
     /// How many waiters come first. `None` until that is known.
     pub(super) ahead: Option<usize>,
+    /// Whether that number is up to date.
+    is_queued: bool,
     /// The command against silent members that the server refuses, with its error.
     pub(super) hindrance: Option<Arc<str>>,
     /// Whether a member has left since the attempt learned its place.
@@ -138,9 +140,10 @@ impl Acquiring {
         match event {
             RequestEvent::Queued(ahead) => {
                 self.waited = true;
-                (attempt.ahead, attempt.freed) = (Some(ahead), false);
+                (attempt.ahead, attempt.is_queued, attempt.freed) = (Some(ahead), true, false);
                 return true;
             }
+            RequestEvent::Unqueued => attempt.is_queued = false,
             RequestEvent::Failed(error) => {
                 attempt.failure = Some(Box::new(error));
                 return true;
@@ -164,7 +167,7 @@ impl Acquiring {
 
     /// How many waiters come first. `None` if no other member is known to come first.
     pub(super) fn ahead(&self) -> Option<usize> {
-        self.attempt.as_ref()?.ahead
+        self.attempt.as_ref().filter(|attempt| attempt.is_queued)?.ahead
     }
 
     /// See [`Attempt::deferred_until`].
@@ -189,6 +192,7 @@ impl Attempt {
             connection: connection.clone(),
             failure: None,
             ahead: None,
+            is_queued: false,
             hindrance: None,
             freed: false,
             deferred_until: None,

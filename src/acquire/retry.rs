@@ -10,12 +10,6 @@ use crate::base::options::{MAX_SPAN, Wait};
 /// The first and the longest pause between two attempts. The pause doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 
-/// The most that the other members get for their first answers if the time is up. It is enough to note a silent member,
-/// or to reap one with an old note.
-const OVERTIME: Duration = Duration::from_millis(250);
-/// How often the acquire looks for these answers. They cause no event if its place stays the same.
-const OVERTIME_LOOK: Duration = Duration::from_millis(2);
-
 /// How much later than the server has said an acquire comes back. Their clocks do not run at the same speed.
 const DEFER_SLACK: Duration = Duration::from_millis(100);
 
@@ -28,10 +22,6 @@ pub struct RetryPolicy {
     deadline: Option<Instant>,
     /// Extends the deadline for the first attempt.
     first: Option<First>,
-    /// How long the other members may take for their first answers.
-    overtime: Duration,
-    /// Whether the attempt goes on for these answers.
-    awaits_members: bool,
     /// Whether it has waited for a server that made no reservations yet.
     was_deferred: bool,
     /// When the current attempt began.
@@ -89,14 +79,14 @@ impl RetryPolicy {
         };
         let deadline = span.map(|span| now + span.min(MAX_SPAN));
         let (step, end) = (step.min(MAX_SPAN), now + patience.min(MAX_SPAN));
+        // A waiter from the line takes its last step just before the deadline.
+        let end = deadline.filter(|_| !once).map_or(end, |deadline| end.max(deadline + step));
         Self {
             once,
             non_blocking: once || non_blocking,
             started: now,
             deadline,
             first: Some(First { step, stepped: now, end }),
-            overtime: step.min(OVERTIME),
-            awaits_members: false,
             was_deferred: false,
             begun: now,
             pause: BACKOFF.0,
@@ -140,23 +130,8 @@ impl RetryPolicy {
         self.first.iter_mut().for_each(|first| first.stepped = first.stepped.max(at));
     }
 
-    /// Gives a waiter that came to the lock channel just before its deadline the time to find silent members. In a
-    /// steady stream of acquires that time out, all come that late, and none would get past a dead host.
-    pub fn await_members(
-        &mut self,
-        now: Instant,
-        unanswered_since: impl FnOnce() -> Option<Instant>,
-    ) {
-        let passed = self.deadline.filter(|deadline| now >= *deadline);
-        let since = passed.and_then(|deadline| Some(unanswered_since()?.min(deadline)));
-        self.awaits_members = since.is_some_and(|since| now < since + self.overtime);
-    }
-
     /// When the acquire has to check its deadline next.
     pub fn next_look(&self, now: Instant) -> Option<Instant> {
-        if self.awaits_members {
-            return Some(now + OVERTIME_LOOK);
-        }
         self.deadline.filter(|deadline| now < *deadline).or(self.limit())
     }
 
@@ -172,8 +147,7 @@ impl RetryPolicy {
 
     /// Whether the time is up. `answered` says that another member is known to come first.
     pub fn is_overdue(&self, answered: bool, now: Instant) -> bool {
-        let limit =
-            if answered { self.deadline.filter(|_| !self.awaits_members) } else { self.limit() };
+        let limit = if answered { self.deadline } else { self.limit() };
         limit.is_some_and(|limit| now >= limit)
     }
 
@@ -186,7 +160,6 @@ impl RetryPolicy {
     /// Decides what follows a failed attempt. `at_once` says that there is a reason to try again immediately: another
     /// address, or a connection that was only outdated.
     pub fn failed(&mut self, error: Error, at_once: bool, now: Instant) -> Next {
-        self.awaits_members = false;
         if !at_once {
             self.first = None;
         }

@@ -114,8 +114,8 @@ impl Right {
                 "if the process of a holder is stopped, all waiters wait for it"
             }
             Self::Script => {
-                "while a client subscribes by pattern, waiters do not get the lock; crowds of readers are slower, \
-                 because readers ask readers too"
+                "while a client subscribes by pattern, waiters do not get the lock; crowds are slower, \
+                 because readers ask readers too, and writers have no line"
             }
             Self::Token => {
                 "acquires with a fencing token fail; crowds of writers are slower, because they cannot draw tickets"

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use super::call::{ScriptHost, run_call};
 use super::frame::{Frame, bulk};
 use super::reservations::Master;
 use super::state::{Session, State};
 use crate::base::glob;
-use crate::resp::{CALL_FIRST, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
+use crate::resp::{CALL, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
 
 impl State {
     /// Executes one command atomically.
@@ -51,7 +52,7 @@ impl State {
                 let found = self.channels.keys().filter(|channel| glob::matches(pattern, channel));
                 Frame::List(found.map(|channel| bulk(channel.clone())).collect())
             }
-            (b"INCR", [key]) => self.increment(key),
+            (b"INCR", [key]) => Frame::Number(self.draw(key) as usize),
             (b"EVAL", [script, b"1", key, _]) if *script == DRAW_BY_CLOCK.as_bytes() => {
                 let counter = self.counters.entry(key.to_vec()).or_default();
                 *counter = (*counter + 1).max(unix_time().as_micros() as usize);
@@ -73,19 +74,9 @@ impl State {
                 });
                 counts
             }
-            (b"EVAL", [script, b"0", prefix, payload, from, count])
-                if *script == CALL_FIRST.as_bytes() =>
-            {
-                let read = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u64>().ok();
-                let (from, count) = (read(from).unwrap_or(0), read(count).unwrap_or(0));
-                let channel = |n: u64| [*prefix, format!("{n:016x}").as_bytes()].concat();
-                let name = &prefix[..prefix.len().saturating_sub(16)];
-                if self.followers(&[name, format!("{:032x}", 1).as_bytes()].concat()) == 0 {
-                    return Frame::Null;
-                }
-                let first = (from..from.saturating_add(count))
-                    .find(|n| self.publish(&channel(*n), payload) > 0);
-                first.map_or(Frame::Null, |n| Frame::Number(n as usize))
+            (b"EVAL", [script, b"1", words @ ..]) if *script == CALL.as_bytes() => {
+                let numbers = run_call(self, words).unwrap_or_default();
+                Frame::List(numbers.into_iter().map(|n| Frame::Number(n as usize)).collect())
             }
             (b"EXPIRE", [_, _]) => Frame::Number(1),
             (b"CLIENT", [b"SETNAME", name]) => {
@@ -162,12 +153,6 @@ impl State {
         Frame::List(channels.iter().flat_map(pair).collect())
     }
 
-    fn increment(&mut self, key: &[u8]) -> Frame {
-        let counter = self.counters.entry(key.to_vec()).or_default();
-        *counter += 1;
-        Frame::Number(*counter)
-    }
-
     /// Lists connections in the format of `CLIENT LIST`.
     fn list(&self, which: impl Fn(&Session) -> bool) -> String {
         let listed = self.sessions.iter().filter(|(_, session)| which(session));
@@ -188,6 +173,22 @@ impl State {
             }
             _ => Frame::Number(0),
         }
+    }
+}
+
+impl ScriptHost for State {
+    fn subscribers(&self, channel: &[u8]) -> u64 {
+        self.followers(channel) as u64
+    }
+
+    fn send(&mut self, channel: &[u8], payload: &[u8]) {
+        self.publish(channel, payload);
+    }
+
+    fn draw(&mut self, key: &[u8]) -> u64 {
+        let counter = self.counters.entry(key.to_vec()).or_default();
+        *counter += 1;
+        *counter as u64
     }
 }
 

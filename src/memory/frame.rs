@@ -16,7 +16,6 @@ pub(super) enum Frame {
     List(Vec<Frame>),
     Push(Vec<Frame>),
     Map(Vec<(&'static str, Frame)>),
-    Null,
 }
 
 /// The words of a command.
@@ -68,7 +67,6 @@ pub(super) fn write(out: &mut Vec<u8>, frame: &Frame) {
                 write(out, value);
             }
         }
-        Frame::Null => write_line(out, b'_', ""),
     }
 }
 
@@ -118,7 +116,6 @@ mod tests {
             (bulk("a"), Value::BulkString(b"a".to_vec())),
             (Frame::Number(7), Value::Int(7)),
             (Frame::Simple("PONG"), Value::SimpleString("PONG".to_owned())),
-            (Frame::List(vec![Frame::Null]), Value::Array(vec![Value::Nil])),
             (
                 Frame::Push(vec![bulk("message"), bulk("c")]),
                 Value::Push {

@@ -6,6 +6,7 @@
 //! The thread that sends a command also executes it, under the mutex of the server. The replies go through a socket
 //! pair, so that a client waits for them as for those of any other server. Start with [`Memory`], then read `commands`.
 
+pub(crate) mod call;
 mod commands;
 #[cfg(feature = "simulation")]
 mod connection;

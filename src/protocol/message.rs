@@ -134,21 +134,86 @@ pub enum Event {
     Turn,
 }
 
-/// A message on the channel of a ticket, from one waiter to another.
+/// The one step of the line: if a seat is free, the server sends [`Come`] to the first waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum LineMessage {
-    /// Calls the waiter to the lock channel, because its turn is near.
-    Come {
-        /// The highest id that the caller knows on the lock channel. The called waiter takes its
-        /// place after it.
-        after: HolderId,
-    },
-    /// Tells a waiter that the waiter with this ticket is behind it, and that no other waiter was
-    /// seen between the two.
-    Behind {
-        /// The ticket of the waiter behind.
-        ticket: Ticket,
-    },
+pub struct Call {
+    /// Nobody is called if so many seats are taken.
+    pub seats: u32,
+    /// The most waiters to call. None behind the caller's own place is called. With 0 the first
+    /// one is only found.
+    pub count: u32,
+    /// What the caller has just done.
+    pub cause: Cause,
+    /// The message.
+    pub come: Come,
+}
+
+/// What a caller has just done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    /// It has entered the line. Nobody is called if more than [`Cause::NEW_LINE`] waiters are there:
+    /// the first ones have called. Otherwise each waiter that enters before the others would be called.
+    Entered,
+    /// It has given up in the line. Nobody is called if the ticket just before its own is there.
+    GaveUp,
+    /// It has come from the line. If no seat is free, the first waiter is told `after`: the member that
+    /// frees one may not have heard of the caller by then.
+    Joined,
+    /// Anything else.
+    Other,
+}
+
+impl Cause {
+    /// So many waiters may enter an empty line before one of them has called.
+    pub const NEW_LINE: u64 = 4;
+}
+
+/// The message that calls a waiter from the line to the lock channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Come {
+    /// The highest id that the caller knows of waiters from the line. The called waiter takes its
+    /// place after it.
+    pub after: HolderId,
+    /// The waiters that this call leaves out. The calls of the called waiter leave them out, too.
+    pub passed: Option<Passed>,
+}
+
+impl Come {
+    /// What a waiter knows that comes without a call.
+    pub const UNCALLED: Self = Self { after: HolderId(0), passed: None };
+}
+
+/// Waiters at the head of the line that were called and have not come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Passed {
+    /// The lowest ticket in the line. If that is another one, no waiter is left out.
+    pub head: Ticket,
+    /// The first ticket that is not left out.
+    pub until: Ticket,
+}
+
+/// What a [`Call`] has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Front {
+    /// The waiters in the line.
+    pub length: u32,
+    /// The seats that are taken.
+    pub seated: u32,
+    /// The members of the lock channel.
+    pub members: u32,
+    /// The waiters that it has called.
+    pub called: Option<Called>,
+}
+
+/// The waiters that a [`Call`] has called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Called {
+    /// The lowest ticket in the line. It is below `first` if waiters were left out.
+    pub head: Ticket,
+    /// The lowest ticket that was called.
+    pub first: Ticket,
+    /// The highest ticket that was called.
+    pub last: Ticket,
 }
 
 /// The number of clients that received a ping.

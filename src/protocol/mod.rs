@@ -23,16 +23,13 @@ mod tokens;
 pub mod wire;
 
 pub use confirmation::Confirmation;
-pub(crate) use contender::SCANNED;
-pub use contender::{
-    Contender, Input, KnownBy, LineChannels, Output, Phase, Stop, Suspect, Timer, Timing,
-};
+pub use contender::{Contender, Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
 pub use deadline::{Deadline, Due, Stake};
 pub use id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 pub use lookout::Lookout;
 pub use message::{
-    Answer, Asker, Audience, Count, Event, ForeignStanding, LineMessage, Mode, Ping, Record,
-    Standing, State,
+    Answer, Asker, Audience, Call, Called, Cause, Come, Count, Event, ForeignStanding, Front, Mode,
+    Passed, Ping, Record, Standing, State,
 };
 pub use mutant::{Mutant, Mutation};
 pub use name::Name;

@@ -20,7 +20,7 @@ pub enum Mutant {
     /// Expects as many answers as `PUBSUB NUMSUB` counts, and not as many as clients received the
     /// ping.
     ExpectMembers,
-    /// Does not answer pings after sending the `UNSUBSCRIBE`, and waits for such answers of others.
+    /// Does not answer pings after sending the `UNSUBSCRIBE`.
     LeaveInSilence,
     /// Counts answers to an earlier ping, which come before the echo of the latest one.
     TakeOldPongs,
@@ -34,16 +34,18 @@ pub enum Mutant {
     ReadersBarge,
     /// Tells foreign members that this member waits, even if another member holds.
     PendingToForeign,
-    /// Goes into the line although no waiter is there that would call this one.
+    /// Goes into the line without a call, although a seat may be free.
     EnterLineUnseen,
-    /// Does not call the next waiter when the own wait ends.
+    /// Does not call the next waiter when it leaves.
     ForgetToCall,
-    /// Never checks whether the waiters ahead in the line are still there.
+    /// Never checks from the line whether a seat is still taken.
     NeverLook,
     /// Makes no liveness checks.
     NeverCheckLiveness,
-    /// Ignores the `behind` of a waiter that goes into the line.
-    IgnoreBehind,
+    /// Waits for ever for a called waiter.
+    NeverPassOver,
+    /// Stays on the lock channel although others wait in the line.
+    JumpLine,
     /// Reports a grant without looking for reservations at the join.
     NoLookAtJoin,
     /// Does not look for reservations behind a ping.

@@ -233,6 +233,20 @@ impl Names {
         self.token_channel(Self::ticket_token(ticket))
     }
 
+    /// Returns the channel of the seats: of the writers that wait on the lock channel, or hold after
+    /// they have waited. No waiter has the ticket 0.
+    pub fn seats(&self) -> Name<'_> {
+        self.token_channel(TICKET_TOKENS)
+    }
+
+    /// Returns the channels of a waiter in the line: the line, its ticket, and the blocks of 16, 256,
+    /// 4,096 and 65,536 tickets that it is in. By the blocks a call finds the lowest ticket in a few
+    /// steps, however many waiters have given up.
+    pub fn line_channels(&self, Ticket(number): Ticket) -> [Name<'_>; 6] {
+        let block = |level: u64| self.ticket_channel(Ticket(level << 56 | number >> (4 * level)));
+        [self.line(), block(0), block(1), block(2), block(3), block(4)]
+    }
+
     /// Returns the token of the channel of a ticket.
     pub fn ticket_token(ticket: Ticket) -> u128 {
         TICKET_TOKENS | u128::from(ticket.0)

@@ -1,6 +1,6 @@
 //! What one member knows of the others, in the order of the server's stream.
 
-use super::id::{MemberId, Ticket};
+use super::id::MemberId;
 use super::message::{ForeignStanding, Mode, Standing, State};
 
 /// Whether a member has to wait.
@@ -19,8 +19,6 @@ pub(super) enum Blocked {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Roster {
     entries: Vec<(MemberId, Standing)>,
-    /// The tickets of the members that have one.
-    tickets: Vec<(Ticket, MemberId)>,
     /// The members whose clocks are ahead of the own clock. The second id has the time at which the
     /// member arrived by the own clock.
     early: Vec<(MemberId, MemberId)>,
@@ -30,12 +28,11 @@ pub(super) struct Roster {
 
 impl Roster {
     pub(super) const fn new() -> Self {
-        Self { entries: Vec::new(), tickets: Vec::new(), early: Vec::new(), refused: Vec::new() }
+        Self { entries: Vec::new(), early: Vec::new(), refused: Vec::new() }
     }
 
     pub(super) fn clear(&mut self) {
         self.entries.clear();
-        self.tickets.clear();
         self.early.clear();
         self.refused.clear();
     }
@@ -57,16 +54,6 @@ impl Roster {
         self.refused = self.foreign_readers().filter(late).cloned().collect();
     }
 
-    /// Records the ticket of a member that waits.
-    pub(super) fn note_ticket(&mut self, id: &MemberId, ticket: Option<Ticket>) {
-        let Some(ticket) = ticket else { return };
-        let entry = (ticket, id.clone());
-        self.tickets.retain(|(other, known)| known != id || *other == ticket);
-        if let Err(at) = self.tickets.binary_search(&entry) {
-            self.tickets.insert(at, entry);
-        }
-    }
-
     /// Records when a member arrived by the own clock, if the clock of the member differs.
     pub(super) fn note_early(&mut self, id: MemberId, by_our_clock: MemberId) {
         if !self.early.iter().any(|(known, _)| *known == id) {
@@ -77,11 +64,6 @@ impl Roster {
     /// Returns the id that decides the member's place.
     fn stamp<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
         self.early.iter().find(|(known, _)| known == id).map_or(id, |(_, stamp)| stamp)
-    }
-
-    /// Returns the lowest ticket above `ticket`.
-    pub(super) fn next_ticket(&self, ticket: Ticket) -> Option<Ticket> {
-        self.tickets.iter().map(|(other, _)| *other).find(|other| *other > ticket)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -115,20 +97,12 @@ impl Roster {
 
     pub(super) fn remove(&mut self, id: &MemberId) {
         self.entries.retain(|(known, _)| known != id);
-        self.tickets.retain(|(_, known)| known != id);
         self.early.retain(|(known, _)| known != id);
     }
 
     /// Tells whether a queue member holds.
     pub(super) fn has_queue_holder(&self) -> bool {
         self.entries.iter().any(|(_, standing)| is_held(standing))
-    }
-
-    /// Tells whether `id` is a queue member that waits.
-    pub(super) fn waits(&self, id: &MemberId) -> bool {
-        let waits =
-            |at: usize| matches!(self.entries[at].1, Standing::Queue { state: State::Waiting, .. });
-        self.entries.binary_search_by(|(known, _)| known.cmp(id)).is_ok_and(waits)
     }
 
     /// Tells whether `id` holds, or waits with a lower id than `me`.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::contender::{KnownBy, Suspect};
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 use super::message::{
-    Answer, Asker, Audience, Event, ForeignStanding, LineMessage, Mode, Ping, Record, Standing,
+    Answer, Asker, Audience, Come, Event, ForeignStanding, Mode, Passed, Ping, Record, Standing,
     State,
 };
 use super::name::Name;
@@ -104,7 +104,7 @@ fn read_asker(fields: &Map<String, Value>) -> Asker {
     let wants = text(fields, "wants").and_then(read_mode);
     match (id, wants) {
         (Some(id), Some(wants)) => {
-            let (shared_id, ticket) = (read_link(fields), read_ticket(fields));
+            let (shared_id, ticket) = (read_link(fields), read_ticket(fields, "ticket"));
             Asker::Member { id, wants, shared_id, ticket }
         }
         _ => Asker::Foreign,
@@ -115,8 +115,8 @@ fn read_link(fields: &Map<String, Value>) -> Option<SharedConnectionId> {
     text(fields, "link").and_then(SharedConnectionId::parse)
 }
 
-fn read_ticket(fields: &Map<String, Value>) -> Option<Ticket> {
-    let number = fields.get("ticket").and_then(Value::as_u64)?;
+fn read_ticket(fields: &Map<String, Value>, key: &str) -> Option<Ticket> {
+    let number = fields.get(key).and_then(Value::as_u64)?;
     (1..Ticket::LIMIT).contains(&number).then_some(Ticket(number))
 }
 
@@ -237,7 +237,7 @@ fn read_current_pong(fields: &Map<String, Value>) -> Option<Pong> {
         Some(Mode::Shared) => ForeignStanding::Shared,
         None => ForeignStanding::Pending { elected },
     }));
-    let (shared_id, ticket) = (read_link(fields), read_ticket(fields));
+    let (shared_id, ticket) = (read_link(fields), read_ticket(fields, "ticket"));
     let record = Record { id, shared_id, ticket, standing };
     let in_line = text(fields, "place") == Some(IN_LINE);
     Some(Pong { record, holds, elected, in_line, holder_info: read_holder_info(fields) })
@@ -306,26 +306,32 @@ pub fn read_event(payload: &[u8]) -> Option<Event> {
     }
 }
 
-/// Writes a message of the line.
-pub fn write_line(message: LineMessage) -> Vec<u8> {
-    let fields = match message {
-        LineMessage::Come { after } => json!({"line": "come", "after": after.to_string()}),
-        LineMessage::Behind { ticket } => json!({"line": "behind", "ticket": ticket.0}),
-    };
+/// Writes the message that calls a waiter from the line.
+pub fn write_come(come: Come) -> Vec<u8> {
+    let mut fields = json!({"line": "come", "after": come.after.to_string()});
+    if let Some(Passed { head, until }) = come.passed {
+        (fields["head"], fields["until"]) = (head.0.into(), until.0.into());
+    }
     fields.to_string().into_bytes()
 }
 
-/// Reads a message on the channel of a ticket. Returns `None` for an unknown message.
-pub fn read_line(payload: &[u8]) -> Option<LineMessage> {
-    let fields = object(payload)?;
-    match text(&fields, "line")? {
-        "come" => {
-            let after = text(&fields, "after").and_then(HolderId::parse)?;
-            Some(LineMessage::Come { after })
-        }
-        "behind" => read_ticket(&fields).map(|ticket| LineMessage::Behind { ticket }),
-        _ => None,
-    }
+/// Reads a message on the channel of a ticket. Returns `None` if it is no call.
+pub fn read_come(payload: &[u8]) -> Option<Come> {
+    let fields = object(payload).filter(|fields| text(fields, "line") == Some("come"))?;
+    let after = text(&fields, "after").and_then(HolderId::parse)?;
+    let passed = read_ticket(&fields, "head").zip(read_ticket(&fields, "until"));
+    Some(Come { after, passed: passed.map(|(head, until)| Passed { head, until }) })
+}
+
+/// Writes the message that tells the first waiter in the line which member it will follow.
+pub fn write_wait(after: HolderId) -> Vec<u8> {
+    json!({"line": "wait", "after": after.to_string()}).to_string().into_bytes()
+}
+
+/// Reads that message. Returns `None` for any other.
+pub fn read_wait(payload: &[u8]) -> Option<HolderId> {
+    let fields = object(payload).filter(|fields| text(fields, "line") == Some("wait"))?;
+    text(&fields, "after").and_then(HolderId::parse)
 }
 
 fn object(payload: &[u8]) -> Option<Map<String, Value>> {

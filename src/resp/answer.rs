@@ -3,7 +3,7 @@
 use redis::Value;
 
 use crate::base::error::Error;
-use crate::protocol::{Count, HolderId, Ticket, Verdict};
+use crate::protocol::{Count, Front, HolderId, Ticket, Verdict};
 
 /// The reply that the server owes next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,20 +84,12 @@ pub(crate) enum Expect {
     MasterCheck,
     /// The next ticket of the line.
     Ticket,
-    /// The queue ahead: the numbers of subscribers of the lock channel, of readers, of waiters in the line, and of
-    /// subscribers of each ticket channel from this ticket on.
-    Ahead(u64),
     /// The number of waiters that leave the lock channel to foreign members.
     Turn,
-    /// Whether the waiter ahead received the message.
-    ToldAhead,
     /// The number of waiters in the line that received ping `number` of an observer.
     InLine(u32),
-    /// Whether the waiter with this ticket received the message.
-    Called(u64),
-    /// The line behind: the number of waiters in the line, and of subscribers of each ticket channel from this ticket
-    /// on.
-    Scanned(u64),
+    /// What a call to the line has found.
+    Called,
 }
 
 impl Expect {
@@ -166,25 +158,10 @@ pub(crate) enum Answer {
     },
     /// A ticket of the line. `None` if the server refuses to count.
     Ticket(Option<Ticket>),
-    /// The queue ahead.
-    Ahead {
-        /// Members of the lock channel that are not readers.
-        writers: u64,
-        /// The last ticket that a waiter holds.
-        nearest: Option<Ticket>,
-        /// How many of the tickets a waiter holds.
-        present: u32,
-        /// Waiters in the line.
-        line: u64,
-    },
     /// This number of waiters in the line received ping `number` of an observer.
     InLine(u32, u64),
-    /// This number of waiters ahead learned that another waiter is behind them.
-    ToldAhead(u64),
-    /// This number of waiters with this ticket received the message.
-    Called(Ticket, u64),
-    /// The first ticket that a waiter holds, and the number of waiters in the line.
-    Scanned(Option<Ticket>, u64),
+    /// What a call to the line has found. `None` if the server refuses calls.
+    Called(Option<Front>),
     /// The number of members of the lock channel.
     Counted(u64),
     /// The number of members of the lock channel, without readers other than this one.

@@ -4,11 +4,12 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
+use super::call::CALL;
 use super::hello::Product;
 use super::login::Login;
 use super::usual::Usual;
 use super::writer::{self, Word};
-use crate::protocol::{Mode, Name, Names, SCANNED, Ticket, wire};
+use crate::protocol::{Call, Cause, Mode, Name, Names, Ticket, wire};
 
 /// Turns values into words of a command.
 macro_rules! words {
@@ -43,18 +44,6 @@ pub(crate) const WRITERS_PING: &str = "\
     if n[2] == n[4] + n[6] then \
     redis.call('PUBLISH', ARGV[3], ARGV[4]) redis.call('PUBLISH', ARGV[5], ARGV[4]) \
     else redis.call('PUBLISH', ARGV[1], ARGV[4]) end return {n[1], n[2], n[3], n[4]}";
-
-/// Publishes to the first of these ticket channels that has a subscriber. Stops if the line is empty, which its own
-/// channel shows (number 1; the numbers of ticket channels begin with a 1 in the middle). Without that check, each
-/// waiter that leaves the end of a line would make the server search all tickets. The first search is short, because the
-/// next waiter is mostly near.
-pub(crate) const CALL_FIRST: &str = "\
-    local line = string.sub(ARGV[1], 1, -17) .. string.format('%032d', 1) \
-    local i, step = 0, 8 while i < ARGV[4] + 0 do local to = {line} \
-    for j = 0, step - 1 do to[j + 2] = ARGV[1] .. string.format('%016x', ARGV[3] + i + j) end \
-    local n = redis.call('PUBSUB', 'NUMSUB', unpack(to)) if n[2] == 0 then return end \
-    for j = 4, #n, 2 do if n[j] > 0 then return redis.call('PUBLISH', n[j - 1], ARGV[2]) end end \
-    i = i + step step = 64 end";
 
 /// Notes that the subscriber of a presence channel is silent, and tells it so, in one step. Returns 1 if there is such a
 /// note already, with less than `ARGV[4]` seconds to live. `EXPIRE GT` tells that without a further ACL rule; before
@@ -293,47 +282,46 @@ impl Commands {
         }
     }
 
-    /// Counts the members of the lock channel, the readers, the waiters in the line, and the subscribers of the
-    /// channels of these tickets.
-    pub(crate) fn look_ahead(&mut self, names: &Names, from: Ticket, until: Ticket) {
-        let tickets = (from.0..until.0).map(|number| names.ticket_channel(Ticket(number)));
-        let there = [names.channel().into(), names.mode_channel(Mode::Shared), names.line()];
-        let channels: Vec<_> = there.into_iter().chain(tickets).collect();
-        self.count_all(Expect::Ahead(from.0), &channels);
-    }
-
-    /// Counts the waiters in the line, and the subscribers of the ticket channels from this ticket on.
-    pub(crate) fn scan(&mut self, names: &Names, from: Ticket) {
-        let numbers = from.0..from.0.saturating_add(SCANNED);
-        let tickets = numbers.map(|number| names.ticket_channel(Ticket(number)));
-        let channels: Vec<_> = std::iter::once(names.line()).chain(tickets).collect();
-        self.count_all(Expect::Scanned(from.0), &channels);
-    }
-
-    /// Sends a message to a waiter in the line. The reply shows whether the waiter is there.
-    pub(crate) fn call(&mut self, ticket: Ticket, channel: Name<'_>, payload: &[u8]) {
-        self.publish(Expect::Called(ticket.0), channel, payload);
+    /// Calls the first waiter in the line if a seat is free, in one atomic step.
+    pub(crate) fn call(&mut self, names: &Names, own: Option<Ticket>, call: Call) {
+        let (script, come) = (self.script(CALL), wire::write_come(call.come));
+        let (head, until) = call.come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
+        let (seats, count) = (u64::from(call.seats), u64::from(call.count));
+        let own = own.map_or(0, |ticket| ticket.0);
+        let wait = if call.cause == Cause::Joined {
+            wire::write_wait(call.come.after)
+        } else {
+            Vec::new()
+        };
+        let longest = if call.cause == Cause::Entered { Cause::NEW_LINE } else { Ticket::LIMIT };
+        // No waiter has the last ticket.
+        let before =
+            Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
+        let eval = words![
+            "EVAL",
+            &*script,
+            "1",
+            names.ticket_key(),
+            names.line(),
+            names.seats(),
+            names.channel(),
+            &*come,
+            seats,
+            count,
+            own,
+            head,
+            until,
+            names.ticket_channel(before),
+            &*wait,
+            longest
+        ];
+        self.push(Expect::Called, eval);
     }
 
     /// Publishes ping `number` of an observer to the waiters in the line, and counts them.
     pub(crate) fn ask_line(&mut self, number: u32, line: Name<'_>, payload: &[u8]) {
         self.publish(Expect::Receivers(number), line, payload);
         self.count_all(Expect::InLine(number), &[line]);
-    }
-
-    /// Sends a message to the first waiter in the line with this ticket or a later one. The reply is ignored: if the
-    /// server refuses, that waiter finds out by itself.
-    pub(crate) fn call_first(&mut self, names: &Names, from: Ticket, payload: &[u8]) {
-        let script = self.script(CALL_FIRST);
-        let first = names.ticket_channel(Ticket(0)).to_string();
-        let prefix = first.strip_suffix(&format!("{:016x}", 0)).unwrap_or(&first);
-        let eval = words!["EVAL", &*script, "0", prefix, payload, from.0, SCANNED * 8];
-        self.push(Expect::BestEffort, eval);
-    }
-
-    /// Tells the waiter ahead that another waiter is behind it.
-    pub(crate) fn tell_ahead(&mut self, channel: Name<'_>, payload: &[u8]) {
-        self.publish(Expect::ToldAhead, channel, payload);
     }
 
     /// Publishes a ping whose receivers do not have to be counted. Without an answer, the waiter asks again.

@@ -10,6 +10,7 @@
 
 mod answer;
 mod backlog;
+mod call;
 mod cluster_node;
 mod commands;
 mod connection_error;
@@ -37,8 +38,9 @@ pub(crate) mod writer;
 
 pub(crate) use answer::{Answer, Members, Said};
 pub(crate) use backlog::Deferrable;
+pub(crate) use call::CALL;
 pub(crate) use cluster_node::ClusterNode;
-pub(crate) use commands::{CALL_FIRST, Commands, EXACT_PING, WRITERS_PING};
+pub(crate) use commands::{Commands, EXACT_PING, WRITERS_PING};
 pub(crate) use connection_error::ConnectionError;
 pub(crate) use dial::dial;
 pub(crate) use dialogue::Dialogue;

@@ -77,21 +77,15 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
     match expect {
         Expect::Login => Some(DATABASE),
         Expect::Done => Some(NAME),
-        Expect::Publish
-        | Expect::Pong
-        | Expect::Receivers(_)
-        | Expect::ToldAhead
-        | Expect::Called(_) => Some(PUBLISH),
+        Expect::Publish | Expect::Pong | Expect::Receivers(_) => Some(PUBLISH),
         Expect::Subscribed(_) => Some(SUBSCRIBE),
         Expect::Dropped(_) | Expect::Left(_) | Expect::AfterLeave { .. } => Some(UNSUBSCRIBE),
         Expect::Members(_)
         | Expect::Writers(_)
         | Expect::Followed
         | Expect::Turn
-        | Expect::InLine(_)
-        | Expect::Ahead(_)
-        | Expect::Scanned(_) => Some(COUNT),
-        Expect::ExactMembers(_) | Expect::ExactWriters(_) => Some(SCRIPT),
+        | Expect::InLine(_) => Some(COUNT),
+        Expect::ExactMembers(_) | Expect::ExactWriters(_) | Expect::Called => Some(SCRIPT),
         Expect::Token | Expect::Ticket => Some(TOKEN),
         Expect::MasterCheck => Some(GUARD),
         Expect::Clients => Some(LIST),

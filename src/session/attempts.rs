@@ -39,7 +39,7 @@ impl<T: Transport> Session<T> {
         self.read(now, &clock);
         let stream = self.stream.as_ref().map_err(Clone::clone)?;
         let is_slow = |since| now.saturating_duration_since(since) > SLOW_LEAVE;
-        let is_late = stream.is_logged_in() && stream.owed_since().is_some_and(is_slow);
+        let is_late = stream.owed_since().is_some_and(is_slow);
         // A shared connection cannot be replaced by a better one.
         if !self.is_shared() && (is_late || stream.confirmation.is_reapable()) {
             return Err(self.unresponsive());
@@ -70,9 +70,9 @@ impl<T: Transport> Session<T> {
         joined.or_else(|| self.stream.as_ref().ok().map(RespStream::stepped))
     }
 
-    /// Since when an attempt on the lock channel waits for the first answers of the other members.
-    pub(crate) fn unanswered_since(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
-        self.channels.get(names)?.unanswered_since(attempt)
+    /// Whether the lock is so busy that a ping is likely to cross its release.
+    pub(crate) fn is_busy(&self, names: &Names) -> bool {
+        self.channels.get(names).and_then(|it| it.follower()).is_some_and(Membership::has_ticket)
     }
 
     /// Sends a health check for a held lock.
@@ -131,15 +131,18 @@ impl<T: Transport> Session<T> {
         clock: impl Fn() -> Instant,
     ) -> Stopped {
         let left = self.change(names, now, |channel, stream, ended| {
-            (channel.stop(attempt, stop, now, stream, ended), stream.is_logged_in())
+            // If the join is on its way, a probe may count it. So the connection has to stay and to answer.
+            let may_be_counted =
+                stream.is_logged_in() || stream.is_connected() && stream.has_sent_all();
+            (channel.stop(attempt, stop, now, stream, ended), may_be_counted)
         });
-        let Some((stopped, is_logged_in)) = left else {
+        let Some((stopped, may_be_counted)) = left else {
             return Stopped::Ended;
         };
         self.report_grants(now, clock);
         self.write(now);
         let is_unused = !self.is_shared() || self.channels.is_empty();
-        if !is_logged_in && is_unused && stopped != Stopped::Ended {
+        if !may_be_counted && is_unused && stopped != Stopped::Ended {
             let error = Error::new(Status::Disconnected, "given up before the login was answered");
             self.abort(LossReason::Disconnected, &error);
         }

@@ -106,11 +106,6 @@ impl ChannelState {
         own.or(self.memberships.back())?.joined()
     }
 
-    /// See [`Membership::unanswered_since`].
-    pub(super) fn unanswered_since(&self, attempt: AttemptId) -> Option<Instant> {
-        self.memberships[self.position(attempt)?].unanswered_since()
-    }
-
     /// When the next timer is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let last = self.memberships.back()?;
@@ -223,6 +218,7 @@ impl ChannelState {
         }
         if let Some(next) = self.waiting.pop_front() {
             next.request.notify(RequestEvent::Freed);
+            next.request.notify(RequestEvent::Unqueued);
             self.add(next, now, stream);
         }
     }
@@ -251,15 +247,13 @@ impl ChannelState {
             return Stopped::Ended;
         };
         let stopped = match self.memberships[at].phase() {
-            Phase::Joining | Phase::BeforeLine | Phase::EnteringDirectly
-                if self.memberships[at].joins_first() =>
-            {
+            Phase::Joining | Phase::DrawingTicket if self.memberships[at].joins_first() => {
                 Stopped::Joining
             }
-            Phase::Joining | Phase::BeforeLine => Stopped::Waiting,
-            Phase::Waiting | Phase::BackingOff | Phase::BackedOff => Stopped::Waiting,
-            Phase::DrawingTicket | Phase::LookingAhead | Phase::EnteringLine => Stopped::Waiting,
-            Phase::EnteringDirectly | Phase::InLine | Phase::OutOfTime => Stopped::Waiting,
+            Phase::Joining | Phase::Waiting | Phase::BackingOff | Phase::BackedOff => {
+                Stopped::Waiting
+            }
+            Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
             Phase::Held if !self.memberships[at].request.is_held() => Stopped::Waiting,
             Phase::Held if stop != Stop::Release => return Stopped::Held,
             Phase::Held if asks => Stopped::Unproven,

@@ -28,6 +28,8 @@ pub enum RequestEvent {
     },
     /// This number of waiters comes first.
     Queued(usize),
+    /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
+    Unqueued,
     /// Whether the acquire has found a line of waiters off the lock channel.
     MetLine(bool),
     /// Other members do not answer. The request waits for them.

@@ -6,9 +6,9 @@
 //! the same [`std::hash::Hash`] count as one (see `Contender`).
 
 use portalock::protocol::{
-    Audience, Contender, Count, Event, ForeignStanding, HolderId, Input, LineChannels, LineMessage,
-    MemberId, Mode, Output, Phase, Ping, Record, ReplyTo, Standing, State, Stop, Suspect, Ticket,
-    Time, Timer, Timing,
+    Audience, Call, Called, Cause, Come, Contender, Count, Event, ForeignStanding, Front, HolderId,
+    Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo, Standing, State, Stop,
+    Suspect, Ticket, Time, Timer, Timing,
 };
 
 use crate::case::Case;
@@ -73,28 +73,31 @@ impl Stimulus {
 /// An output of a contender. The ping numbers are relative to the latest ping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    Join { from_line: bool },
-    Draw,
-    FollowTicket,
-    EnterLineDirectly,
-    TellAhead(u8),
-    LookAhead,
-    EnterLine { ahead: u8, known: bool },
-    AskAlive,
-    LeaveLine { confirm: bool },
-    DropTicket,
-    Call(u8),
-    CallFirst(u8),
-    Scan(u8),
-    Ask { first: bool, keeps: bool, kind: Kind, shows_ticket: bool },
+    Join {
+        seated: bool,
+    },
+    /// A command of the line.
+    Line(Message),
+    Ask {
+        first: bool,
+        keeps: bool,
+        kind: Kind,
+    },
     Count,
     CountWriters,
     LookForTurn,
     ListMembers,
     Kill(u8),
-    Answer { to: u8, stale: bool, state: u8, shows_ticket: bool },
+    Answer {
+        to: u8,
+        stale: bool,
+        state: u8,
+    },
     Granted,
-    Leave,
+    Leave {
+        known: bool,
+        keeps_seat: bool,
+    },
     Gone,
     Broken(&'static str),
 }
@@ -161,8 +164,9 @@ impl<'a> Book<'a> {
         if let Some(shared_id) = self.case.shared_id(who) {
             begun.move_to_shared_connection(shared_id);
         }
-        if self.case.timeouts > 0 {
-            begun = begun.until(Some(Time::MAX));
+        if self.case.timeouts > 0 || self.case.hasty {
+            begun =
+                begun.until(Some(if self.case.hasty { Time::from_millis(1) } else { Time::MAX }));
         }
         if self.case.expects_line {
             begun = match self.case.timeouts {
@@ -199,7 +203,7 @@ impl<'a> Book<'a> {
         let resolves = is_open && (after.is_resolved() || after.phase() == Phase::Held);
         let from = self.effects.len() as u32;
         while let Some(output) = after.next_output() {
-            let effect = self.effect_of(output, who, after.shown_ticket().is_some());
+            let effect = self.effect_of(output, who, after.phase());
             self.effects.extend(effect);
         }
         let effects = (from, self.effects.len() as u32);
@@ -231,7 +235,7 @@ impl<'a> Book<'a> {
             after.handle(Time::ZERO, self.input(contender, me, stimulus));
             let mut effects = Vec::new();
             while let Some(output) = after.next_output() {
-                effects.extend(self.effect_of(output, me, after.shown_ticket().is_some()));
+                effects.extend(self.effect_of(output, me, after.phase()));
             }
             (effects, TIMERS.map(|timer| after.due(timer).is_some()), of_value(&after))
         };
@@ -275,18 +279,21 @@ impl<'a> Book<'a> {
                 Input::Joined { members: n, writers, line: m }
             }
             Kind::Drawn => Input::Drawn(Some(Ticket(n))),
-            Kind::Ahead => {
-                Input::Ahead { writers: m, nearest: some_ticket(n), present: 1, line: 1 }
-            }
-            Kind::ToldAhead => Input::ToldAhead { receivers: n },
-            // With this id the contender keeps its own, as if all clocks agreed.
+            // The contender keeps its id, as if all clocks agreed.
             Kind::Come => {
-                let after = HolderId(self.case.plan(me).id.0 - (1 << 64));
-                Input::Line(LineMessage::Come { after })
+                let passed = (m > 0).then_some(Passed { head: Ticket(m), until: Ticket(t.into()) });
+                Input::Come(Come { passed, ..Come::UNCALLED })
             }
-            Kind::Behind => Input::Line(LineMessage::Behind { ticket: Ticket(n) }),
-            Kind::Called => Input::Called { ticket: Ticket(n), receivers: m },
-            Kind::Scanned => Input::Scanned { first: some_ticket(n), line: m },
+            Kind::Called => {
+                let [head, first, last] = [who.into(), m, t.into()].map(Ticket);
+                let called = (m > 0).then_some(Called { head, first, last });
+                Input::Called(Some(Front {
+                    length: 2,
+                    seated: message.n.into(),
+                    members: 1,
+                    called,
+                }))
+            }
             Kind::Ping if who == me => self.ping(me, contender.reply_to(number), message),
             Kind::Ping => self.ping(who, token(self.id_of(who), stale), message),
             Kind::Pong => Input::Pong { number, record: self.record(who, message) },
@@ -330,7 +337,7 @@ impl<'a> Book<'a> {
             id: plan.id,
             wants: plan.wants,
             shared_id: self.case.shared_id(who),
-            ticket: some_ticket(u64::from(message.m)),
+            ticket: None,
         };
         let audience = if message.n == 1 { Audience::Writers } else { Audience::All };
         Input::Ping(Ping { reply_to: ReplyTo::Token(token), asker, audience })
@@ -355,9 +362,7 @@ impl<'a> Book<'a> {
         let plan = self.case.plan(who);
         let id = portalock::protocol::MemberId::Hex(plan.id);
         let standing = Standing::Queue { wants: plan.wants, state };
-        let waits = state == State::Waiting;
-        let ticket = some_ticket(u64::from(message.m)).filter(|_| waits);
-        Record { id, shared_id: self.case.shared_id(who), ticket, standing }
+        Record { id, shared_id: self.case.shared_id(who), ticket: None, standing }
     }
 
     /// Returns the record for a message that is not an answer. Such a message counts as the answer
@@ -367,24 +372,32 @@ impl<'a> Book<'a> {
         Record { id: MemberId::Legacy(0), shared_id: None, ticket: None, standing }
     }
 
-    fn effect_of(&self, output: Output, who: u8, shows_ticket: bool) -> Option<Effect> {
+    /// `phase` is that of the contender after the input.
+    fn effect_of(&self, output: Output, who: u8, phase: Phase) -> Option<Effect> {
+        let has_seats = self.case.may_have_line() && self.case.plan(who).wants == Mode::Exclusive;
+        let line = |kind, n: bool| Effect::Line(Message::new(kind, who).count(n.into()));
         Some(match output {
-            Output::Join { leaves, .. } => {
-                Effect::Join { from_line: leaves == LineChannels::TicketAndLine }
+            // Seats and calls change nothing if the line is always empty.
+            Output::TakeSeat | Output::Call(_) | Output::DropSeat { confirm: false }
+                if !has_seats =>
+            {
+                return None;
             }
-            Output::DrawTicket => Effect::Draw,
-            Output::FollowTicket { .. } => Effect::FollowTicket,
-            Output::EnterLineDirectly { .. } => Effect::EnterLineDirectly,
-            Output::TellAhead(ahead) => Effect::TellAhead(ahead.0 as u8),
-            Output::LookAhead { .. } => Effect::LookAhead,
-            Output::EnterLine { ahead, known } => Effect::EnterLine { ahead: ahead.0 as u8, known },
-            Output::AskAlive => Effect::AskAlive,
-            Output::LeaveLine { confirm } => Effect::LeaveLine { confirm },
-            Output::DropTicket => Effect::DropTicket,
-            Output::Call { ticket, .. } => Effect::Call(ticket.0.min(15) as u8),
-            Output::CallFirst { from, .. } => Effect::CallFirst(from.0.min(15) as u8),
-            // The model has no higher tickets.
-            Output::Scan(from) => Effect::Scan(from.0.min(15) as u8),
+            Output::Join { seated, .. } => Effect::Join { seated: seated && has_seats },
+            Output::TakeSeat => line(Kind::TakeSeat, false),
+            Output::DropSeat { confirm } => line(Kind::DropSeat, confirm),
+            Output::DrawTicket => line(Kind::Draw, false),
+            Output::EnterLine => line(Kind::EnterLine, false),
+            Output::LeaveLine { confirm } => line(Kind::LeaveLine, confirm),
+            Output::AskAlive => line(Kind::AskAlive, false),
+            Output::Call(Call { seats, count, cause, come }) => {
+                let (head, until) = come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
+                let call = Message::new(Kind::Call, (cause == Cause::GaveUp).into())
+                    .count(seats as u8)
+                    .stale(count > 1);
+                Effect::Line(call.beside(head as u8).third(until as u8))
+            }
+            Output::LeaveForLine { known } => Effect::Leave { known, keeps_seat: false },
             Output::Ask { exact, subscribe, drop, audience, .. } => {
                 let kind = match audience {
                     Audience::Writers => Kind::PublishWriters,
@@ -392,7 +405,7 @@ impl<'a> Book<'a> {
                     Audience::All => Kind::Publish,
                 };
                 let keeps = subscribe && drop.is_empty();
-                Effect::Ask { first: !subscribe, keeps, kind, shows_ticket }
+                Effect::Ask { first: !subscribe, keeps, kind }
             }
             Output::Count(Audience::All) => Effect::Count,
             Output::Count(Audience::Writers) => Effect::CountWriters,
@@ -408,16 +421,19 @@ impl<'a> Book<'a> {
                     true => code_of(answer.holds, answer.elected),
                     false => state_code(answer.state),
                 };
-                Effect::Answer { to, stale, state, shows_ticket }
+                Effect::Answer { to, stale, state }
             }
             Output::Granted => Effect::Granted,
             Output::Queued { .. }
+            | Output::Unqueued
             | Output::BackOff { .. }
             | Output::MetLine(_)
             | Output::OfferTurn => {
                 return None;
             }
-            Output::Leave => Effect::Leave,
+            Output::Leave => {
+                Effect::Leave { known: true, keeps_seat: has_seats && phase == Phase::BackingOff }
+            }
             Output::Gone => Effect::Gone,
             Output::Broken(why) => Effect::Broken(why),
             // Any member may be reaped at any time here. The simulator checks which ones are.
@@ -445,11 +461,6 @@ fn gone() -> Contender {
     while contender.next_output().is_some() {}
     assert_eq!(contender.phase(), Phase::Gone);
     contender
-}
-
-/// Returns the ticket in a message, or `None` for 0.
-fn some_ticket(number: u64) -> Option<Ticket> {
-    (number > 0).then_some(Ticket(number))
 }
 
 /// Returns the token of a ping. Other members use it only as an address.

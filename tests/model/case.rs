@@ -60,6 +60,8 @@ pub struct Case {
     pub channel_waiters: u32,
     /// Whether every acquire expects a line, as after an acquire that has found one.
     pub expects_line: bool,
+    /// Whether each acquire has too little time to pass over silent waiters one by one.
+    pub hasty: bool,
     /// Whether each acquire looks first whether it is the turn of foreign members.
     pub expects_turn: bool,
     /// The foreign member, if there is one.
@@ -110,6 +112,7 @@ impl Case {
             two_streams: false,
             channel_waiters: 5,
             expects_line: false,
+            hasty: false,
             expects_turn: false,
             foreign_member: None,
             audited: false,
@@ -207,6 +210,16 @@ impl Case {
 
     pub fn expecting_line(self) -> Self {
         Self { expects_line: true, ..self.named("expecting a line") }
+    }
+
+    pub fn hasty(self) -> Self {
+        Self { hasty: true, ..self.named("short timeouts") }
+    }
+
+    /// Tells whether an acquire can go into the line.
+    pub fn may_have_line(&self) -> bool {
+        let members = self.plans.len() + usize::from(self.foreign_member.is_some());
+        self.expects_line || members > self.channel_waiters as usize + 1
     }
 
     pub fn expecting_turn(self) -> Self {

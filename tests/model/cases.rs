@@ -97,7 +97,7 @@ fn four_members_are_safe_and_served() {
 #[test]
 fn without_failures_no_timer_is_needed() {
     for members in THREE {
-        holds(Case::new(&members).timeouts(2).timerless(), 400_000);
+        holds(Case::new(&members).timeouts(2).timerless(), 200_000);
     }
     holds(Case::new(&["WW", "WR"]).timeouts(1).timerless(), 5_000);
     holds(Case::new(&["WW", "W"]).overlap().timeouts(1).timerless(), 30_000);
@@ -220,7 +220,9 @@ fn waiters_in_the_line_reap_silent_members() {
             5_000,
         );
     }
-    holds(Case::new(&["W", "W", "W"]).on_channel(0).crashes(2).reaped().one_pipeline(), 5_000);
+    let case = || Case::new(&["W", "W", "W"]).on_channel(0).crashes(2).reaped().one_pipeline();
+    holds(case(), 5_000);
+    holds(case().hasty(), 5_000);
 }
 
 /// Members that come a second time find a line that already has tickets.
@@ -247,7 +249,6 @@ fn without_failures_the_line_needs_no_timer() {
 #[test]
 fn two_members_in_the_line_are_safe_and_served() {
     holds(Case::new(&["W", "W", "W", "W"]).on_channel(1).one_pipeline(), 20_000);
-    // Here the first waiter on the lock channel calls, as in the library.
     holds(Case::new(&["W", "W", "W", "W"]).on_channel(2).one_pipeline(), 20_000);
 }
 
@@ -255,12 +256,12 @@ fn two_members_in_the_line_are_safe_and_served() {
 #[test]
 fn members_that_expect_a_line_are_safe_and_served() {
     let case = |members: &[&str]| Case::new(members).expecting_line().one_pipeline();
-    holds(case(&["W", "W", "W"]).timerless(), 800_000);
+    holds(case(&["W", "W", "W"]).timerless(), 100_000);
     holds(case(&["W", "W", "R"]).timeouts(1), 1_000_000);
-    holds(case(&["WW", "WW"]).timeouts(1), 800_000);
+    holds(case(&["WW", "WW"]).timeouts(1), 50_000);
     holds(case(&["WW", "W"]).crashes(1).timeouts(1), 10_000);
     holds(case(&["W", "W"]).crashes(1).timeouts(1).premature(1), 10_000);
-    holds(case(&["W", "W"]).two_streams().crashes(1).timeouts(1), 300_000);
+    holds(case(&["W", "W"]).two_streams().crashes(1).timeouts(1), 100_000);
 }
 
 /// With RESP2 replies and calls may pass each other.

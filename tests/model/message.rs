@@ -12,7 +12,8 @@ use crate::world::Set;
 /// First the commands, then the deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Subscribes to the lock channel, the events channel and the first response channel.
+    /// Subscribes to the lock channel, the events channel and the first response channel. If `n` is 1,
+    /// also to the seats.
     Subscribe,
     /// The `NUMSUB` at the end of the join pipeline.
     CountJoin,
@@ -45,33 +46,24 @@ pub enum Kind {
     Kill,
     /// Draws a ticket.
     Draw,
-    /// Subscribes to the channel of the own ticket.
-    FollowTicket,
-    /// The `NUMSUB` of the lock channel and of the tickets before the own one.
-    LookAhead,
-    /// Subscribes to the line.
-    FollowLine,
-    /// Sends `behind` to the waiter with ticket `n`.
-    TellAhead,
-    /// Unsubscribes from the line.
-    DropLine,
-    /// Unsubscribes from the channel of the own ticket.
-    DropTicket,
-    /// Unsubscribes from both. `n` is 1 if the member waits for the confirmation.
+    /// Subscribes to the line, and to the channels of the own ticket.
+    EnterLine,
+    /// Unsubscribes from them. `n` is 1 if the member waits for the confirmation.
     LeaveLine,
-    /// Calls the waiter with ticket `n`.
+    /// Subscribes to the seats.
+    TakeSeat,
+    /// Unsubscribes from the seats. `n` is as for the line.
+    DropSeat,
+    /// Calls the first waiter if fewer than `n` seats are taken, or several waiters if `stale` is set.
+    /// If the lowest ticket is `m`, those below `t` are left out. `who` is 1 for `Cause::GaveUp`.
     Call,
-    /// The `NUMSUB` of the line and of the tickets from `n` on.
-    Scan,
-    /// Calls the first waiter with ticket `n` or a later one, in one step.
-    CallFirst,
     /// Asks the members on the lock channel for a sign of life.
     AskAlive,
 
     /// The member is subscribed. The lock channel has `n` members, of which `t` are not readers.
     /// The line has `m` waiters.
     Joined,
-    /// A ping of `who`, whose ticket is `m`. `n` is 1 if readers must not answer.
+    /// A ping of `who`. `n` is 1 if readers must not answer.
     Ping,
     /// An answer from `who`, which is in state `n`.
     Pong,
@@ -97,24 +89,15 @@ pub enum Kind {
     Unsubscribed,
     /// Ticket `n` is drawn.
     Drawn,
-    /// `n` is the nearest ticket before the own one that has a waiter, or 0. The lock channel has
-    /// `m` members.
-    Ahead,
-    /// The `behind` message had `n` receivers.
-    ToldAhead,
-    /// The member is called.
+    /// The member is called. `m` and `t` are those of the call.
     Come,
-    /// The waiter with ticket `n` is behind this member.
-    Behind,
-    /// The call to ticket `n` had `m` receivers.
+    /// `n` seats are taken. The tickets `m` to `t` were called, and `who` is the lowest one.
     Called,
-    /// `n` is the first ticket that has a waiter, or 0. The line has `m` waiters.
-    Scanned,
     /// A member on the lock channel is alive.
     Alive,
 }
 
-const KINDS: [Kind; 48] = [
+const KINDS: [Kind; 39] = [
     Kind::Subscribe,
     Kind::CountJoin,
     Kind::SubscribeReply,
@@ -131,16 +114,11 @@ const KINDS: [Kind; 48] = [
     Kind::ListMembers,
     Kind::Kill,
     Kind::Draw,
-    Kind::FollowTicket,
-    Kind::LookAhead,
-    Kind::FollowLine,
-    Kind::TellAhead,
-    Kind::DropLine,
-    Kind::DropTicket,
+    Kind::EnterLine,
     Kind::LeaveLine,
+    Kind::TakeSeat,
+    Kind::DropSeat,
     Kind::Call,
-    Kind::Scan,
-    Kind::CallFirst,
     Kind::AskAlive,
     Kind::Joined,
     Kind::Ping,
@@ -156,12 +134,8 @@ const KINDS: [Kind; 48] = [
     Kind::Left,
     Kind::Unsubscribed,
     Kind::Drawn,
-    Kind::Ahead,
-    Kind::ToldAhead,
     Kind::Come,
-    Kind::Behind,
     Kind::Called,
-    Kind::Scanned,
     Kind::Alive,
 ];
 
@@ -185,10 +159,7 @@ impl Kind {
                 | Self::TurnSeen
                 | Self::Rolled
                 | Self::Drawn
-                | Self::Ahead
-                | Self::ToldAhead
                 | Self::Called
-                | Self::Scanned
         )
     }
 
@@ -205,10 +176,7 @@ impl Kind {
                 | Self::LookForTurn
                 | Self::ListMembers
                 | Self::Draw
-                | Self::LookAhead
-                | Self::TellAhead
                 | Self::Call
-                | Self::Scan
         )
     }
 }

@@ -117,7 +117,7 @@ fn readers_barge_is_found() {
     breaks(Property::Exclusion, Mutant::ReadersBarge, Case::new(&["W", "R"]));
 }
 
-/// Without a waiter ahead no member calls.
+/// The last seat has become free before the waiter was in the line.
 #[test]
 fn go_off_unseen_is_found() {
     let case = Case::new(&["W", "W", "W"]).on_channel(1).one_pipeline().timerless();
@@ -130,13 +130,6 @@ fn forget_to_call_is_found() {
     breaks_reduced(Property::Progress, Mutant::ForgetToCall, case);
 }
 
-/// The waiters ahead may have crashed. Then no member calls.
-#[test]
-fn never_look_is_found() {
-    let case = Case::new(&["W", "W", "W"]).on_channel(0).crashes(1).one_pipeline();
-    breaks_reduced(Property::Progress, Mutant::NeverLook, case);
-}
-
 /// All members ahead have stopped, and their connections still stand.
 #[test]
 fn never_visit_is_found() {
@@ -144,9 +137,9 @@ fn never_visit_is_found() {
     breaks_reduced(Property::Progress, Mutant::NeverCheckLiveness, case);
 }
 
-/// The call had no receiver, so the waiter that comes after it is not called.
+/// The first waiter in the line has stopped, and its connection still stands.
 #[test]
-fn ignore_behind_is_found() {
-    let case = Case::new(&["W", "W", "W"]).on_channel(0).one_pipeline().timerless();
-    breaks_reduced(Property::Progress, Mutant::IgnoreBehind, case);
+fn never_pass_over_is_found() {
+    let case = Case::new(&["W", "W", "W"]).on_channel(0).crashes(1).reaped().one_pipeline();
+    breaks_reduced(Property::Progress, Mutant::NeverPassOver, case);
 }

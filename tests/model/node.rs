@@ -5,7 +5,7 @@ use crate::foreign::At;
 use crate::message::{Kind, Message};
 use crate::steps::Rules;
 use crate::world::{Set, World, just};
-use portalock::protocol::Mode;
+use portalock::protocol::{Mode, Phase};
 
 impl Rules<'_> {
     /// Runs one command. Returns `true` if the next command belongs to the same pipeline.
@@ -17,6 +17,7 @@ impl Rules<'_> {
         match command.kind {
             Kind::Subscribe => {
                 world.at_mut(who).subscribed = true;
+                world.at_mut(who).seated = command.n == 1;
                 world.at_mut(who).keeps_reply = false;
             }
             Kind::SubscribeReply => {
@@ -48,45 +49,15 @@ impl Rules<'_> {
                 world.at_mut(who).ticket = world.tickets;
                 self.deliver(world, who, Message::new(Kind::Drawn, who).count(world.tickets));
             }
-            Kind::FollowTicket => world.at_mut(who).follows_ticket = true,
-            Kind::LookAhead => {
-                let own = world.at(who).ticket;
-                let nearest = self.tickets(world).filter(|ticket| *ticket < own).max();
-                let ahead = Message::new(Kind::Ahead, who).count(nearest.unwrap_or(0));
-                self.deliver(world, who, ahead.beside(self.writers(world)));
-            }
-            Kind::FollowLine => world.at_mut(who).in_line = true,
-            Kind::DropLine => world.at_mut(who).in_line = false,
-            Kind::DropTicket => world.at_mut(who).follows_ticket = false,
-            Kind::LeaveLine => {
+            Kind::EnterLine => world.at_mut(who).in_line = true,
+            Kind::TakeSeat => world.at_mut(who).seated = true,
+            Kind::LeaveLine | Kind::DropSeat => {
                 self.leave_line(world, who);
                 if command.n == 1 {
                     self.deliver(world, who, Message::new(Kind::Unsubscribed, who));
                 }
             }
-            Kind::TellAhead => {
-                let behind = Message::new(Kind::Behind, who).count(world.at(who).ticket);
-                let told = self.say_to_ticket(world, command.n, behind);
-                self.deliver(world, who, Message::new(Kind::ToldAhead, who).count(told));
-            }
-            Kind::Call => {
-                let come = Message::new(Kind::Come, who);
-                let called = self.say_to_ticket(world, command.n, come);
-                let reply = Message::new(Kind::Called, who).count(command.n).beside(called);
-                self.deliver(world, who, reply);
-            }
-            Kind::CallFirst => {
-                let first = self.tickets(world).filter(|ticket| *ticket >= command.n).min();
-                if let Some(first) = first {
-                    self.say_to_ticket(world, first, Message::new(Kind::Come, who));
-                }
-            }
-            Kind::Scan => {
-                let first = self.tickets(world).filter(|ticket| *ticket >= command.n).min();
-                let scanned = Message::new(Kind::Scanned, who).count(first.unwrap_or(0));
-                let line = self.in_line(world);
-                self.deliver(world, who, scanned.beside(line));
-            }
+            Kind::Call => self.call(world, who, command),
             // The question and the answers are one step here. A live member always answers.
             Kind::AskAlive => {
                 let lives = |other: u8| world.at(other).subscribed && world.at(other).actor != DEAD;
@@ -100,11 +71,11 @@ impl Rules<'_> {
                 self.deliver(world, who, asked);
             }
             Kind::Publish => {
-                self.publish_ping(world, who, stale, command.t);
+                self.publish_ping(world, who, stale);
                 self.keep_receivers(world, who, members + self.case.patterns);
             }
             Kind::PublishExact => {
-                self.publish_exact(world, who, reply(Kind::AskedExact), command.t);
+                self.publish_exact(world, who, reply(Kind::AskedExact));
             }
             Kind::ListMembers => {
                 let set = world.subscribers(self.case);
@@ -114,6 +85,7 @@ impl Rules<'_> {
             Kind::Answer => self.deliver_answer(world, who, command),
             Kind::Unsubscribe => {
                 self.unsubscribe(world, who);
+                self.leave_line(world, who);
                 self.deliver(world, who, Message::new(Kind::Unsubscribed, who));
             }
             Kind::PublishLeft => self.publish(world, Message::new(Kind::Left, who)),
@@ -124,34 +96,49 @@ impl Rules<'_> {
             Kind::SubscribeReply,
             Kind::Publish,
             Kind::Unsubscribe,
-            Kind::FollowTicket,
-            Kind::FollowLine,
-            Kind::DropLine,
-            Kind::DropTicket,
+            Kind::EnterLine,
+            Kind::LeaveLine,
+            Kind::TakeSeat,
+            Kind::DropSeat,
         ];
         goes_on.contains(&command.kind) && !world.at(who).commands.is_empty()
     }
 
-    /// Returns the tickets whose channels have a subscriber.
-    fn tickets<'w>(&self, world: &'w World) -> impl Iterator<Item = u8> + use<'w> {
-        world.acquires.iter().filter(|acquire| acquire.follows_ticket).map(|acquire| acquire.ticket)
+    /// Calls waiters from the line, in one step.
+    fn call(&self, world: &mut World, who: u8, call: Message) {
+        let seated = world.acquires.iter().filter(|acquire| acquire.seated).count() as u8;
+        let mut line: Vec<_> = self.case.acquires().filter(|who| world.at(*who).in_line).collect();
+        line.sort_by_key(|who| world.at(*who).ticket);
+        let head = line.first().map_or(0, |who| world.at(*who).ticket);
+        let follows = line.iter().any(|other| world.at(*other).ticket + 1 == world.at(who).ticket);
+        let calls = seated < call.n && !(follows && call.who == 1);
+        line.retain(|who| calls && (head != call.m || world.at(*who).ticket >= call.t));
+        let own = line.iter().position(|other| *other == who);
+        line.truncate(if call.stale { own.map_or(line.len(), |at| at + 1) } else { 1 });
+        for whom in &line {
+            self.deliver(
+                world,
+                *whom,
+                Message::new(Kind::Come, *whom).beside(call.m).third(call.t),
+            );
+        }
+        let [first, last] =
+            [line.first(), line.last()].map(|it| it.map_or(0, |who| world.at(*who).ticket));
+        // A contender that leaves ignores the reply.
+        if world.is_active(who) && world.phase(&self.book, who) != Phase::Leaving {
+            let reply = Message::new(Kind::Called, head.min(first)).count(seated);
+            self.deliver(world, who, reply.beside(first).third(last));
+        }
     }
 
     fn in_line(&self, world: &World) -> u8 {
         world.acquires.iter().filter(|acquire| acquire.in_line).count() as u8
     }
 
-    /// Sends a message to the channel of a ticket. Returns the number of receivers.
-    fn say_to_ticket(&self, world: &mut World, ticket: u8, message: Message) -> u8 {
-        let follows = |who: &u8| world.at(*who).follows_ticket && world.at(*who).ticket == ticket;
-        let whom = self.case.acquires().find(follows);
-        whom.into_iter().for_each(|whom| self.deliver(world, whom, message));
-        u8::from(whom.is_some())
-    }
-
+    /// Ends the subscription to the line, or to the seats. No acquire has both.
     pub fn leave_line(&self, world: &mut World, who: u8) {
         let acquire = world.at_mut(who);
-        (acquire.follows_ticket, acquire.in_line) = (false, false);
+        (acquire.seated, acquire.in_line) = (false, false);
     }
 
     pub fn deliver(&self, world: &mut World, who: u8, message: Message) {
@@ -180,12 +167,12 @@ impl Rules<'_> {
         }
     }
 
-    fn publish_ping(&self, world: &mut World, who: u8, stale: bool, ticket: u8) {
+    fn publish_ping(&self, world: &mut World, who: u8, stale: bool) {
         world.at_mut(who).pinged = !stale;
         if !stale && world.is_active(who) {
             world.at_mut(who).owed = world.subscribers(self.case) & !just(who);
         }
-        self.publish(world, Message::new(Kind::Ping, who).stale(stale).beside(ticket));
+        self.publish(world, Message::new(Kind::Ping, who).stale(stale));
     }
 
     /// The library combines the two replies. In the model the second command contains the first
@@ -201,7 +188,7 @@ impl Rules<'_> {
         });
     }
 
-    fn publish_exact(&self, world: &mut World, who: u8, reply: Message, ticket: u8) {
+    fn publish_exact(&self, world: &mut World, who: u8, reply: Message) {
         if self.case.refuses_exact {
             let refused = Message::new(Kind::Refused, who).stale(reply.stale);
             return self.deliver(world, who, refused);
@@ -209,7 +196,7 @@ impl Rules<'_> {
         if self.case.reply_first {
             self.deliver(world, who, reply);
         }
-        self.publish_ping(world, who, reply.stale, ticket);
+        self.publish_ping(world, who, reply.stale);
         if !self.case.reply_first {
             self.deliver(world, who, reply);
         }
@@ -226,7 +213,6 @@ impl Rules<'_> {
         let follows = to.reply_stale == answer.stale || (to.keeps_reply && answer.stale);
         if to.subscribed && follows {
             let pong = Message::new(Kind::Pong, from).stale(answer.stale).count(answer.n);
-            let pong = pong.beside(answer.m);
             self.deliver(world, answer.who, pong);
         }
     }

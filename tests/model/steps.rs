@@ -185,9 +185,7 @@ impl<'a> Rules<'a> {
                 Phase::Joining
                     | Phase::Waiting
                     | Phase::DrawingTicket
-                    | Phase::LookingAhead
                     | Phase::EnteringLine
-                    | Phase::EnteringDirectly
                     | Phase::InLine
                     | Phase::BackingOff
                     | Phase::BackedOff
@@ -198,7 +196,7 @@ impl<'a> Rules<'a> {
                 choices.push((Step::Timer(who, OUT_OF_TIME as u8), false));
             }
         }
-        if facts.phase == Phase::OutOfTime {
+        if facts.phase == Phase::InLine && acquire.is_late {
             choices.push((Step::Timeout(who), true));
         }
         if facts.armed[REJOIN] {
@@ -244,7 +242,7 @@ impl<'a> Rules<'a> {
 
     fn may_notice(&self, world: &World, who: u8) -> bool {
         let acquire = world.at(who);
-        let listens = acquire.subscribed || acquire.follows_ticket || acquire.in_line;
+        let listens = acquire.subscribed || acquire.seated || acquire.in_line;
         let connected = listens || !acquire.commands.is_empty();
         acquire.actor == DEAD && connected && !self.case.reaped
     }
@@ -325,7 +323,10 @@ impl<'a> Rules<'a> {
             }
             Step::Timer(who, timer) => {
                 match usize::from(timer) {
-                    OUT_OF_TIME => world.timeouts -= 1,
+                    OUT_OF_TIME => {
+                        world.timeouts -= 1;
+                        world.at_mut(who).is_late = true;
+                    }
                     _ => world.premature -= u8::from(!ordinary),
                 }
                 self.put(world, who, Stimulus::Timer(timer))
@@ -372,14 +373,12 @@ impl<'a> Rules<'a> {
 
     fn carry_out(&self, world: &mut World, who: u8, effect: Effect) -> Result<(), Violation> {
         match effect {
-            Effect::Join { from_line } => {
+            Effect::Join { seated } => {
                 // The contender comes back. Messages that are on their way belong to the time
                 // before.
                 self.age(world, who);
-                if from_line {
-                    self.write(world, who, &[Kind::DropLine]);
-                }
-                self.write(world, who, &[Kind::Subscribe, Kind::CountJoin]);
+                self.write_to(world, who, Kind::Subscribe, u8::from(seated));
+                self.write(world, who, &[Kind::CountJoin]);
             }
             Effect::Count => self.write(world, who, &[Kind::Count]),
             Effect::CountWriters => self.write(world, who, &[Kind::CountWriters]),
@@ -388,54 +387,26 @@ impl<'a> Rules<'a> {
             Effect::Kill(whom) => {
                 world.at_mut(who).commands.push(Message::new(Kind::Kill, whom));
             }
-            Effect::Ask { first, keeps, kind, shows_ticket } => {
-                let ticket = world.ticket_if(shows_ticket, who);
+            Effect::Ask { first, keeps, kind } => {
                 if !first {
                     self.age(world, who);
                     self.write_to(world, who, Kind::SubscribeReply, u8::from(keeps));
                 }
-                self.ask(world, who, kind, ticket);
+                self.ask(world, who, kind);
             }
-            Effect::Answer { to, stale, state, shows_ticket } => {
-                let ticket = world.ticket_if(shows_ticket, who);
-                let answer =
-                    Message::new(Kind::Answer, to).stale(stale).count(state).beside(ticket);
+            Effect::Answer { to, stale, state } => {
+                let answer = Message::new(Kind::Answer, to).stale(stale).count(state);
                 self.answer(world, who, answer);
             }
             Effect::Granted => return self.granted(world, who),
-            Effect::Leave => {
+            Effect::Leave { known, keeps_seat } => {
                 self.is_out(world, who);
                 world.at_mut(who).has_left = true;
-                self.write(world, who, &[Kind::Unsubscribe, Kind::PublishLeft]);
+                self.write(world, who, &[Kind::Unsubscribe]);
+                let more = [(known, Kind::PublishLeft), (keeps_seat, Kind::TakeSeat)];
+                more.iter().filter(|it| it.0).for_each(|it| self.write(world, who, &[it.1]));
             }
-            Effect::Draw => self.write(world, who, &[Kind::Draw]),
-            Effect::FollowTicket => self.write(world, who, &[Kind::FollowTicket, Kind::LookAhead]),
-            Effect::EnterLineDirectly => {
-                self.write(world, who, &[Kind::FollowTicket, Kind::FollowLine, Kind::LookAhead]);
-                match world.at(who).ticket {
-                    ..=1 => {}
-                    own => self.write_to(world, who, Kind::TellAhead, own - 1),
-                }
-            }
-            Effect::TellAhead(ahead) => self.write_to(world, who, Kind::TellAhead, ahead),
-            Effect::LookAhead => self.write(world, who, &[Kind::LookAhead]),
-            Effect::EnterLine { ahead, known } => {
-                self.is_out(world, who);
-                world.at_mut(who).has_left = true;
-                self.write(world, who, &[Kind::Unsubscribe, Kind::FollowLine]);
-                if known {
-                    self.write(world, who, &[Kind::PublishLeft]);
-                }
-                self.write_to(world, who, Kind::TellAhead, ahead);
-            }
-            Effect::AskAlive => self.write(world, who, &[Kind::AskAlive]),
-            Effect::LeaveLine { confirm } => {
-                self.write_to(world, who, Kind::LeaveLine, u8::from(confirm));
-            }
-            Effect::DropTicket => self.write(world, who, &[Kind::DropTicket]),
-            Effect::Call(ticket) => self.write_to(world, who, Kind::Call, ticket),
-            Effect::CallFirst(from) => self.write_to(world, who, Kind::CallFirst, from),
-            Effect::Scan(from) => self.write_to(world, who, Kind::Scan, from),
+            Effect::Line(command) => world.at_mut(who).commands.push(command),
             Effect::Gone => {}
             Effect::Broken(_) if !self.case.watches(Property::Sense) => {}
             Effect::Broken(why) => return violated(Property::Sense, format!("#{who}: {why}")),
@@ -449,13 +420,13 @@ impl<'a> Rules<'a> {
         }
     }
 
-    fn write_to(&self, world: &mut World, who: u8, kind: Kind, ticket: u8) {
-        world.at_mut(who).commands.push(Message::new(kind, who).count(ticket));
+    fn write_to(&self, world: &mut World, who: u8, kind: Kind, n: u8) {
+        world.at_mut(who).commands.push(Message::new(kind, who).count(n));
     }
 
-    fn ask(&self, world: &mut World, who: u8, kind: Kind, ticket: u8) {
+    fn ask(&self, world: &mut World, who: u8, kind: Kind) {
         world.at_mut(who).owed = u8::MAX;
-        world.at_mut(who).commands.push(Message::new(kind, who).third(ticket));
+        world.at_mut(who).commands.push(Message::new(kind, who));
         if kind == Kind::Publish {
             self.write(world, who, &[Kind::CountAsk]);
         }

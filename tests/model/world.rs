@@ -28,8 +28,10 @@ pub struct Acquire {
     pub keeps_reply: bool,
     /// The own ticket, or 0.
     pub ticket: u8,
-    /// Whether the acquire is subscribed to the channel of its ticket.
-    pub follows_ticket: bool,
+    /// Whether the acquire is subscribed to the seats.
+    pub seated: bool,
+    /// Whether it has left the line because its timeout is near.
+    pub is_late: bool,
     /// Whether the acquire is subscribed to the line.
     pub in_line: bool,
     /// Only for checks: the acquire has left the lock channel before. A member that heard of it
@@ -81,11 +83,6 @@ impl World {
         &self.acquires[usize::from(who)]
     }
 
-    /// Returns the ticket that a message of this acquire contains, or 0.
-    pub fn ticket_if(&self, shows: bool, who: u8) -> u8 {
-        if shows { self.at(who).ticket } else { 0 }
-    }
-
     pub fn at_mut(&mut self, who: u8) -> &mut Acquire {
         &mut self.acquires[usize::from(who)]
     }
@@ -128,8 +125,9 @@ impl World {
             let acquire = self.at(who);
             let flags = u8::from(acquire.subscribed) | u8::from(acquire.reply_stale) << 1;
             let flags = flags | u8::from(acquire.pinged) << 2 | u8::from(acquire.has_left) << 3;
-            let line = u8::from(acquire.follows_ticket) << 4 | u8::from(acquire.in_line) << 5;
-            let flags = flags | line | u8::from(acquire.keeps_reply) << 6;
+            let line = u8::from(acquire.seated) << 4 | u8::from(acquire.in_line) << 5;
+            let flags =
+                flags | line | u8::from(acquire.keeps_reply) << 6 | u8::from(acquire.is_late) << 7;
             debug_assert!(acquire.actor < 1 << 24);
             // One write of a whole word costs less than several small ones.
             let head = [flags, acquire.owed, acquire.promised, acquire.ticket]
@@ -164,9 +162,10 @@ impl World {
             acquire.reply_stale = flags & 2 != 0;
             acquire.pinged = flags & 4 != 0;
             acquire.has_left = flags & 8 != 0;
-            acquire.follows_ticket = flags & 16 != 0;
+            acquire.seated = flags & 16 != 0;
             acquire.in_line = flags & 32 != 0;
             acquire.keeps_reply = flags & 64 != 0;
+            acquire.is_late = flags & 128 != 0;
             acquire.owed = take(bytes);
             acquire.promised = take(bytes);
             acquire.ticket = take(bytes);

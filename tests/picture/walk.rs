@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portalock::protocol::{
-    Asker, Audience, Contender, Count, Event, ForeignStanding, HolderId, Input, LineMessage,
-    MemberId, Mode, Output, Phase, Ping, Record, ReplyTo, Standing, State, Stop, Ticket, Time,
-    Timer, Timing,
+    Asker, Audience, Called, Come, Contender, Count, Event, ForeignStanding, Front, HolderId,
+    Input, MemberId, Mode, Output, Phase, Ping, Record, ReplyTo, Standing, State, Stop, Ticket,
+    Time, Timer, Timing,
 };
 
 use crate::dice::Dice;
@@ -59,25 +59,16 @@ fn ticket(dice: &mut Dice) -> Ticket {
 
 /// Inputs of the line. Only a contender with a ticket gets most of them.
 fn random_line_input(dice: &mut Dice) -> Input {
-    let some = |dice: &mut Dice| (dice.below(2) == 0).then(|| ticket(dice));
-    match dice.below(7) {
-        6 => Input::Alive,
-        0 => Input::Drawn((dice.below(4) > 0).then_some(Ticket(5))),
-        1 => {
-            let nearest = (dice.below(2) == 0).then_some(Ticket(4));
-            let present = u32::from(nearest.is_some());
-            Input::Ahead {
-                writers: dice.below(2) * dice.below(20),
-                nearest,
-                present,
-                line: dice.below(2),
-            }
+    match dice.below(8) {
+        0 => Input::Alive,
+        1 | 2 => Input::Drawn((dice.below(4) > 0).then_some(Ticket(5))),
+        3 => Input::Come(Come { after: id(dice), passed: None }),
+        _ => {
+            let first = ticket(dice);
+            let called = dice.one_in(2).then_some(Called { head: first, first, last: first });
+            let front = Front { length: 2, seated: 3, members: 3, called };
+            Input::Called((!dice.one_in(4)).then_some(front))
         }
-        2 => Input::ToldAhead { receivers: dice.below(2) },
-        3 if dice.below(2) == 0 => Input::Line(LineMessage::Behind { ticket: ticket(dice) }),
-        3 => Input::Line(LineMessage::Come { after: id(dice) }),
-        4 => Input::Called { ticket: Ticket(6), receivers: dice.below(2) },
-        _ => Input::Scanned { first: some(dice), line: dice.below(2) },
     }
 }
 
@@ -85,13 +76,13 @@ fn random_line_input(dice: &mut Dice) -> Input {
 fn random_input(own: &Contender, dice: &mut Dice, now: &mut Time) -> Input {
     let number = own.ping_number();
     let likely = match own.phase() {
-        Phase::DrawingTicket | Phase::LookingAhead | Phase::EnteringLine => 2,
-        Phase::EnteringDirectly | Phase::InLine => 2,
+        Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => 2,
         _ => 8,
     };
-    if let Some(at) = own.due(Timer::LivenessCheck).filter(|_| dice.below(3) == 0) {
+    let timer = dice.pick(&[Timer::LivenessCheck, Timer::Call]);
+    if let Some(at) = own.due(timer).filter(|_| dice.below(3) == 0) {
         *now = at.max(*now);
-        return Input::Timer(Timer::LivenessCheck);
+        return Input::Timer(timer);
     }
     if dice.below(likely) == 0 {
         return random_line_input(dice);
@@ -181,42 +172,19 @@ pub fn walked() -> Walked {
     walked
 }
 
-/// Takes the contender through the line to a liveness check, which random inputs seldom reach.
-fn make_liveness_check(own: &mut Contender, now: &mut Time) {
-    let joined = || Input::Joined { members: 9, writers: 9, line: 9 };
-    let ahead = Input::Ahead { writers: 9, nearest: Some(Ticket(4)), present: 1, line: 9 };
-    for input in [joined(), Input::Drawn(Some(Ticket(5))), ahead, Input::Unsubscribed] {
-        own.handle(*now, input);
-    }
-    if let Some(at) = own.due(Timer::LivenessCheck) {
-        *now = at;
-        own.handle(*now, Input::Timer(Timer::LivenessCheck));
-        own.handle(*now, joined());
-    }
-}
-
 fn walk(seed: u64, walked: &mut Walked) {
     let mut dice = Dice::with_seed(seed);
     let mut own = Contender::new(OWN, mode(&mut dice), timing()).with_clock(OWN);
     let mut now = Time::ZERO;
     match seed % 8 {
-        0 | 4 => make_liveness_check(&mut own, &mut now),
         1 | 2 => own = own.until(Some(Duration::from_millis(600))).expecting_line(),
-        5 => own = own.until(Some(Duration::from_millis(600))).expecting_long_line(),
         3 if seed < 1_000 => own = own.expecting_turn(),
         _ => {}
     }
     while own.next_output().is_some() {}
-    // The waiter that was called last. Often it has gone, and then a search follows, which random inputs seldom reach.
-    let mut called = None;
     for _ in 0..LENGTH {
-        // A waiter with little time joins only if the server answers quickly.
-        let longest = if own.phase() == Phase::OutOfTime { 2 } else { 30 };
-        now += Duration::from_millis(dice.below(longest));
-        let input = match called.take().filter(|_| dice.one_in(2)) {
-            Some(ticket) => Input::Called { ticket, receivers: 0 },
-            None => random_input(&own, &mut dice, &mut now),
-        };
+        now += Duration::from_millis(dice.below(30));
+        let input = random_input(&own, &mut dice, &mut now);
         let (before, name) = (own.phase(), name_of(&format!("{input:?}")));
         let name = if let Input::Timer(timer) = input { format!("{timer:?}") } else { name };
         own.handle(now, input);
@@ -225,20 +193,17 @@ fn walk(seed: u64, walked: &mut Walked) {
             return;
         }
         for output in &outputs {
-            match output {
-                Output::Pong { answer, .. } => {
-                    let said = format!("{:?}", answer.state).to_lowercase();
-                    walked.answers.entry(format!("{before:?}")).or_default().insert(said);
-                }
-                Output::Call { ticket, .. } => called = Some(*ticket),
-                _ => {}
+            if let Output::Pong { answer, .. } = output {
+                let said = format!("{:?}", answer.state).to_lowercase();
+                walked.answers.entry(format!("{before:?}")).or_default().insert(said);
             }
         }
         if own.phase() != before {
             let step = (format!("{before:?}"), name, format!("{:?}", own.phase()));
             let done = outputs.iter().map(|output| name_of(&format!("{output:?}")));
-            let done =
-                done.filter(|done| !["Queued", "MetLine", "BackOff", "Pong"].contains(&&**done));
+            let done = done.filter(|done| {
+                !["Queued", "Unqueued", "MetLine", "BackOff", "Pong"].contains(&&**done)
+            });
             walked.steps.entry(step).or_default().extend(done);
         }
     }

@@ -50,9 +50,9 @@ fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
     assert_eq!(caused, expected);
 }
 
-/// A hand-over is one message. It needs no client list, no script and no reaping.
+/// A hand-over is one message. It needs no client list and no reaping.
 #[test]
-fn a_queue_needs_no_client_list_and_no_script() {
+fn a_queue_needs_no_client_list_and_few_calls() {
     let server = Server::start();
     let locks: Vec<_> = (0..5).map(|_| seldom_checked_lock(&client(&server.url()), NAME)).collect();
     let caused = caused(&server, || {
@@ -69,23 +69,25 @@ fn a_queue_needs_no_client_list_and_no_script() {
             locks[0].release().unwrap();
         });
     });
-    for name in ["client|list", "client|kill", "eval", "evalsha"] {
+    for name in ["client|list", "client|kill"] {
         assert_eq!(caused.get(name), None, "{caused:?}");
     }
     // Each member subscribes to the lock channel. All but the first subscribe to the events before
     // they ping.
     let on_the_channel = 5 + 4;
-    // A writer that finds more than two waiters draws a ticket. If its turn is near, it stays on
-    // the channel. Otherwise it goes into the line, and joins the channel once more later.
+    // A writer that finds more than three waiters draws a ticket, goes into the line, and joins the
+    // channel once more later.
     let tickets = caused.get("incr").copied().unwrap_or(0);
-    assert!((1..=2).contains(&tickets), "{caused:?}");
+    assert!(tickets <= 1, "{caused:?}");
     // The first of 16 draws renews the expiry.
-    assert_eq!(caused.get("expire"), Some(&1), "{caused:?}");
-    let most = on_the_channel + 3 * tickets;
-    assert!((on_the_channel + tickets..=most).contains(&caused["subscribe"]), "{caused:?}");
-    // Four members ping, and at most four others answer each ping. Five members leave. A member
-    // with a ticket sends `behind` and `left`, and calls up to two waiters.
-    assert!(caused["publish"] <= 4 + 4 * 4 + 5 + 4 * tickets, "{caused:?}");
+    assert_eq!(caused.get("expire").copied().unwrap_or(0), tickets, "{caused:?}");
+    assert_eq!(caused["subscribe"], on_the_channel + tickets, "{caused:?}");
+    // Each waiter calls when it leaves. One with a ticket also calls when it enters the line and when it
+    // joins, and may look a few times.
+    assert!((4..=4 + 6 * tickets).contains(&caused["eval"]), "{caused:?}");
+    // Four members ping, and at most four others answer each ping. Five members leave. One with a
+    // ticket sends `left` once more, is called, and may ask for a sign of life.
+    assert!(caused["publish"] <= 4 + 4 * 4 + 5 + 7 * tickets, "{caused:?}");
 }
 
 /// The first waiter counts 50 times a second and pings once. Each other waiter answers with one

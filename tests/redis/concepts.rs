@@ -28,10 +28,14 @@ pub fn monitor(server: &Server) -> BufReader<UnixStream> {
 }
 
 /// Replaces the names of the line channel and of the channels of all readers and all writers by
-/// words.
+/// words, and the same for the seats and for the script of a call.
 pub fn named_channels(text: &str) -> String {
+    if let Some((before, _)) = text.split_once("EVAL local counts") {
+        return format!("{before}EVAL (call)");
+    }
     let words = ["line", "readers", "writers"];
-    words.iter().enumerate().fold(text.to_owned(), |text, (at, word)| {
+    let text = text.replace(&format!("jobs-{:032x}", 1_u128 << 64), "jobs-seats");
+    words.iter().enumerate().fold(text, |text, (at, word)| {
         text.replace(&format!("jobs-{:032x}", at + 1), &format!("jobs-{word}"))
     })
 }

@@ -4,6 +4,7 @@
 mod congestion;
 mod costs;
 mod deaths;
+mod gaps;
 mod readers;
 mod rush;
 

@@ -81,7 +81,7 @@ impl World {
         self.trace(|| format!("actor {actor} wants lock {} {mode:?} {wait:?}", role.lock));
         let Some(deadline) = deadline else { return self.begun(actor, serial) };
         self.act_at(actor, deadline);
-        self.time_up_at(actor, deadline + self.setup.step);
+        self.time_up_at(actor, deadline + 2 * self.setup.step);
         self.begun(actor, serial);
     }
 
@@ -219,6 +219,7 @@ impl World {
         let of_ticket = |actor: &&usize| self.actors[**actor].ticket == ticket;
         let Some(actor) = self.hosts[host].actors.iter().find(of_ticket).copied() else { return };
         self.trace(|| format!("actor {actor} is told {what:?}"));
+        let now = self.instant_of(actor);
         let me = &mut self.actors[actor];
         match what {
             RequestEvent::Granted { token, .. } => {
@@ -233,6 +234,11 @@ impl World {
                 if phase == Some(Phase::Waiting) {
                     self.judge.queued(actor);
                 }
+            }
+            RequestEvent::Unqueued => {
+                me.ahead = None;
+                me.plan.iter_mut().for_each(|plan| plan.stepped(now));
+                return;
             }
             RequestEvent::MetLine(line) => {
                 me.expected.met(line);
@@ -263,9 +269,6 @@ impl World {
         }
         let Some(plan) = &mut me.plan else { return };
         let host = &self.hosts[self.setup.actors[actor].host];
-        plan.await_members(now, || {
-            host.lines[me.line].as_ref()?.session.unanswered_since(me.ticket)
-        });
         let queued = plan.is_impatient() && me.ahead.is_some();
         if !me.cancelled && !queued && !plan.is_overdue(me.ahead.is_some(), now) {
             if let Some(look) = plan.next_look(now).filter(|look| Some(*look) > plan.deadline()) {
@@ -334,9 +337,7 @@ impl World {
 
     fn ends(&mut self, actor: usize, status: Status) {
         self.trace(|| format!("actor {actor} gives up: {status:?}"));
-        if status == Status::Timeout {
-            self.actors[actor].expected.timed_out();
-        }
+        self.actors[actor].expected.timed_out = status == Status::Timeout;
         match is_about_time(status) {
             true => self.stats.timeouts += 1,
             false => self.stats.failures += 1,
@@ -349,6 +350,7 @@ impl World {
         let (least, most) = self.setup.actors[actor].section;
         let until = self.now + self.dice.between(least, most);
         self.stats.sections += 1;
+        self.actors[actor].expected.timed_out = false;
         self.actors[actor].doing = Doing::Holding(until);
         self.act_at(actor, until);
     }
@@ -358,7 +360,7 @@ impl World {
         self.trace(|| format!("actor {actor} releases"));
         // The critical section is over. The next acquire of the same process may get the lock
         // before this call returns.
-        self.judge.left(actor);
+        self.judge.left(actor, self.now);
         self.beliefs.retain(|belief| !belief.is_held_by(actor));
         self.stop(actor, Stop::Release);
         debug_assert_eq!(self.actors[actor].ticket, ticket);

@@ -113,7 +113,7 @@ impl Actor {
             lost: false,
             failure: None,
             ahead: None,
-            expected: ExpectedLine::None,
+            expected: ExpectedLine::default(),
             cancelled: false,
         }
     }

@@ -84,6 +84,12 @@ pub struct Judge {
     pub tightest: f64,
     /// The most later attempts that were served before an earlier one.
     pub most_overtaken: u64,
+    /// The longest time by which an attempt began before one that was served earlier.
+    pub overtaken_by: Moment,
+    /// The longest time for which no actor held a lock while one attempt waited.
+    pub longest_idle: Moment,
+    /// When the latest hold ended.
+    freed_at: Moment,
 }
 
 impl Judge {
@@ -107,6 +113,9 @@ impl Judge {
             arrival: 24 * setup.slowest_step() + 12 * WAKE,
             tightest: 0.0,
             most_overtaken: 0,
+            overtaken_by: 0,
+            longest_idle: 0,
+            freed_at: 0,
         }
     }
 
@@ -192,8 +201,10 @@ impl Judge {
         }
     }
 
-    pub fn left(&mut self, actor: usize) {
-        self.holds.remove(&actor);
+    pub fn left(&mut self, actor: usize, now: Moment) {
+        if self.holds.remove(&actor).is_some() {
+            self.freed_at = now;
+        }
     }
 
     pub fn crashed(&mut self, actor: usize) {
@@ -204,6 +215,11 @@ impl Judge {
     /// Ends an acquire, and checks that it has not waited too long.
     pub fn ended(&mut self, actor: usize, now: Moment) -> Option<Wait> {
         self.must_not_wait_longer(actor, now);
+        // Each grant ends an acquire before it begins a hold.
+        let first = self.waits.values().map(|wait| wait.since).min();
+        if let Some(since) = first.filter(|_| self.holds.is_empty()) {
+            self.longest_idle = self.longest_idle.max(now - since.max(self.freed_at));
+        }
         self.waits.remove(&actor)
     }
 
@@ -243,8 +259,13 @@ impl Judge {
     }
 
     /// Counts this grant for each attempt that started clearly earlier and still waits.
-    pub fn overtakes(&mut self, served: &Wait) {
+    /// `is_placed` tells whether an attempt has not lost its place.
+    pub fn overtakes(&mut self, served: &Wait, is_placed: impl Fn(&Wait) -> bool) {
         let (lock, arrival) = (served.begun.lock, self.arrival);
+        let first = self.waits.values().filter(|wait| wait.begun.lock == lock && is_placed(wait));
+        let first = first.map(|wait| wait.since).min().unwrap_or(served.since);
+        // A further attempt has the id, and so the place, of the first one.
+        self.overtaken_by = self.overtaken_by.max(served.begun.at.saturating_sub(first));
         let earlier = |wait: &&mut Wait| wait.since + arrival < served.since;
         for wait in self.waits.values_mut().filter(|wait| wait.begun.lock == lock).filter(earlier) {
             wait.overtaken += 1;

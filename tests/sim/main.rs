@@ -8,7 +8,7 @@
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that acquire as `src/acquire/acquire.rs` does.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
-//! * [`world`]: one run. [`runs`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`]: many runs.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
 mod acts;
@@ -17,6 +17,7 @@ mod clock;
 #[path = "../support/dice.rs"]
 mod dice;
 mod faults;
+mod flow;
 mod host;
 mod judge;
 mod keys;

@@ -1,11 +1,10 @@
 //! The simulator must find known faults of the protocol within the seeds of an ordinary run. Only
-//! the explorer finds all of them:
+//! the explorer finds these:
 //!
 //! * `NeverRecheck` and `LeaveInSilence`: here counts and further pings make up for them.
 //! * `AloneDespitePing` needs a join in several steps.
 //! * `TakeSecondEcho` needs a ping that is published twice.
-//! * `IgnoreBehind` needs two messages that pass each other.
-//! * `EnterLineUnseen` and `ForgetToCall` cost little time, because waiters in the line look at the lock channel, too.
+//! * `NeverPassOver` needs a waiter that has stopped in the line.
 //! * `TakeOldCount` and `TakeEarlyPongs` show in one seed of some thousands.
 
 use portalock::protocol::Mutant;
@@ -33,21 +32,21 @@ fn the_simulator_finds_known_faults() {
         (ForgetAsker, 11),
         (PingOverwritesPong, 11),
         (KeepGhosts, 11),
-        (AskOnlyWhenFewer, 12),
-        (ExpectMembers, 58),
-        (TakeOldPongs, 11),
+        (AskOnlyWhenFewer, 92),
+        (ExpectMembers, 2_658),
+        (TakeOldPongs, 71),
         (ReadersBarge, 11),
-        (NeverLook, 59),
-        (NeverCheckLiveness, 1_052),
+        (NeverLook, 6_459),
+        (NeverCheckLiveness, 1_852),
         (NoDeadline, 7),
         (ConfirmAtArrival, 884),
-        (ConfirmDespitePing, 604),
-        (KeepReapableConnection, 782),
+        (ConfirmDespitePing, 2_704),
+        (KeepReapableConnection, 3_702),
         (CloseAtLoss, 167),
         (NoReprieve, 6),
         (IgnoreAnnouncement, 7),
         (IgnoreDrift, 644),
-        (ReapAbsent, 189),
+        (ReapAbsent, 549),
         (NeverNote, 8),
         (KeepNote, 125),
         (ScanOnlyInTurn, 14_110),

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::mem::take;
 
 use portalock::protocol::wire::NOTED;
-use portalock::simulation::{Master, Reservations};
+use portalock::simulation::{Master, Reservations, ScriptHost, run_call};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
@@ -197,9 +197,13 @@ impl Node {
             [b"EVAL", _, b"0", channel, readers, writers, payload, response] => {
                 self.ping_writers(conn, channel, [readers, writers], payload, response);
             }
-            [b"EVAL", _, b"0", prefix, payload, from, count] => {
-                let first = self.call_first(conn, prefix, payload, number(from), number(count));
-                self.reply(conn, |out| int(out, first));
+            [b"EVAL", script, b"1", words @ ..] if script.starts_with(b"local counts") => {
+                let numbers =
+                    run_call(&mut Script(self, conn), words).expect("the script is a call");
+                self.reply(conn, |out| {
+                    list(out, numbers.len() as i64);
+                    numbers.iter().for_each(|number| int(out, *number as i64));
+                });
             }
             [b"EVAL", _, b"1", key, presence, payload, life, left] if *payload == NOTED => {
                 let is_old = self.note(conn, key, presence, number(life), number(left));
@@ -256,23 +260,6 @@ impl Node {
             self.keys.expire(key, life);
         }
         is_old
-    }
-
-    fn call_first(
-        &mut self,
-        conn: usize,
-        prefix: &[u8],
-        payload: &[u8],
-        from: u64,
-        count: u64,
-    ) -> i64 {
-        for ticket in from..from + count {
-            let channel = [prefix, format!("{ticket:016x}").as_bytes()].concat();
-            if self.publish_from(conn, &channel, payload) > self.pattern_subscribers {
-                return ticket as i64;
-            }
-        }
-        0
     }
 
     fn reply(&mut self, conn: usize, write: impl FnOnce(&mut Vec<u8>)) {
@@ -368,6 +355,23 @@ impl Node {
             self.drop_client(whom);
             self.kills.push(Kill { by, whom });
         }
+    }
+}
+
+/// The node during a script of this connection.
+struct Script<'a>(&'a mut Node, usize);
+
+impl ScriptHost for Script<'_> {
+    fn subscribers(&self, channel: &[u8]) -> u64 {
+        self.0.counted(channel) as u64
+    }
+
+    fn send(&mut self, channel: &[u8], payload: &[u8]) {
+        self.0.publish_from(self.1, channel, payload);
+    }
+
+    fn draw(&mut self, key: &[u8]) -> u64 {
+        self.0.keys.increment(key) as u64
     }
 }
 

@@ -134,10 +134,10 @@ fn the_first_seeds_have_no_violation() {
 }
 
 /// If all members on the lock channel are killed, waiters from the middle of the line may notice it first. The others
-/// must not lose their turns.
+/// must not lose their turns. `PORTALOCK_SIM_LINES` sets the number of seeds.
 #[test]
 fn a_long_line_is_served_in_order() {
-    for seed in 1..=LONG_LINES {
+    for seed in 1..=setting("PORTALOCK_SIM_LINES").unwrap_or(LONG_LINES) {
         let mut dice = Dice::with_seed(seed);
         let outcome = World::new(Setup::long_line(&mut dice), dice).run();
         assert_eq!(outcome.violation, None, "seed {seed}");

@@ -21,7 +21,17 @@ impl World {
     /// Handles a grant.
     pub fn is_granted(&mut self, actor: usize, token: Option<u64>) {
         let Some(wait) = self.judge.ended(actor, self.now) else { return };
-        self.judge.overtakes(&wait);
+        // A waiter leaves the line just before its timeout. One whose connection has ended, or that is cancelled,
+        // does not know it yet.
+        let soon = self.now + 3 * (2 * self.setup.slowest_step() + WAKE) + WAKE;
+        let gone = self.judge.waits.iter().filter(|(other, its)| {
+            let (other, host) = (&self.actors[**other], &self.hosts[self.conns[its.conn].host]);
+            let deadline = other.plan.as_ref().and_then(|plan| plan.deadline());
+            let is_late = deadline.is_some_and(|at| host.clock.moment(at) <= soon);
+            is_late || other.cancelled || self.conns[its.conn].severed
+        });
+        let gone: Vec<_> = gone.map(|(_, its)| its.id).collect();
+        self.judge.overtakes(&wait, |its| !gone.contains(&its.id));
         let Wait { begun, conn, .. } = wait;
         let hold = Hold { lock: begun.lock, mode: begun.mode, conn };
         // If the server has already ended the connection, the grant does not count. The client is
@@ -79,14 +89,7 @@ impl World {
                 Some(Phase::Held) if self.judge.decided(actor) => self.must_be_next(actor),
                 Some(Phase::BackingOff | Phase::BackedOff) => self.judge.stepped_aside(actor),
                 // The line has its own order, and a waiter that comes from it may take a later id.
-                Some(
-                    Phase::DrawingTicket
-                    | Phase::LookingAhead
-                    | Phase::EnteringLine
-                    | Phase::EnteringDirectly
-                    | Phase::InLine
-                    | Phase::OutOfTime,
-                ) => {
+                Some(Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine) => {
                     self.judge.stepped_aside(actor);
                 }
                 _ => {}
@@ -126,7 +129,7 @@ impl World {
 
     pub fn has_lost(&mut self, actor: usize) {
         self.stats.losses += 1;
-        self.judge.left(actor);
+        self.judge.left(actor, self.now);
         self.end_belief(actor);
         if self.setup.expected == Expected::NoLoss {
             self.judge.violates(format!("actor {actor} has lost the lock by a harmless failure"));

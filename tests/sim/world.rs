@@ -66,6 +66,9 @@ pub struct Outcome {
     pub tightest: f64,
     /// The most later attempts that were served before an earlier one.
     pub most_overtaken: u64,
+    /// See the fields of [`Judge`].
+    pub overtaken_by: Moment,
+    pub longest_idle: Moment,
 }
 
 impl World {
@@ -173,8 +176,16 @@ impl World {
         if let Some(what) = self.judge.violation.clone() {
             self.trace(|| format!("BROKEN {what}"));
         }
-        let Judge { violation, tightest, most_overtaken, .. } = self.judge;
-        Outcome { violation, stats: self.stats, tightest, most_overtaken }
+        let Judge { violation, tightest, most_overtaken, overtaken_by, longest_idle, .. } =
+            self.judge;
+        Outcome {
+            violation,
+            stats: self.stats,
+            tightest,
+            most_overtaken,
+            overtaken_by,
+            longest_idle,
+        }
     }
 
     fn happen(&mut self, event: Event) {

@@ -7,8 +7,8 @@ use std::ops::{Add, Sub};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The most members on a lock channel, the holder included: two waiters, and a few that came in a
-/// rush and saw no waiter ahead. The others are in the line.
+/// The most members on a lock channel, the holder included: four waiters, and a few that were called
+/// because others were slow in a rush. The others are in the line.
 const ON_CHANNEL: u64 = 12;
 /// A time limit that is longer than many acquires need to form a queue.
 const LONG: Duration = Duration::from_secs(60);
@@ -166,11 +166,11 @@ impl Meter {
         redis::cmd("PUBLISH").arg(channel).arg("{}").query(&mut self.connection).unwrap()
     }
 
-    /// Counts the waiters in the line without waking them: they have no name, and two channels.
+    /// Counts the waiters in the line without waking them: they have no name, and six channels.
     fn connections_in_line(&mut self) -> u64 {
         self.own_others += 1;
         let list: String = redis::cmd("CLIENT").arg("LIST").query(&mut self.connection).unwrap();
-        list.lines().filter(|line| line.contains(" name= ") && line.contains(" sub=2 ")).count()
+        list.lines().filter(|line| line.contains(" name= ") && line.contains(" sub=6 ")).count()
             as u64
     }
 

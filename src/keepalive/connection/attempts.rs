@@ -43,11 +43,6 @@ impl Connection {
         self.lock().session.progressed_at(names, attempt)
     }
 
-    /// Since when an attempt on the lock channel waits for the first answers of the other members.
-    pub(crate) fn unanswered_since(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
-        self.lock().session.unanswered_since(names, attempt)
-    }
-
     /// Reads everything that has arrived. Returns `true` if the server has answered a command that is younger than
     /// `limit`.
     pub(crate) fn catch_up(&self, limit: Duration) -> bool {
@@ -81,7 +76,8 @@ impl Connection {
         let mut core = self.lock();
         core.now();
         core.rest = Rest::No;
-        if matches!(ask, Ask::After(_)) && !core.session.is_shared() {
+        if matches!(ask, Ask::After(_)) && !core.session.is_shared() && !core.session.is_busy(names)
+        {
             self.rest(&mut core, REST);
         }
         let stopped = core.session.release(names, attempt, ask, Instant::now);

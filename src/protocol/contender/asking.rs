@@ -11,9 +11,9 @@ use crate::protocol::message::{Audience, Count, Mode, Ping, Record, Standing, St
 use crate::protocol::mutant::Mutant;
 use crate::protocol::probe::{Open, Probe};
 
-/// How often a waiter pings again at once because only members that have left are silent. If members
+/// How often a waiter pings again early because only members that have left are silent. If members
 /// come and go all the time, a distant one would never answer the latest ping.
-const HURRIES: u32 = 3;
+const HURRIES: u32 = 4;
 
 impl Contender {
     /// Returns the members that have to answer. A reader asks only the writers, if the server can
@@ -40,6 +40,23 @@ impl Contender {
         }
     }
 
+    /// Returns the time of the next ping if only members that have left are silent. Their `left` is no
+    /// answer, because a member that was not counted sends one, too. Their answers are mostly just
+    /// behind the others.
+    pub(super) fn due_hurry(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
+        let moment = (self.round_trip / 2).min(self.timing.ask_again / 4);
+        (waiting.hurries < HURRIES && open.awaits_only_leavers())
+            .then(|| open.at.saturating_add(moment))
+    }
+
+    /// Pings again to check the members that are ahead, or without those that have left.
+    pub(super) fn recheck(&mut self, now: Time) {
+        if let Some(waiting) = self.waiting_mut().filter(|waiting| !waiting.is_resolved()) {
+            waiting.hurries += 1;
+        }
+        self.ask(now);
+    }
+
     /// Pings again, and waits longer for the answers. More pings do not help against the cause of
     /// the delay.
     pub(super) fn ask_again(&mut self, now: Time) {
@@ -52,7 +69,7 @@ impl Contender {
     /// Returns how long to wait for an answer. If the server is far away, one round trip has to fit
     /// into this time.
     fn patience(&self) -> Time {
-        let least = self.timing.ask_again.max(self.line.round_trip.saturating_mul(4));
+        let least = self.timing.ask_again.max(self.round_trip.saturating_mul(4));
         let repeats = self.waiting().map_or(0, |waiting| waiting.repeats);
         least.saturating_mul(1 << repeats.min(16)).min(self.timing.unavailable)
     }
@@ -62,24 +79,14 @@ impl Contender {
         self.kept_pings.iter().copied().chain([self.number])
     }
 
-    /// Returns the time of the first join, or of the first ping after a join, until all members
-    /// have answered.
-    pub fn unanswered_since(&self) -> Option<Time> {
-        match &self.stage {
-            Stage::Joining { .. } => Some(self.begun_at),
-            Stage::Waiting(waiting) if !waiting.was_resolved => Some(waiting.asked_since),
-            _ => None,
-        }
-    }
-
     /// Starts to wait on the lock channel, and pings the other members.
     pub(super) fn wait(&mut self, now: Time) {
-        self.wait_with(now, self.number);
-    }
-
-    /// Does the same with this number for the ping.
-    pub(super) fn wait_with(&mut self, now: Time, number: u32) {
-        let probe = self.ping(now, number, number..number);
+        if self.wants == Mode::Exclusive && !self.line.is_seated() {
+            self.line.sit_down();
+            self.line.note_member(self.id);
+            self.outputs.push_back(Output::TakeSeat);
+        }
+        let probe = self.ping(now, self.number, self.number..self.number);
         self.stage = Stage::Waiting(Box::new(Waiting::new(now, probe)));
     }
 
@@ -164,7 +171,7 @@ impl Contender {
         match record.standing {
             Standing::Queue { state: State::Leaving, .. } => self.left(record.id),
             standing => {
-                self.note_ticket(&record.id, record.ticket);
+                self.note_order(&record);
                 self.roster.note(record.id, standing);
             }
         }
@@ -228,15 +235,9 @@ impl Contender {
             return true;
         };
         if !open.is_complete() {
-            let hurries = waiting.hurries < HURRIES && open.awaits_only_leavers();
-            if hurries && !self.is_mutant(Mutant::LeaveInSilence) {
-                // A member that was not counted may have sent `left`, too. So that is no answer.
-                self.waiting_mut().into_iter().for_each(|waiting| waiting.hurries += 1);
-                self.ask(now);
-            }
             return self.is_mutant(Mutant::PromoteUnresolved);
         }
-        let later = self.behind_earlier(now, &open.answered);
+        let later = self.behind_earlier(now);
         self.waiting_mut().into_iter().for_each(|waiting| waiting.resolve(now));
         self.refuse_late_readers();
         later.into_iter().for_each(|id| self.back_off(Return::As(id)));

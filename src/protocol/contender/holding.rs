@@ -28,7 +28,7 @@ impl Contender {
 
     pub(super) fn due_held(&self, holding: &Holding, timer: Timer) -> Option<Time> {
         match timer {
-            Timer::Call => self.due_call(),
+            Timer::Call => self.due_in_line(timer),
             Timer::Recheck => self.due_forget(holding),
             _ => None,
         }

@@ -1,6 +1,6 @@
 //! The inputs and outputs of a [`Contender`](super::Contender).
 
-use crate::protocol::message::{Answer, Audience, Count, Event, LineMessage, Ping, Record};
+use crate::protocol::message::{Answer, Audience, Call, Come, Count, Event, Front, Ping, Record};
 use crate::protocol::terms::{announced_in, drift_in};
 use crate::protocol::{HolderId, ReplyTo, SharedConnectionId, Ticket, Time};
 
@@ -19,42 +19,14 @@ pub enum Input {
     },
     /// The reply to [`Output::DrawTicket`]. It is `None` if the server refuses to draw a ticket.
     Drawn(Option<Ticket>),
-    /// The reply to [`Output::FollowTicket`], [`Output::EnterLineDirectly`] and
-    /// [`Output::LookAhead`].
-    Ahead {
-        /// The subscribers of the lock channel that are not readers of the queue.
-        writers: u64,
-        /// The highest of the checked tickets whose channel has a subscriber: the nearest waiter
-        /// ahead.
-        nearest: Option<Ticket>,
-        /// The number of checked tickets whose channel has a subscriber.
-        present: u32,
-        /// The subscribers of the line.
-        line: u64,
-    },
-    /// The reply to the `behind` message of [`Output::EnterLine`] and [`Output::TellAhead`].
-    ToldAhead {
-        /// The number of clients that received it. With 0 the waiter ahead has gone.
-        receivers: u64,
-    },
-    /// A message on the channel of the own ticket.
-    Line(LineMessage),
+    /// The contender is called from the line to the lock channel.
+    Come(Come),
+    /// The contender is first in the line, and has to take its place after the member with this id.
+    Follows(HolderId),
     /// A member on the lock channel has answered [`Output::AskAlive`].
     Alive,
-    /// The reply to [`Output::Call`].
-    Called {
-        /// The ticket that was called.
-        ticket: Ticket,
-        /// The number of clients that received the call. With 0 the waiter has gone.
-        receivers: u64,
-    },
-    /// The reply to [`Output::Scan`].
-    Scanned {
-        /// The lowest of the checked tickets whose channel has a subscriber.
-        first: Option<Ticket>,
-        /// The subscribers of the line.
-        line: u64,
-    },
+    /// The reply to [`Output::Call`]. It is `None` if the server refuses the call.
+    Called(Option<Front>),
     /// A ping on the lock channel. The own pings come back, too.
     Ping(Ping),
     /// An answer on the response channel of the own ping `number`.
@@ -124,17 +96,6 @@ pub enum Stop {
     Cancel,
 }
 
-/// Channels of the line to which a contender is subscribed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum LineChannels {
-    /// None of them.
-    None,
-    /// The channel of its ticket.
-    Ticket,
-    /// The channel of its ticket, and the one that counts the waiters.
-    TicketAndLine,
-}
-
 /// What the caller has to do.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
@@ -144,74 +105,36 @@ pub enum Output {
     Join {
         /// The number of the next ping.
         number: u32,
-        /// The channels of the line to unsubscribe from first.
-        leaves: LineChannels,
+        /// Whether to subscribe to the seats, too.
+        seated: bool,
     },
-    /// Draw a ticket.
-    DrawTicket,
-    /// Enter the line. In one pipeline: subscribe to the channel of the own ticket, and check who
-    /// is ahead, as in [`LookAhead`](Output::LookAhead).
-    FollowTicket {
-        /// The first ticket to check.
-        from: Ticket,
-        /// The own ticket. It is behind the last ticket to check.
-        until: Ticket,
+    /// Subscribe to the seats. [`Leave`](Output::Leave) ends that, unless the contender backs off.
+    TakeSeat,
+    /// Unsubscribe from the seats, after the contender has backed off.
+    DropSeat {
+        /// Whether [`Input::Unsubscribed`] has to follow.
+        confirm: bool,
     },
-    /// Enter the line without having joined the lock channel. In one pipeline: subscribe to the
-    /// channel of the own ticket and to the line, check who is ahead, as in
-    /// [`LookAhead`](Output::LookAhead), and send `behind` to the ticket before the own one.
-    EnterLineDirectly {
-        /// The first ticket to check.
-        from: Ticket,
-        /// The own ticket. It is behind the last ticket to check.
-        until: Ticket,
-    },
-    /// Send `behind` to the waiter with this ticket. [`Input::ToldAhead`] follows.
-    TellAhead(Ticket),
-    /// Leave the lock channel for the line. In one pipeline: unsubscribe from the lock channel and
-    /// its other channels, subscribe to the line, clear the name of the connection, and send
-    /// `behind` to the waiter ahead.
-    EnterLine {
-        /// The ticket of the waiter ahead.
-        ahead: Ticket,
+    /// Leave the lock channel for the line: unsubscribe from all channels, and clear the name of the
+    /// connection.
+    LeaveForLine {
         /// Whether other members may know the contender. Then publish the `left` event, too.
         known: bool,
     },
-    /// Check which of these tickets have a subscriber on their channel.
-    LookAhead {
-        /// The first ticket to check.
-        from: Ticket,
-        /// The ticket behind the last one to check.
-        until: Ticket,
-    },
-    /// Ask the members on the lock channel for a sign of life, as an observer does. The answers come
-    /// to the channel of the own ticket.
-    AskAlive,
-    /// Leave the line. In one pipeline: unsubscribe from the channel of the own ticket and from the
-    /// line.
+    /// Draw a ticket.
+    DrawTicket,
+    /// Subscribe to the line, and to the channels of the own ticket and of its blocks.
+    EnterLine,
+    /// Unsubscribe from these channels.
     LeaveLine {
         /// Whether [`Input::Unsubscribed`] has to follow.
         confirm: bool,
     },
-    /// Unsubscribe from the channel of the own ticket, because it is no longer needed.
-    DropTicket,
-    /// Call the waiter with this ticket to the lock channel.
-    Call {
-        /// The ticket of the waiter to call.
-        ticket: Ticket,
-        /// The waiter has to take its place after the member with this id.
-        after: HolderId,
-    },
-    /// Call the first waiter with this ticket or a later one, in one step. Only a limited number of
-    /// tickets is checked.
-    CallFirst {
-        /// The first ticket to check.
-        from: Ticket,
-        /// The waiter has to take its place after the member with this id.
-        after: HolderId,
-    },
-    /// Check the channels of the tickets from this one on, and count the waiters in the line.
-    Scan(Ticket),
+    /// Call the first waiter in the line if a seat is free, in one step.
+    Call(Call),
+    /// Ask the members on the lock channel for a sign of life, as an observer does. The answers come
+    /// to the channel of the own ticket.
+    AskAlive,
     /// Publish a ping, and count its receivers.
     Ask {
         /// The number of the ping. Each ping has its own response channel
@@ -261,6 +184,9 @@ pub enum Output {
         /// The number of waiters ahead, without the holders.
         ahead: usize,
     },
+    /// The waiter has left the line, and the lock may be free. Until [`Queued`](Output::Queued)
+    /// follows, the acquire has the same further time as for its first answer.
+    Unqueued,
     /// Remember whether there is a line. The next acquire of this lock object has to use
     /// [`expecting_line`](super::Contender::expecting_line) if there is one.
     MetLine(bool),
@@ -301,23 +227,12 @@ pub enum Phase {
     Joining,
     /// The contender is on the lock channel, and waits.
     Waiting,
-    /// The contender is on the lock channel for a moment, and draws a ticket.
-    DrawingTicket,
-    /// The contender is on the lock channel for a moment, has a ticket, and checks whether a waiter
-    /// is ahead of it in the line.
-    LookingAhead,
     /// The contender is leaving the lock channel, and goes into the line.
     EnteringLine,
-    /// The contender has joined nothing. It checks whether the line is short enough for its timeout.
-    BeforeLine,
-    /// The contender has not joined the lock channel. It draws a ticket, and goes into the line if a
-    /// waiter is ahead.
-    EnteringDirectly,
-    /// The contender is off the lock channel, in the line.
+    /// The contender is off the lock channel, and waits for its ticket.
+    DrawingTicket,
+    /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The contender has left the line, because too little time is left for its turn. It waits for
-    /// the end of its timeout.
-    OutOfTime,
     /// The leave pipeline is under way. The contender backs off for a foreign member, and will come
     /// back.
     BackingOff,
@@ -344,14 +259,14 @@ pub enum Timer {
     Recheck,
     /// Come back to the lock channel.
     Rejoin,
-    /// Check whether a waiter is still ahead in the line.
+    /// Call the first waiter in the line if no seat is taken.
     Look,
-    /// Ask the members on the lock channel for a sign of life. If there was none, make a liveness
-    /// check.
+    /// Ask the members on the lock channel for a sign of life. If there was none, call one more
+    /// waiter.
     LivenessCheck,
     /// Leave the line, because too little time is left for the contender's turn.
     OutOfTime,
-    /// The called waiter has not come, or there was none: search again.
+    /// Pass over the called waiter if it has not come.
     Call,
 }
 
@@ -433,4 +348,11 @@ pub struct Timing {
     pub channel_waiters: u32,
     /// Whether the acquire gives up at once if another member comes first.
     pub non_blocking: bool,
+}
+
+impl Timing {
+    /// Returns the number of writers on the lock channel beyond which nobody is called from the line.
+    pub fn seats(&self) -> u32 {
+        self.channel_waiters.saturating_add(1)
+    }
 }

@@ -1,417 +1,480 @@
 //! The line: the part of the queue that waits off the lock channel (section 4.8).
 //!
-//! All rules of safety apply on the lock channel only. A writer that finds enough others there
-//! draws a ticket, leaves the lock channel, and subscribes to the channel of its ticket. Waiters
-//! with lower tickets come to the lock channel before it. The last of them calls it. So the line
-//! decides only when a waiter comes to the lock channel. A waiter that comes too early costs a few
-//! messages, but no safety.
+//! There is one rule, the [`Call`]: if a seat on the lock channel is free, the server calls the
+//! waiter with the lowest ticket. A writer sends a call after each change that it makes to the seats
+//! or to the line. The timers only make up for writers that have crashed or stopped.
+//!
+//! [`Line`] knows nothing of the lock channel, and decides only when its contender comes there. The
+//! contender feeds it, takes its outputs, and joins when a method returns [`Come`].
 
-use super::io::{Output, Phase, Timer};
-use super::place::{Liveness, NEAR, Place};
-use super::stage::{LOOKS, LookingAhead, Pending, Stage};
-use super::state::Contender;
+use std::collections::VecDeque;
+use std::hash::{Hash, Hasher};
+
+use super::io::{Output, Timer};
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
-use crate::protocol::message::{LineMessage, Mode};
-use crate::protocol::mutant::Mutant;
+use crate::protocol::message::{Call, Called, Cause, Come, Front, Passed};
 
-/// The number of looks in a rush: when the lock channel has more than [`RUSH`] writers too many.
-const LOOKS_IN_A_RUSH: u32 = 7;
-const RUSH: u64 = 12;
-/// The pause before the first further look. Each later pause is twice as long.
-const LOOK_AGAIN: Time = Time::from_millis(4);
-/// How many tickets before its own a waiter checks, at first and at most. The number grows by a
-/// factor of four while no waiter is found but the line has others.
-const LOOKED_BACK: (u64, u64) = (16, 1024);
-/// How many tickets before its own a waiter checks when it expects a line, or leaves it. The ones
-/// before it have come just now, so one of them is most likely there.
-const NEXT_AHEAD: u64 = 4;
-/// The least time that a hand-over takes, in round trips: a waiter that leaves the line is called, joins
-/// the lock channel, pings, and waits for the `left` of the holder.
-const HAND_OVER: u32 = 4;
+/// How long a called waiter has to come, and the members have to give a sign of life.
+const PATIENCE: Time = Time::from_millis(100);
+/// An acquire with a shorter timeout cannot wait until others have passed over silent waiters.
+const HASTY: Time = Time::from_millis(800);
+/// One in so many short acquires that follow a timeout checks for dead members.
+const SAMPLE: u32 = 8;
+/// The least time between two looks, for each waiter in the line.
+const LOOK_EACH: Time = Time::from_millis(20);
+/// The longest time between two looks is 1 to 1.5 times this, and twice that in a long line.
+const LOOK_EVERY: Time = Time::from_secs(1);
+/// A line with more waiters is long. They can rely on each other to notice a fault.
+const SHORT: u32 = 32;
+/// Each call that passes over waiters goes to twice as many as the one before, up to this number.
+const WIDEST: u32 = 256;
 
-impl Contender {
-    /// Tells whether the contender has seen who is ahead.
-    pub fn has_looked(&self) -> bool {
-        self.line.view.looked_at > Time::ZERO
-    }
+type Outputs = VecDeque<Output>;
 
-    /// Returns the own ticket, if the contender has drawn one.
-    pub fn ticket(&self) -> Option<Ticket> {
-        self.line.ticket
-    }
+/// What one acquire knows of the line.
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    ticket: Option<Ticket>,
+    place: Place,
+    /// The latest call. The next one has its `after` and `passed`.
+    call: Call,
+    /// The number of seats on the lock channel.
+    seats: u32,
+    /// The number of calls without a reply. Only the reply to the latest one counts.
+    unanswered: u32,
+    called_at: Time,
+    /// The longest time that the server has taken for a reply.
+    slowest: Time,
+    /// The number of waiters in the line, by the latest reply.
+    length: u32,
+    /// The same, or the number of members if that is higher: in a rush they are on their way.
+    crowd: u32,
+    awaited: Option<Awaited>,
+}
 
-    /// Tells whether a new waiter has to go into the line. Readers stay on the lock channel. They
-    /// often come in groups, and a whole group gets the lock at once.
-    pub(super) fn finds_a_line(&self, writers: u64, line: u64) -> bool {
-        let crowded = writers > u64::from(self.timing.channel_waiters) + 1;
-        self.number == 0 && self.wants == Mode::Exclusive && (crowded || line > 0)
-    }
+#[derive(Clone, Debug)]
+enum Place {
+    /// Neither in the line nor on a seat.
+    Outside,
+    /// See [`Line::is_overdue`].
+    Overdue,
+    /// In the line. The value is boxed, because a holder has none, and there may be many holders.
+    Standing(Box<Standing>),
+    /// Its time is too short for the line. It still follows a call that was under way when it left.
+    OutOfTime { ahead: usize },
+    /// It has a seat: it waits on the lock channel, holds, or backs off.
+    Seated,
+}
 
-    /// Returns the ticket for the own pings and pongs. It says that the contender's turn has come.
-    /// So there is none during a liveness check.
-    pub fn shown_ticket(&self) -> Option<Ticket> {
-        self.line.ticket.filter(|_| !self.line.is_checking_liveness())
-    }
+/// What the acquire tells the line about itself when it enters.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Waiter {
+    pub(super) unavailable: Time,
+    /// The time at which it gives up. It is zero if the acquire does not wait.
+    pub(super) gives_up_at: Option<Time>,
+    /// A number below 65,536 that differs between waiters.
+    pub(super) jitter: u32,
+}
 
-    /// Enters the line. If the contender has no ticket yet, it draws one first. `ahead` is the
-    /// number of waiters ahead.
-    pub(super) fn go_to_line(&mut self, now: Time, heard_ping: bool, ahead: u64) {
-        if let Some(ticket) = self.line.ticket {
-            return self.enter_line(now, heard_ping, ticket);
+#[derive(Clone, Debug)]
+struct Standing {
+    waiter: Waiter,
+    since: Time,
+    /// The number of waiters ahead that the acquire was told. Until then it does not time out.
+    told: Option<usize>,
+    /// The seats that are taken, and how many of them have waiters, by the latest reply.
+    seated: (u32, u32),
+    question: Question,
+}
+
+/// The question to the members on the lock channel for a sign of life.
+#[derive(Clone, Copy, Debug)]
+enum Question {
+    Unasked,
+    Open { since: Time },
+    Closed { at: Time, is_answered: bool },
+}
+
+/// Waiters that were called, and may not have come yet.
+#[derive(Clone, Copy, Debug)]
+struct Awaited {
+    called: Called,
+    /// The number of waiters that the call was meant for.
+    count: u32,
+    /// The time of the call. `None` when their time is over.
+    since: Option<Time>,
+}
+
+impl Line {
+    pub(super) fn new(seats: u32) -> Self {
+        Self {
+            ticket: None,
+            place: Place::Outside,
+            call: Call { seats, count: 1, cause: Cause::Other, come: Come::UNCALLED },
+            seats,
+            unanswered: 0,
+            called_at: Time::ZERO,
+            slowest: Time::ZERO,
+            length: 0,
+            crowd: 0,
+            awaited: None,
         }
-        self.stage = Stage::DrawingTicket { heard_ping };
-        self.outputs.extend([Output::MetLine(true), Output::DrawTicket]);
-        if !self.timing.non_blocking {
-            self.tell_place(usize::try_from(ahead).unwrap_or(usize::MAX));
-        }
     }
 
-    /// Reports the place in the queue, as far as a waiter in the line can know it. The number is
-    /// exact if there are few waiters ahead. Otherwise it is an upper limit.
-    fn note_place(&mut self) {
-        let present = usize::try_from(self.line.view.present).unwrap_or(usize::MAX);
-        let others = usize::try_from(self.line.view.line).unwrap_or(usize::MAX).saturating_sub(1);
-        let ahead = match self.line.view.present {
-            ..NEAR => present,
-            _ => self.reported_place.unwrap_or(usize::MAX).min(others.max(present)),
+    pub(super) fn ticket(&self) -> Option<Ticket> {
+        self.ticket
+    }
+
+    pub(super) fn set_ticket(&mut self, ticket: Option<Ticket>) {
+        self.ticket = ticket;
+    }
+
+    pub(super) fn is_standing(&self) -> bool {
+        matches!(self.place, Place::Standing(_))
+    }
+
+    pub(super) fn is_seated(&self) -> bool {
+        matches!(self.place, Place::Seated)
+    }
+
+    /// Tells whether no waiter in the line can be before `ticket`, which was drawn on the same
+    /// connection.
+    pub(super) fn is_next(&self, ticket: Option<Ticket>) -> bool {
+        self.length == 0 || ticket.is_none() || ticket == self.ticket.map(Ticket::next)
+    }
+
+    /// Records a member that comes before all waiters in the line.
+    pub(super) fn note_member(&mut self, id: HolderId) {
+        self.call.come.after = self.call.come.after.max(id);
+    }
+
+    /// Tells whether the own ticket was drawn before those of all waiters in the line, although the
+    /// acquire has not been there. It has waited for others of its client.
+    pub(super) fn is_overdue(&self) -> bool {
+        matches!(self.place, Place::Overdue)
+    }
+
+    /// Enters the line.
+    pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
+        // Of short acquires that time out again and again, a few are enough to find dead members.
+        let is_spare =
+            waiter.is_hasty() && self.has_counted() && !waiter.jitter.is_multiple_of(SAMPLE);
+        if is_spare && self.is_hopeless(now, waiter) {
+            let ahead = self.length as usize;
+            self.place = Place::OutOfTime { ahead };
+            return out.push_back(Output::Queued { ahead });
+        }
+        let question = if is_spare {
+            Question::Closed { at: now, is_answered: true }
+        } else {
+            Question::Unasked
         };
-        self.tell_place(ahead);
+        let standing = Standing { waiter, since: now, told: None, seated: (0, 0), question };
+        self.place = Place::Standing(Box::new(standing));
+        out.push_back(Output::EnterLine);
+        self.call(now, Cause::Entered, out);
     }
 
-    pub(super) fn on_drawn(&mut self, now: Time, ticket: Option<Ticket>) {
-        match (&self.stage, ticket) {
-            // The ticket was drawn while the contender waited for others of its client to leave. It
-            // is the contender's place if there is a line.
-            (Stage::Joining { .. }, ticket) => self.line.ticket = ticket,
-            (Stage::DrawingTicket { heard_ping }, Some(ticket)) => {
-                self.enter_line(now, *heard_ping, ticket);
-            }
-            (Stage::DrawingTicket { .. }, None) => self.wait(now),
-            (Stage::EnteringDirectly, Some(ticket)) => self.enter_line_directly(now, ticket),
-            (Stage::EnteringDirectly, None) => {
-                // Without tickets there is no line.
-                self.begun_at = now;
-                self.join_first();
-            }
-            _ => {}
+    /// Counts the waiters before the other outputs. Finds the first one, too, if fewer than `times` the
+    /// seats are taken.
+    pub(super) fn count(&mut self, now: Time, times: u32, out: &mut Outputs) {
+        self.send(now, Call { count: 0, ..self.one_for(self.seats.saturating_mul(times)) }, out);
+        out.rotate_right(1);
+    }
+
+    /// Tells whether the latest call was that of [`count`](Self::count).
+    fn has_counted(&self) -> bool {
+        self.call.count == 0
+    }
+
+    /// Tells whether the counted line is too long for a short timeout, now that a round trip is over.
+    /// Waiters that all time out would only slow down the server, until nobody is served.
+    fn is_hopeless(&self, now: Time, waiter: Waiter) -> bool {
+        let needed = now.saturating_mul(self.length.saturating_mul(2));
+        self.length > 2 * SHORT && waiter.gives_up_at.is_some_and(|end| end < needed)
+    }
+
+    /// Leaves the line for a seat. Returns the id after which the contender has to join. Then it has to
+    /// say that it [`has_joined`](Self::has_joined).
+    pub(super) fn follow(&mut self, come: Come, out: &mut Outputs) -> HolderId {
+        if self.is_standing() {
+            out.push_back(Output::LeaveLine { confirm: false });
         }
+        out.push_back(Output::Unqueued);
+        self.call.come.passed = come.passed.or(self.call.come.passed);
+        self.note_member(come.after);
+        (self.place, self.awaited) = (Place::Seated, None);
+        self.call.come.after
     }
 
-    fn enter_line_directly(&mut self, now: Time, ticket: Ticket) {
-        self.line.ticket = Some(ticket);
-        self.line.round_trip = now.saturating_sub(self.begun_at);
-        self.line.slowest = self.line.round_trip;
-        self.line.view.asked_at = Some(now);
-        let (from, until) = self.look_back(ticket, NEXT_AHEAD);
-        self.outputs.push_back(Output::EnterLineDirectly { from, until });
+    /// Calls the next waiter, or tells it whom it follows.
+    pub(super) fn has_joined(&mut self, now: Time, id: HolderId, out: &mut Outputs) {
+        self.note_member(id);
+        self.call(now, Cause::Joined, out);
     }
 
-    /// Goes into the line if waiters with lower tickets are still there.
-    fn enter_line(&mut self, now: Time, heard_ping: bool, ticket: Ticket) {
-        self.line.ticket = Some(ticket);
-        self.line.view.asked_at = Some(now);
-        self.stage = Stage::LookingAhead(LookingAhead { heard_ping, looks: 1 });
-        let (from, until) = self.look_back(ticket, LOOKED_BACK.0);
-        self.outputs.push_back(Output::FollowTicket { from, until });
+    /// Takes a seat without a call: the writer has found no crowd.
+    pub(super) fn sit_down(&mut self) {
+        self.place = Place::Seated;
     }
 
-    /// Returns the `count` tickets before this one, as far as there are any.
-    fn look_back(&mut self, until: Ticket, count: u64) -> (Ticket, Ticket) {
-        let from = Ticket(until.0.saturating_sub(count).max(1));
-        self.line.view.span = (from, count);
-        (from, until)
+    /// Calls the first waiter if a seat is free.
+    fn call(&mut self, now: Time, cause: Cause, out: &mut Outputs) {
+        self.send(now, Call { cause, ..self.one_for(self.seats) }, out);
     }
 
-    /// Checks more tickets if none of the checked ones is there but others are in the line.
-    fn looks_farther(&mut self, now: Time) -> bool {
-        let (until, count) = self.line.view.span;
-        let is_counted = matches!(self.stage, Stage::InLine | Stage::EnteringDirectly);
-        let others = self.line.view.line > u64::from(is_counted);
-        if !others || until <= Ticket(1) || count >= LOOKED_BACK.1 {
-            return false;
+    /// Ends the acquire's part in the line. It has given up its seat or its place, and a call may have
+    /// been meant for it.
+    pub(super) fn exit(&mut self, now: Time, out: &mut Outputs) {
+        let may_be_called = matches!(self.place, Place::OutOfTime { .. }) && self.unanswered > 0;
+        if self.is_seated() || self.is_standing() || may_be_called {
+            self.call(now, if self.is_seated() { Cause::Other } else { Cause::GaveUp }, out);
         }
-        let (from, until) = self.look_back(until, count * 4);
-        self.line.view.asked_at = Some(now);
-        self.outputs.push_back(Output::LookAhead { from, until });
-        true
+        (self.place, self.awaited) = (Place::Outside, None);
     }
 
-    /// Stays on the lock channel, and waits there.
-    fn stay(&mut self, now: Time) {
-        self.line.view.asked_at = None;
-        // A liveness check has used the latest number already. Late answers to it must not count.
-        let number = self.ping_number() + u32::from(self.line.is_checking_liveness());
-        self.line.end_liveness_check();
-        self.wait_with(now, number);
+    /// Returns a call for one waiter, if fewer seats than these are taken.
+    fn one_for(&self, seats: u32) -> Call {
+        Call { seats, count: 1, cause: Cause::Other, ..self.call }
     }
 
-    /// Handles the reply to a look: the number of writers on the lock channel, and the waiters
-    /// ahead in the line.
-    pub(super) fn on_look_reply(
+    fn send(&mut self, now: Time, call: Call, out: &mut Outputs) {
+        self.call = call;
+        (self.unanswered, self.called_at) = (self.unanswered + 1, now);
+        out.push_back(Output::Call(self.call));
+    }
+
+    /// Handles the reply to a call. It is `None` if the server refuses calls. Then there is no line.
+    pub(super) fn on_reply(
         &mut self,
         now: Time,
-        writers: u64,
-        nearest: Option<Ticket>,
-        (present, line): (u32, u64),
-    ) {
-        let Place { view, round_trip, slowest, .. } = &mut self.line;
-        // A late reply to a look from before the latest join says nothing.
-        let Some(asked_at) = view.asked_at.take() else { return };
-        let took = now.saturating_sub(asked_at);
-        *round_trip = (*round_trip).min(took);
-        *slowest = (*slowest).max(took);
-        view.looked_at = now;
-        let is_shorter = line < view.line || writers < view.writers;
-        (view.line, view.writers) = (line, writers);
-        view.empty_since = view.empty_since.or(Some(now)).filter(|_| writers == 0);
-        let phase = self.stage.phase();
-        if phase == Phase::BeforeLine {
-            return self.enter_line_in_time(now, took, (writers, line));
+        front: Option<Front>,
+        out: &mut Outputs,
+    ) -> Option<Come> {
+        self.unanswered = self.unanswered.checked_sub(1)?;
+        if let (Place::OutOfTime { ahead }, 0) = (&self.place, self.unanswered) {
+            // No call has come before this reply.
+            out.push_back(Output::Queued { ahead: *ahead });
         }
-        if phase == Phase::OutOfTime {
-            // If the lock is free, one round trip is enough. A join that comes too late would only
-            // hold up the others.
-            let is_in_time = self.time_left(now) >= took.saturating_mul(2);
-            if writers == 0 && nearest.is_none() && is_in_time {
-                self.come(None);
-            }
-            return;
+        let Some(front) = front else { return self.is_standing().then_some(Come::UNCALLED) };
+        (self.length, self.crowd) = (front.length, front.length.max(front.members));
+        let is_first = front.called.is_some_and(|it| Some(it.head) > self.ticket);
+        if matches!(self.place, Place::Outside)
+            && self.has_counted()
+            && is_first
+            && self.ticket.is_some()
+        {
+            self.place = Place::Overdue;
         }
-        if !matches!(phase, Phase::LookingAhead | Phase::EnteringDirectly | Phase::InLine) {
-            return;
-        }
-        if nearest.is_none() && !self.line.view.is_near && self.looks_farther(now) {
-            return;
-        }
-        // If only some of these tickets have a waiter, those before them have been served.
-        let nearest = nearest.filter(|ahead| Some(*ahead) < self.line.ticket);
-        let is_usual = self.line.view.span.1 == LOOKED_BACK.0;
-        self.line.view.is_near = is_usual && (1..NEAR).contains(&present);
-        let is_new = phase == Phase::LookingAhead && !self.line.is_checking_liveness();
-        if is_new {
-            self.line.is_scout = self.has_to_scout();
-        }
-        let view = &mut self.line.view;
-        let has_changed = present != view.present || is_shorter;
-        if has_changed {
-            (view.present, view.changed_at) = (present, now);
-        }
-        if has_changed && !self.line.is_scout {
-            self.line.liveness = Liveness::Unasked;
-        }
-        let nearest = match self.is_mutant(Mutant::EnterLineUnseen) {
-            true => nearest.or(self.line.ticket),
-            false => nearest,
-        };
-        match (phase, nearest) {
-            (Phase::LookingAhead, Some(_)) if self.timing.non_blocking && self.line.is_scout => {
-                self.scout_on_channel(now)
-            }
-            // The acquire is about to give up.
-            (Phase::LookingAhead, Some(_)) if self.timing.non_blocking => self.note_place(),
-            (Phase::LookingAhead, Some(ahead)) => self.enter_line_behind(ahead),
-            (Phase::LookingAhead, None) => self.sees_nobody(now, writers),
-            (Phase::EnteringDirectly, Some(ahead)) => self.has_entered(now, ahead),
-            (_, Some(_)) => {
-                // While others are served, the lock channel can be empty for a moment. And a waiter far back might take
-                // another one for the first.
-                if writers == 0 && !has_changed && self.line.view.is_near {
-                    self.call_first_to_empty_channel();
-                }
-                self.note_place();
-            }
-            (phase, None) => {
-                if phase == Phase::EnteringDirectly {
-                    self.outputs.push_back(Output::MetLine(false));
-                }
-                self.come(None);
-            }
-        }
-    }
-
-    /// Goes into the line if the contender's turn can come in time. In a longer line it would only
-    /// slow down the others, which then time out, too.
-    fn enter_line_in_time(&mut self, now: Time, round_trip: Time, (writers, line): (u64, u64)) {
-        let ahead = writers.saturating_add(line);
-        let hand_overs = u32::try_from(ahead.saturating_add(1)).unwrap_or(u32::MAX);
-        let needed = round_trip.saturating_mul(HAND_OVER).saturating_mul(hand_overs);
-        if line > 0 && needed > self.time_left(now) {
-            return self.tell_place(usize::try_from(ahead).unwrap_or(usize::MAX));
-        }
-        (self.stage, self.begun_at) = (Stage::EnteringDirectly, now);
-        self.outputs.push_back(Output::DrawTicket);
-    }
-
-    fn time_left(&self, now: Time) -> Time {
-        self.gives_up_at.map_or(Time::MAX, |at| at.saturating_sub(now))
-    }
-
-    /// Returns the time of the second and last look at a line that was too long: after half of the
-    /// timeout.
-    pub(super) fn due_before_line(&self, timer: Timer) -> Option<Time> {
-        let half = self.gives_up_at? / 2;
-        let looks = timer == Timer::Look && self.line.view.asked_at.is_none();
-        (looks && self.line.view.looked_at < half).then_some(half)
-    }
-
-    /// Is in the line from now on, without having joined the lock channel.
-    fn has_entered(&mut self, now: Time, ahead: Ticket) {
-        self.stage = Stage::InLine;
-        let view = &mut self.line.view;
-        view.changed_at = now;
-        // The look has covered few tickets only.
-        let others = u32::try_from(view.line.saturating_sub(1)).unwrap_or(u32::MAX);
-        view.present = view.present.max(others.min(NEAR));
-        // The message to the ticket before the own one is on its way already.
-        if Some(ahead.next()) != self.line.ticket {
-            self.outputs.push_back(Output::TellAhead(ahead));
-        }
-        self.note_place();
-    }
-
-    /// Handles a look that found no waiter ahead. Either there is none, or the waiters ahead have
-    /// drawn their tickets and are not there yet.
-    fn sees_nobody(&mut self, now: Time, writers: u64) {
-        let Stage::LookingAhead(looking) = &mut self.stage else {
-            return;
-        };
-        looking.looks += 1;
-        let surplus = writers.saturating_sub(u64::from(self.timing.channel_waiters) + 1);
-        match looking.looks {
-            _ if surplus == 0 => self.stay(now),
-            ..=LOOKS => self.look_ahead(now),
-            // The next look comes after a pause.
-            ..=LOOKS_IN_A_RUSH if surplus > RUSH => {}
-            _ => self.stay(now),
-        }
-    }
-
-    fn enter_line_behind(&mut self, ahead: Ticket) {
-        let known =
-            matches!(self.stage, Stage::LookingAhead(LookingAhead { heard_ping: true, .. }));
-        self.stage = Stage::EnteringLine(Pending::Nothing);
-        self.outputs.push_back(Output::EnterLine { ahead, known });
-    }
-
-    pub(super) fn on_behind_delivered(&mut self, now: Time, receivers: u64) {
-        if receivers > 0 {
-            return;
-        }
-        match &mut self.stage {
-            Stage::EnteringLine(pending) if *pending == Pending::Nothing => {
-                *pending = Pending::Look
-            }
-            Stage::InLine => self.look_ahead(now),
-            _ => {}
-        }
-    }
-
-    pub(super) fn look_ahead(&mut self, now: Time) {
-        self.look_at(now, LOOKED_BACK.0);
-    }
-
-    /// Checks the `count` tickets before the own one. Without a ticket it only counts the writers and
-    /// the line.
-    fn look_at(&mut self, now: Time, count: u64) {
-        let without = matches!(self.stage, Stage::BeforeLine).then_some(Ticket(1));
-        if let (Some(ticket), None) = (self.line.ticket.or(without), self.line.view.asked_at) {
-            self.line.view.asked_at = Some(now);
-            let (from, until) = self.look_back(ticket, count);
-            self.outputs.push_back(Output::LookAhead { from, until });
-        }
-    }
-
-    /// Handles the end of the subscription to the lock channel.
-    pub(super) fn is_off(&mut self, now: Time, pending: Pending) {
-        self.stage = Stage::InLine;
-        self.line.view.looked_at = now;
-        match self.line.own_id.take() {
-            Some(id) => self.id = id,
-            None => self.line.view.changed_at = now,
-        }
-        match pending {
-            Pending::Nothing => {}
-            Pending::Look => self.look_ahead(now),
-            Pending::Come(after) => self.come(Some(after)),
-        }
-    }
-
-    /// Joins the lock channel: after a call, or because a call may not come.
-    pub(super) fn come(&mut self, after: Option<HolderId>) {
-        if let Some(after) = after {
-            // Take a place behind the waiters with lower tickets, even if the clocks differ.
-            // Members that were on the lock channel before this id was drawn stay ahead, too.
-            self.id = self.id.max(self.id.just_after(after));
-        }
-        self.join();
-    }
-
-    pub(super) fn on_line_message(&mut self, now: Time, message: LineMessage) {
-        match message {
-            LineMessage::Come { after } => self.on_call(now, after),
-            LineMessage::Behind { ticket } => self.on_behind(ticket),
-        }
-    }
-
-    fn on_call(&mut self, now: Time, after: HolderId) {
-        match &mut self.stage {
-            Stage::LookingAhead(_) => self.stay(now),
-            Stage::EnteringLine(pending) => *pending = Pending::Come(after),
-            Stage::EnteringDirectly | Stage::InLine | Stage::OutOfTime => self.come(Some(after)),
-            // The contender has just given up, so the call is for the waiter behind it.
-            Stage::Leaving { .. } => self.pass_on_call(),
-            // The contender is already on the lock channel, and stays there.
-            _ => self.line.end_liveness_check(),
-        }
-    }
-
-    /// Returns the time after which a called waiter would give up before it can get the lock. It
-    /// takes three round trips to receive the call, to join and to ping. The slowest one of this
-    /// acquire counts, because a busy machine is not always slow. But a waiter stays in the line for
-    /// most of its time: if many acquires begin together, all of them begin slowly.
-    fn out_of_time(&self) -> Option<Time> {
-        let gives_up_at = self.gives_up_at?;
-        let needed = self.line.slowest.saturating_mul(3).min(gives_up_at / 8);
-        Some(gives_up_at.saturating_sub(needed))
-    }
-
-    /// Leaves the line before the acquire gives up. If many waiters have short timeouts, the first
-    /// ones in the line are always about to give up. The lock would stay free while one after the
-    /// other is called in vain.
-    pub(super) fn give_up_place(&mut self, now: Time) {
-        self.stage = Stage::OutOfTime;
-        self.outputs.push_back(Output::LeaveLine { confirm: false });
-        self.look_at(now, NEXT_AHEAD);
-    }
-
-    /// Leaves the line for good, if the contender has a ticket.
-    pub(super) fn leave_line(&mut self, confirm: bool) {
-        self.stage = Stage::Leaving { held: None };
-        if self.line.has_ticket() {
-            self.outputs.push_back(Output::LeaveLine { confirm });
-        }
-    }
-
-    pub(super) fn due_entering(&self, looking: &LookingAhead, timer: Timer) -> Option<Time> {
-        let view = &self.line.view;
-        let looks = timer == Timer::Look && view.asked_at.is_none();
-        let pause = LOOK_AGAIN.saturating_mul(1 << (looking.looks.max(LOOKS) - LOOKS));
-        looks.then(|| view.looked_at.saturating_add(pause))
-    }
-
-    pub(super) fn due_in_line(&self, timer: Timer) -> Option<Time> {
-        let view = &self.line.view;
-        if view.asked_at.is_some() || self.is_mutant(Mutant::NeverLook) {
+        if self.unanswered > 0 || !(self.is_standing() || self.is_seated()) {
             return None;
         }
-        match timer {
-            Timer::OutOfTime => self.out_of_time(),
-            Timer::Look => Some(view.looked_at.saturating_add(self.look_gap())),
-            Timer::LivenessCheck if !self.is_mutant(Mutant::NeverCheckLiveness) => {
-                Some(self.next_liveness_check())
+        self.slowest = self.slowest.max(now.saturating_sub(self.called_at));
+        if self.is_standing() && front.called.is_some_and(|it| Some(it.last) == self.ticket) {
+            out.extend((front.length == 1).then_some(Output::MetLine(false)));
+            return None;
+        }
+        let awaited =
+            self.awaited.filter(|it| front.called.is_some_and(|now| now.first == it.called.first));
+        if self.is_among_silent() && awaited.is_some_and(|it| it.since.is_none()) {
+            return Some(Come::UNCALLED);
+        }
+        let has_moved = self.watch(now, front.called, out);
+        let asks_at_once = self.first_question() <= PATIENCE;
+        let Place::Standing(standing) = &mut self.place else { return None };
+        standing.seated = (front.seated, front.seated.min(front.members.saturating_sub(1)));
+        if let (true, Question::Closed { is_answered, .. }) = (has_moved, &mut standing.question) {
+            *is_answered = true;
+        }
+        match standing.question {
+            _ if has_moved || standing.told.is_some() => self.tell(out),
+            Question::Unasked if standing.waiter.is_hasty() && asks_at_once => self.ask(now, out),
+            Question::Open { .. } => {}
+            Question::Unasked | Question::Closed { .. } => self.tell(out),
+        }
+        None
+    }
+
+    /// Passes over called waiters that do not come. Returns `true` if they have come or gone.
+    fn watch(&mut self, now: Time, called: Option<Called>, out: &mut Outputs) -> bool {
+        let Some(awaited) = self.awaited else {
+            let count = self.call.count;
+            self.awaited = called.map(|called| Awaited { called, count, since: Some(now) });
+            return false;
+        };
+        let stays = called.filter(|called| called.first == awaited.called.first);
+        match (stays, awaited.since) {
+            (None, _) => self.awaited = None,
+            (Some(_), Some(_)) => {}
+            (Some(Called { head, .. }), None) => {
+                self.awaited = None;
+                self.call.come.passed = Some(Passed { head, until: awaited.called.last.next() });
+                let count = (awaited.count * 2).min(WIDEST);
+                self.send(now, Call { count, ..self.one_for(self.call.seats) }, out);
             }
+        }
+        stays.is_none()
+    }
+
+    /// Handles a sign of life from the lock channel.
+    pub(super) fn on_alive(&mut self, now: Time, out: &mut Outputs) {
+        if let Place::Standing(standing) = &mut self.place {
+            standing.question = Question::Closed { at: now, is_answered: true };
+            self.tell(out);
+        }
+    }
+
+    /// Reports an upper limit for the number of waiters ahead.
+    fn tell(&mut self, out: &mut Outputs) {
+        let Place::Standing(standing) = &mut self.place else { return };
+        let ahead = self.length.saturating_sub(1).saturating_add(standing.seated.1) as usize;
+        if standing.told.is_none_or(|told| ahead < told) {
+            standing.told = Some(ahead);
+            out.push_back(Output::Queued { ahead });
+        }
+    }
+
+    fn ask(&mut self, now: Time, out: &mut Outputs) {
+        if let Place::Standing(standing) = &mut self.place {
+            standing.question = Question::Open { since: now };
+            out.push_back(Output::AskAlive);
+        }
+    }
+
+    pub(super) fn on_timer(&mut self, now: Time, timer: Timer, out: &mut Outputs) -> Option<Come> {
+        let is_untold = self.standing().is_some_and(|standing| standing.told.is_none());
+        match (timer, &mut self.place) {
+            // It has no time to wait for the waiters ahead, of which none seems to be alive.
+            (Timer::Call | Timer::LivenessCheck, _) if is_untold => return Some(Come::UNCALLED),
+            (Timer::Call, _) => {
+                self.awaited.iter_mut().for_each(|awaited| awaited.since = None);
+                self.send(now, self.one_for(self.call.seats), out);
+            }
+            // Each writer with a seat calls when it leaves.
+            (Timer::Look, _) if self.awaited.is_none() && !is_untold => {
+                self.send(now, self.one_for(1), out)
+            }
+            (Timer::Look, _) => self.send(now, self.one_for(self.call.seats), out),
+            (Timer::LivenessCheck, Place::Standing(standing)) => match standing.question {
+                // One more waiter has to come, and to reap the silent members.
+                Question::Open { .. } => {
+                    standing.question = Question::Closed { at: now, is_answered: false };
+                    let seats = standing.seated.0.saturating_add(1).max(self.seats);
+                    self.send(now, self.one_for(seats), out);
+                }
+                Question::Unasked | Question::Closed { .. } => self.ask(now, out),
+            },
+            (Timer::OutOfTime, Place::Standing(standing)) => {
+                let ahead = standing.told.unwrap_or_default();
+                out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
+                // Any call for this waiter arrives before the reply to this one, which calls nobody.
+                self.send(now, self.one_for(0), out);
+                self.awaited = None;
+                self.place = Place::OutOfTime { ahead };
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Returns the time of this timer, if it is set.
+    pub(super) fn due(&self, timer: Timer) -> Option<Time> {
+        if self.unanswered > 0 && timer != Timer::OutOfTime {
+            return None;
+        }
+        // A long line can be a rush, in which processes are slow.
+        let patience =
+            self.crowding().clamp(PATIENCE, PATIENCE * 5).max(self.slowest.saturating_mul(4));
+        if timer == Timer::Call {
+            return Some(self.awaited?.since?.saturating_add(patience));
+        }
+        let Standing { waiter, since, told, question, .. } = *self.standing()?;
+        // All waiters together ask about once in twice `unavailable`.
+        let seldom = waiter.unavailable.saturating_mul(self.length.max(1));
+        let seldom = seldom.saturating_add(waiter.share_of(seldom).saturating_mul(2));
+        let (from, wait) = match (timer, question) {
+            (Timer::Look, _) => (self.called_at, self.look_gap(waiter, since, told.is_some())),
+            (Timer::LivenessCheck, Question::Unasked) if !waiter.is_hasty() => {
+                (since, (PATIENCE / 4).saturating_add(self.first_question()).min(seldom))
+            }
+            (Timer::LivenessCheck, Question::Open { since }) => (since, patience),
+            (Timer::LivenessCheck, Question::Closed { at, .. }) => (at, seldom),
+            // If many waiters have short timeouts, the first one has always given up when its call
+            // arrives. So they leave first, and follow a call that crosses their leaving.
+            (Timer::OutOfTime, _) => {
+                let end = told.and(waiter.gives_up_at).filter(|end| !end.is_zero())?;
+                return Some(end.saturating_sub(self.slowest.saturating_mul(3).min(end / 8)));
+            }
+            _ => return None,
+        };
+        Some(from.saturating_add(wait))
+    }
+
+    /// Returns the time between two looks. It grows with the time in the line.
+    fn look_gap(&self, waiter: Waiter, since: Time, is_told: bool) -> Time {
+        let most = (LOOK_EVERY + waiter.share_of(LOOK_EVERY / 2)) * (1 + u32::from(self.is_long()));
+        let least = match is_told {
+            true => LOOK_EACH.saturating_mul(self.length.saturating_add(1)).min(most),
+            false => self.slowest.saturating_mul(2).max(LOOK_EACH / 10).min(most),
+        };
+        (self.called_at.saturating_sub(since) / 2).clamp(least, most)
+    }
+
+    /// Returns a time that grows so fast with the length of the line that a rush asks only a few
+    /// questions.
+    fn crowding(&self) -> Time {
+        (PATIENCE / (SHORT * SHORT)).saturating_mul(self.crowd.saturating_mul(self.crowd))
+    }
+
+    /// Returns how long a newcomer puts off its first question.
+    fn first_question(&self) -> Time {
+        self.standing().map_or(Time::ZERO, |standing| standing.waiter.share_of(self.crowding()))
+    }
+
+    /// Tells whether the latest question had no answer, and the line has not moved since.
+    fn is_among_silent(&self) -> bool {
+        self.standing()
+            .is_some_and(|it| matches!(it.question, Question::Closed { is_answered: false, .. }))
+    }
+
+    fn is_long(&self) -> bool {
+        self.length > SHORT
+    }
+
+    fn standing(&self) -> Option<&Standing> {
+        match &self.place {
+            Place::Standing(standing) => Some(standing),
             _ => None,
+        }
+    }
+}
+
+impl Waiter {
+    fn is_hasty(self) -> bool {
+        self.gives_up_at.is_some_and(|end| end < HASTY)
+    }
+
+    fn share_of(self, span: Time) -> Time {
+        (span / 65_536).saturating_mul(self.jitter)
+    }
+}
+
+/// The explorer has to tell apart everything except the times. The numbers of waiters affect only
+/// times and reports, and `after` only ids.
+impl Hash for Line {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (self.ticket, std::mem::discriminant(&self.place)).hash(hasher);
+        if matches!(self.place, Place::Outside) && !self.has_counted() {
+            return;
+        }
+        let Call { seats, count, come, .. } = self.call;
+        (seats, count, come.passed, self.unanswered).hash(hasher);
+        self.awaited.map(|it| (it.called, it.count, it.since.is_some())).hash(hasher);
+        if let Some(Standing { told, seated, question, .. }) = self.standing() {
+            let is_open = matches!(question, Question::Open { .. });
+            (told.is_some(), seated.0.max(self.seats - 1), is_open, self.is_among_silent())
+                .hash(hasher);
         }
     }
 }

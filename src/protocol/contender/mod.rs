@@ -2,15 +2,13 @@
 //! when the client has left it.
 
 mod asking;
-mod calling;
 mod counting;
 mod foreign;
 mod holding;
 mod io;
 mod line;
-mod liveness;
+mod lining_up;
 mod order;
-mod place;
 mod reap_scan;
 mod reaping;
 mod stage;
@@ -22,15 +20,14 @@ mod timers;
 use std::collections::VecDeque;
 
 use super::Time;
-use super::id::{HolderId, MemberId, Ticket};
+use super::id::{HolderId, MemberId, ReplyTo};
 use super::message::{Answer, Asker, Audience, Event, Mode, Ping, Standing, State};
 use super::mutant::Mutant;
+use super::names::Names;
 use super::roster::Blocked;
-use stage::{Absence, Guests, Holding, Pending, Return, Stage};
+use stage::{Absence, Guests, Holding, Return, Stage};
 
-pub(crate) use calling::SCANNED;
-
-pub use io::{Input, KnownBy, LineChannels, Output, Phase, Stop, Suspect, Timer, Timing};
+pub use io::{Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
 pub use state::Contender;
 
 impl Contender {
@@ -57,14 +54,15 @@ impl Contender {
         match input {
             Input::Joined { members, writers, line } => self.on_joined(now, members, writers, line),
             Input::Drawn(ticket) => self.on_drawn(now, ticket),
-            Input::Ahead { writers, nearest, present, line } => {
-                self.on_look_reply(now, writers, nearest, (present, line));
+            Input::Come(come) if self.phase() == Phase::InLine => self.come(now, come),
+            Input::Come(_) => {}
+            Input::Called(_) if self.phase() == Phase::Gone => {}
+            Input::Follows(id) => self.line.note_member(id),
+            Input::Alive => self.line.on_alive(now, &mut self.outputs),
+            Input::Called(front) => {
+                let come = self.line.on_reply(now, front, &mut self.outputs);
+                come.into_iter().for_each(|come| self.come(now, come));
             }
-            Input::ToldAhead { receivers } => self.on_behind_delivered(now, receivers),
-            Input::Line(message) => self.on_line_message(now, message),
-            Input::Alive => self.on_alive(now),
-            Input::Called { ticket, receivers } => self.on_call_delivered(now, ticket, receivers),
-            Input::Scanned { first, line } => self.on_scan_reply(now, first, line),
             Input::Ping(ping) => self.on_ping(now, ping),
             Input::Pong { number, record } => self.on_pong(now, number, record),
             Input::Event(Event::Turn) => self.give_turn(now, Guests::OnChannel),
@@ -86,7 +84,7 @@ impl Contender {
             Input::Counted { members, audience } => self.on_counted(now, members, audience),
             Input::TurnSeen { waiters } => self.on_turn_seen(now, waiters),
             Input::Timer(timer) => self.on_timer(now, timer),
-            Input::Stop(_) => self.leave(),
+            Input::Stop(_) => self.leave(now),
             Input::Unsubscribed => self.on_unsubscribed(now),
         }
         if let Some((id, wants)) = late.map(|late| *late) {
@@ -96,19 +94,14 @@ impl Contender {
     }
 
     fn join(&mut self) {
-        let leaves = match self.stage {
-            Stage::InLine | Stage::EnteringDirectly => LineChannels::TicketAndLine,
-            // It has left them already.
-            Stage::OutOfTime => LineChannels::None,
-            _ if self.line.has_ticket() => LineChannels::Ticket,
-            _ => LineChannels::None,
-        };
+        if matches!(self.stage, Stage::BackingOff(_) | Stage::BackedOff(_)) && self.has_seat() {
+            self.outputs.push_back(Output::DropSeat { confirm: false });
+        }
         self.number += 1;
         self.kept_pings.clear();
         self.stage = Stage::Joining { heard_ping: false };
         self.forget_members();
-        self.line.begins_anew();
-        self.outputs.push_back(Output::Join { number: self.number, leaves });
+        self.outputs.push_back(Output::Join { number: self.number, seated: self.has_seat() });
     }
 
     fn on_joined(&mut self, now: Time, members: u64, writers: u64, line: u64) {
@@ -119,17 +112,12 @@ impl Contender {
             return self.broken("the server counts no subscriber, but this client is subscribed");
         }
         if self.number == 0 {
-            self.line.round_trip = now.saturating_sub(self.begun_at);
+            self.round_trip = now.saturating_sub(self.begun_at);
         }
         let is_alone = members == 1 && (!heard_ping || self.is_mutant(Mutant::AloneDespitePing));
-        // The waiter whose turn it is may still be on its way to the lock channel.
-        let waits = self.wants == Mode::Exclusive && !self.timing.non_blocking;
-        let is_early = self.number == 0 && line > 0 && (waits || self.line.has_ticket());
-        if is_alone && !is_early {
-            return self.grant(now);
-        }
         match self.finds_a_line(writers, line) {
-            true => self.go_to_line(now, heard_ping, (writers + line).saturating_sub(2)),
+            true => self.go_to_line(heard_ping),
+            false if is_alone => self.grant(now),
             false => self.wait(now),
         }
     }
@@ -142,10 +130,12 @@ impl Contender {
         }
         match ping.asker {
             Asker::Member { id, .. } if id == self.id => return self.on_echo(now, &ping),
-            Asker::Member { id, wants, shared_id, ticket } => {
+            Asker::Member { id, wants, shared_id, .. } => {
                 self.note_life(&MemberId::Hex(id), shared_id);
-                self.note_asker(now, id, wants, ticket);
-                self.note_arrival(id, ticket);
+                self.note_asker(now, id, wants);
+                if wants == Mode::Exclusive {
+                    self.line.note_member(id);
+                }
             }
             Asker::Observer => {}
             Asker::Foreign => {
@@ -161,7 +151,11 @@ impl Contender {
         if let Stage::Joining { heard_ping } = &mut self.stage {
             *heard_ping = true;
         }
-        if let Some(answer) = self.answer(is_foreign) {
+        // In a rush many members are on their way into the line, and none of them is a sign of life.
+        let is_of_line = ping.asker == Asker::Observer
+            && matches!(ping.reply_to, ReplyTo::Token(to) if Names::ticket_of(to).is_some());
+        let is_of_use = |answer: &Answer| !is_of_line || answer.state != State::Leaving;
+        if let Some(answer) = self.answer(is_foreign).filter(is_of_use) {
             let to = ping.reply_to.clone();
             self.waiting_mut().into_iter().for_each(|waiting| waiting.last_pong_at = now);
             self.outputs.push_back(Output::Pong { to, answer });
@@ -172,7 +166,7 @@ impl Contender {
     }
 
     /// Applies rule 3: the contender records the sender before it answers.
-    fn note_asker(&mut self, now: Time, id: HolderId, wants: Mode, ticket: Option<Ticket>) {
+    fn note_asker(&mut self, now: Time, id: HolderId, wants: Mode) {
         let is_ahead = id < self.id;
         match &mut self.stage {
             Stage::Joining { .. } => {}
@@ -194,7 +188,6 @@ impl Contender {
         if let Some(id_at_epoch) = self.clock_before(now, id) {
             self.roster.note_early(MemberId::Hex(id), MemberId::Hex(id_at_epoch));
         }
-        self.note_ticket(&MemberId::Hex(id), ticket);
     }
 
     fn answer(&self, foreign: bool) -> Option<Answer> {
@@ -210,14 +203,10 @@ impl Contender {
             Stage::BackingOff(_) => (State::Leaving, None),
             // It has not asked any member, and promises nothing. It only answers because a probe
             // may have counted it.
-            Stage::DrawingTicket { .. } | Stage::LookingAhead(_) | Stage::EnteringLine(_) => {
-                (State::Leaving, None)
-            }
+            Stage::EnteringLine { .. } => (State::Leaving, None),
             // Only observers ask in the line.
-            Stage::EnteringDirectly | Stage::InLine => (State::Waiting, None),
-            Stage::BeforeLine | Stage::OutOfTime | Stage::BackedOff(_) | Stage::Gone => {
-                return None;
-            }
+            Stage::InLine => (State::Waiting, None),
+            Stage::DrawingTicket | Stage::BackedOff(_) | Stage::Gone => return None,
         };
         Some(if foreign {
             self.answer_to_foreign(state, holds)
@@ -257,12 +246,6 @@ impl Contender {
             return;
         }
         let blocked = self.blocked();
-        if blocked != Blocked::No && self.end_liveness_check(now) {
-            return;
-        }
-        if blocked != Blocked::ByForeign {
-            self.call_next_if_near_front();
-        }
         if blocked == Blocked::No {
             let is_stale = self.waiting().is_some_and(|waiting| waiting.needs_new_ping);
             return if is_stale { self.ask(now) } else { self.grant(now) };
@@ -290,52 +273,41 @@ impl Contender {
 
     fn grant(&mut self, now: Time) {
         self.stage = Stage::Held(Holding { asked_at: now, ..Holding::default() });
-        if self.line.is_checking_liveness() {
-            self.line.end_liveness_check();
-            self.outputs.push_back(Output::DropTicket);
-            self.call_first_in_line();
-        } else if self.line.has_ticket() {
-            self.call_next_on_exit();
-            self.outputs.push_back(Output::DropTicket);
-        }
         if self.shared_id.is_none() {
             self.forget_members();
         }
         self.outputs.push_back(Output::Granted);
     }
 
-    fn leave(&mut self) {
+    fn leave(&mut self, now: Time) {
         match self.stage {
-            Stage::Held(_) => {
-                self.give_up_search();
-                self.leave_channel(Some(self.wants));
-            }
-            Stage::Joining { .. }
-            | Stage::Waiting(_)
-            | Stage::DrawingTicket { .. }
-            | Stage::LookingAhead(_) => {
-                self.call_next_on_exit();
-                self.give_up_search();
-                if self.line.has_ticket() {
-                    self.outputs.push_back(Output::DropTicket);
-                }
-                self.leave_channel(None);
-            }
-            Stage::EnteringLine(Pending::Come(_)) => {
-                self.pass_on_call();
-                self.leave_line(false);
-            }
+            Stage::Held(_) => self.leave_channel(Some(self.wants)),
+            Stage::Joining { .. } | Stage::Waiting(_) => self.leave_channel(None),
             // The lock channel is being left already.
-            Stage::BackingOff(_) | Stage::EnteringLine(_) => self.leave_line(false),
-            Stage::BackedOff(_) | Stage::EnteringDirectly | Stage::InLine
-                if self.line.has_ticket() =>
-            {
-                self.leave_line(true);
+            Stage::BackingOff(_) | Stage::EnteringLine { .. } => {
+                self.stage = Stage::Leaving { held: None };
+                self.outputs.extend(self.has_seat().then_some(Output::DropSeat { confirm: false }));
             }
-            Stage::BackedOff(_) | Stage::EnteringDirectly | Stage::InLine => self.gone(),
-            Stage::BeforeLine | Stage::OutOfTime => self.gone(),
-            Stage::Leaving { .. } | Stage::Gone => {}
+            Stage::BackedOff(_) if self.has_seat() => {
+                self.stage = Stage::Leaving { held: None };
+                self.outputs.push_back(Output::DropSeat { confirm: true });
+            }
+            Stage::InLine if self.line.is_standing() => {
+                self.stage = Stage::Leaving { held: None };
+                self.outputs.push_back(Output::LeaveLine { confirm: true });
+            }
+            Stage::BackedOff(_) | Stage::DrawingTicket | Stage::InLine => {
+                self.line.exit(now, &mut self.outputs);
+                return self.gone();
+            }
+            Stage::Leaving { .. } | Stage::Gone => return,
         }
+        self.line.exit(now, &mut self.outputs);
+        self.forget_call_if(Mutant::ForgetToCall);
+    }
+
+    fn has_seat(&self) -> bool {
+        self.line.is_seated()
     }
 
     fn leave_channel(&mut self, held: Option<Mode>) {
@@ -361,9 +333,9 @@ impl Contender {
             Stage::BackingOff(Return::Later(turn)) => {
                 self.stage = Stage::BackedOff(Absence { since: now, counted_at: now, turn });
             }
-            Stage::EnteringLine(pending) => self.is_off(now, pending),
-            Stage::EnteringDirectly | Stage::InLine | Stage::OutOfTime => {}
-            Stage::BeforeLine | Stage::BackedOff(_) | Stage::Gone => {}
+            Stage::EnteringLine { has_drawn: true } => self.enter_line(now),
+            Stage::EnteringLine { has_drawn: false } => self.stage = Stage::DrawingTicket,
+            Stage::DrawingTicket | Stage::InLine | Stage::BackedOff(_) | Stage::Gone => {}
             _ => self.broken("the server has ended the subscription to the lock channel"),
         }
     }

@@ -3,24 +3,34 @@
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, MemberId};
+use crate::protocol::message::{Mode, Record, Standing, State};
 
 /// If two clocks differ by less than this, the ids decide the order.
 const CLOCKS_AGREE: Time = Time::from_millis(10);
 
 impl Contender {
+    /// Records the answer of a waiter. It has come before the contender, unless its ticket is higher.
+    pub(super) fn note_order(&mut self, record: &Record) {
+        let (MemberId::Hex(id), Standing::Queue { wants, state: State::Waiting }) =
+            (&record.id, record.standing)
+        else {
+            return;
+        };
+        if wants == Mode::Exclusive {
+            self.line.note_member(*id);
+        }
+        if self.ticket().is_none_or(|own| record.ticket < Some(own)) {
+            self.latest_earlier = self.latest_earlier.map(|latest| latest.max(*id));
+        }
+    }
+
     /// Returns a new id for the contender if the clocks differ. Waiters that answered the first
     /// ping were there before the contender. If the id of one of them is in the future by the own
     /// clock, the contender has to take an id after it. So the order of arrival holds.
-    pub(super) fn behind_earlier(&self, now: Time, answered: &[MemberId]) -> Option<HolderId> {
-        // A contender that has been in the line comes when it is called.
-        if self.number > 0 || self.timing.non_blocking {
-            return None;
-        }
-        let waits = answered.iter().filter_map(|id| match id {
-            MemberId::Hex(hex) if self.roster.waits(id) => Some(*hex),
-            _ => None,
-        });
-        let latest = waits.max()?;
+    pub(super) fn behind_earlier(&mut self, now: Time) -> Option<HolderId> {
+        let latest = self.latest_earlier.take()?;
+        let latest =
+            Some(latest).filter(|latest| *latest > self.id && !self.timing.non_blocking)?;
         self.clock_before(now, latest).map(|_| self.id.just_after(latest))
     }
 

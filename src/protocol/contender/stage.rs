@@ -9,10 +9,6 @@ use crate::protocol::id::{HolderId, MemberId};
 use crate::protocol::message::Mode;
 use crate::protocol::probe::Probe;
 
-/// The number of immediate looks of a new waiter that finds no waiter ahead. The waiters ahead may
-/// have drawn their tickets only just now.
-pub(super) const LOOKS: u32 = 2;
-
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
     /// The join pipeline is under way.
@@ -23,23 +19,15 @@ pub(super) enum Stage {
     /// The contender is on the lock channel and waits. The value is boxed, because a holder has
     /// none, and there may be many holders.
     Waiting(Box<Waiting>),
-    /// The contender is on the lock channel for a moment, and draws a ticket.
-    DrawingTicket { heard_ping: bool },
-    /// The contender is on the lock channel for a moment, and has a ticket. It checks whether
-    /// waiters are ahead of it in the line.
-    LookingAhead(LookingAhead),
     /// The contender is leaving the lock channel, and goes into the line.
-    EnteringLine(Pending),
-    /// The contender has joined nothing. It checks whether the line is short enough for its timeout.
-    BeforeLine,
-    /// The contender has not joined the lock channel. It draws a ticket, and goes into the line if a
-    /// waiter is ahead.
-    EnteringDirectly,
-    /// The contender is off the lock channel, in the line.
+    EnteringLine {
+        /// Whether the server has replied to the draw of a ticket.
+        has_drawn: bool,
+    },
+    /// The contender is off the lock channel, and waits for its ticket.
+    DrawingTicket,
+    /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The contender has left the line, because too little time is left for its turn. It waits for
-    /// the end of its timeout.
-    OutOfTime,
     /// The leave pipeline is under way. The contender will come back to the lock channel.
     BackingOff(Return),
     /// The contender is off the lock channel, because it backs off for a foreign member.
@@ -61,8 +49,6 @@ pub(super) struct Waiting {
     pub(super) probe: Probe,
     /// The time of the first ping that some members have not answered.
     pub(super) asked_since: Time,
-    /// Whether all members have answered a ping since the contender joined.
-    pub(super) was_resolved: bool,
     /// The number of repeated pings since `asked_since`.
     pub(super) repeats: u32,
     /// The reap scan, if one is under way.
@@ -71,7 +57,7 @@ pub(super) struct Waiting {
     pub(super) next_notes: Time,
     /// The foreign readers that have answered the latest ping. `None` before the first answers.
     pub(super) foreign_readers: Option<Vec<MemberId>>,
-    /// How often the waiter has pinged again at once since all members last answered, because only
+    /// How often the waiter has pinged again early since all members last answered, because only
     /// members that had left were silent.
     pub(super) hurries: u32,
     /// Whether a foreign member has pinged since the latest ping. Then the answers to that ping
@@ -93,7 +79,6 @@ impl Waiting {
         Self {
             probe,
             asked_since: now,
-            was_resolved: false,
             repeats: 0,
             reap_scan: None,
             next_notes: Time::ZERO,
@@ -109,7 +94,7 @@ impl Waiting {
 
     /// All members have answered.
     pub(super) fn resolve(&mut self, now: Time) {
-        (self.probe, self.was_resolved) = (Probe::Resolved { at: now }, true);
+        self.probe = Probe::Resolved { at: now };
         (self.reap_scan, self.repeats, self.hurries) = (None, 0, 0);
         (self.counted_at, self.queue_changed_at) = (now, now);
     }
@@ -122,25 +107,6 @@ impl Waiting {
     pub(super) fn is_resolved(&self) -> bool {
         matches!(self.probe, Probe::Resolved { .. })
     }
-}
-
-/// A contender that has a ticket and does not know yet whether it has to go into the line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct LookingAhead {
-    /// Whether the contender has answered a ping. Then other members may know it.
-    pub(super) heard_ping: bool,
-    /// How often the contender has checked who is ahead.
-    pub(super) looks: u32,
-}
-
-/// What has happened while the contender leaves the lock channel for the line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Pending {
-    Nothing,
-    /// The waiter ahead has gone. The contender has to check who else is ahead.
-    Look,
-    /// A call has come. The contender has to come back, and takes its place after this member.
-    Come(HolderId),
 }
 
 /// How a contender comes back to the lock channel.
@@ -223,13 +189,9 @@ impl Stage {
         match self {
             Self::Joining { .. } => Phase::Joining,
             Self::Waiting(_) => Phase::Waiting,
-            Self::DrawingTicket { .. } => Phase::DrawingTicket,
-            Self::LookingAhead(_) => Phase::LookingAhead,
-            Self::EnteringLine(_) => Phase::EnteringLine,
-            Self::BeforeLine => Phase::BeforeLine,
-            Self::EnteringDirectly => Phase::EnteringDirectly,
+            Self::EnteringLine { .. } => Phase::EnteringLine,
+            Self::DrawingTicket => Phase::DrawingTicket,
             Self::InLine => Phase::InLine,
-            Self::OutOfTime => Phase::OutOfTime,
             Self::BackingOff(_) => Phase::BackingOff,
             Self::BackedOff(_) => Phase::BackedOff,
             Self::Held(_) => Phase::Held,
@@ -244,23 +206,18 @@ impl Hash for Stage {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.phase().hash(hasher);
         match self {
-            Self::Joining { heard_ping } | Self::DrawingTicket { heard_ping } => {
-                heard_ping.hash(hasher)
-            }
+            Self::Joining { heard_ping } => heard_ping.hash(hasher),
             Self::Waiting(waiting) => {
                 (waiting.needs_new_ping, &waiting.probe, &waiting.reap_scan).hash(hasher);
                 (&waiting.foreign_readers, waiting.hurries).hash(hasher);
             }
-            Self::LookingAhead(looking) => looking.hash(hasher),
-            Self::EnteringLine(pending) => pending.hash(hasher),
+            Self::EnteringLine { has_drawn } => has_drawn.hash(hasher),
             Self::BackingOff(Return::As(id)) => id.hash(hasher),
             Self::Leaving { held } => held.hash(hasher),
             Self::BackedOff(absence) => absence.is_before_join().hash(hasher),
             Self::BackingOff(Return::Later(_))
-            | Self::BeforeLine
-            | Self::EnteringDirectly
+            | Self::DrawingTicket
             | Self::InLine
-            | Self::OutOfTime
             | Self::Held(_)
             | Self::Gone => {}
         }

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
-use super::io::{LineChannels, Output, Phase, Timing};
-use super::place::Place;
+use super::io::{Output, Phase, Timing};
+use super::line::Line;
 use super::stage::{Absence, Stage, Waiting};
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, MemberId, SharedConnectionId};
@@ -31,7 +31,11 @@ pub struct Contender {
     pub(super) miscounted: bool,
     /// Whether the server has been asked for the number of subscribers and has not replied yet.
     pub(super) counting: bool,
-    pub(super) line: Place,
+    pub(super) line: Line,
+    /// The highest id of the waiters that were there first. `None` once all members have answered.
+    pub(super) latest_earlier: Option<HolderId>,
+    /// The time that the first join took. It shows how far away the server is.
+    pub(super) round_trip: Time,
     /// The time at which the contender sends its first join.
     pub(super) begun_at: Time,
     /// The time at which the acquire gives up, if it has a timeout.
@@ -71,12 +75,14 @@ impl Contender {
             precision: Precision::Plain,
             miscounted: false,
             counting: false,
-            line: Place::default(),
+            line: Line::new(timing.seats()),
+            latest_earlier: Some(HolderId(0)),
+            round_trip: Time::ZERO,
             begun_at: Time::ZERO,
             gives_up_at: None,
             id_at_epoch: None,
             reported_place: None,
-            outputs: VecDeque::from([Output::Join { number: 0, leaves: LineChannels::None }]),
+            outputs: VecDeque::from([Output::Join { number: 0, seated: false }]),
             mutation: Mutation::default(),
             late: None,
         }
@@ -89,22 +95,19 @@ impl Contender {
     #[must_use]
     pub fn expecting_line(mut self) -> Self {
         if self.wants == Mode::Exclusive && !self.timing.non_blocking {
-            self.stage = Stage::EnteringDirectly;
+            self.stage = Stage::DrawingTicket;
             self.outputs = VecDeque::from([Output::DrawTicket]);
         }
         self
     }
 
-    /// Like [`expecting_line`](Self::expecting_line), but the acquire goes into the line only if its
-    /// turn can come before it gives up. Use this if the previous acquire of the lock object has
-    /// waited in the line in vain. It costs one round trip. It needs [`until`](Self::until).
+    /// Like [`expecting_line`](Self::expecting_line), but the acquire stays out of a line that is far
+    /// too long for its timeout. Use this if the previous acquire of the lock object has timed out.
     #[must_use]
     pub fn expecting_long_line(mut self) -> Self {
         self = self.expecting_line();
-        if matches!(self.stage, Stage::EnteringDirectly) && self.gives_up_at.is_some() {
-            self.stage = Stage::BeforeLine;
-            self.outputs.clear();
-            self.look_ahead(Time::ZERO);
+        if matches!(self.stage, Stage::DrawingTicket) {
+            self.line.count(Time::ZERO, 0, &mut self.outputs);
         }
         self
     }
@@ -130,15 +133,14 @@ impl Contender {
     /// Joins the lock channel as if no line had been expected.
     pub(super) fn join_first(&mut self) {
         self.stage = Stage::Joining { heard_ping: false };
-        self.line.forget_question();
-        self.outputs = VecDeque::from([Output::Join { number: 0, leaves: LineChannels::None }]);
+        self.outputs = VecDeque::from([Output::Join { number: 0, seated: false }]);
     }
 
     /// Moves the contender to a shared connection. Call this before any input.
     pub fn move_to_shared_connection(&mut self, shared_id: SharedConnectionId) {
         if !matches!(self.stage, Stage::Joining { .. } | Stage::Held(_)) {
             // Waiters of one client wait for each other first.
-            self.counting = false;
+            (self.counting, self.line) = (false, Line::new(self.timing.seats()));
             self.join_first();
         }
         self.shared_id = Some(shared_id);
@@ -166,6 +168,9 @@ impl Contender {
     /// Sets the time of the join, if the acquire first waited for others of the same client.
     pub fn joins_at(&mut self, now: Time) {
         self.begun_at = now;
+        if self.ticket().is_some() {
+            self.line.count(now, 2, &mut self.outputs);
+        }
     }
 
     /// Tells whether `other` on the same connection may hold through this membership: a reader

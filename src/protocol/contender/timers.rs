@@ -21,8 +21,6 @@ impl Contender {
     pub fn due(&self, timer: Timer) -> Option<Time> {
         match &self.stage {
             Stage::Waiting(waiting) => self.due_waiting(waiting, timer),
-            Stage::LookingAhead(looking) => self.due_entering(looking, timer),
-            Stage::BeforeLine => self.due_before_line(timer),
             Stage::InLine => self.due_in_line(timer),
             Stage::BackedOff(absence) => self.due_backed_off(absence, timer),
             Stage::Held(holding) => self.due_held(holding, timer),
@@ -51,7 +49,7 @@ impl Contender {
 
     fn due_waiting(&self, waiting: &Waiting, timer: Timer) -> Option<Time> {
         match (&waiting.probe, timer) {
-            (Probe::Open(_), Timer::AskAgain | Timer::ReapScan)
+            (Probe::Open(_), Timer::AskAgain | Timer::ReapScan | Timer::Recheck)
                 if self.is_mutant(Mutant::AskOnlyWhenFewer) =>
             {
                 None
@@ -59,6 +57,7 @@ impl Contender {
             (Probe::Open(open), Timer::AskAgain) if !waiting.is_judging() => {
                 Some(open.at.saturating_add(open.patience))
             }
+            (Probe::Open(open), Timer::Recheck) => self.due_hurry(waiting, open),
             (Probe::Open(open), Timer::ReapScan) => self.due_reap_scan(waiting, open),
             (Probe::Open(open), Timer::Count) if !self.counting && open.expected.is_some() => {
                 let gap = self.timing.count_every.saturating_mul(self.place());
@@ -79,7 +78,7 @@ impl Contender {
                     false => self.recheck_gap(),
                 }))
             }
-            (_, Timer::Call) => self.due_call(),
+            (_, Timer::Call) => self.due_in_line(timer),
             _ => None,
         }
     }
@@ -116,12 +115,12 @@ impl Contender {
             Timer::ReapScan => self.look_for_silent(now),
             Timer::Count => self.count(),
             Timer::Recheck if self.is_held() => self.forget_members(),
-            Timer::Recheck => self.ask(now),
+            Timer::Recheck => self.recheck(now),
             Timer::Rejoin => self.come_back(now),
-            Timer::Look => self.look_ahead(now),
-            Timer::LivenessCheck => self.check_liveness(now),
-            Timer::OutOfTime => self.give_up_place(now),
-            Timer::Call => self.call_again(),
+            Timer::Look | Timer::LivenessCheck | Timer::OutOfTime | Timer::Call => {
+                let come = self.line.on_timer(now, timer, &mut self.outputs);
+                come.into_iter().for_each(|come| self.come(now, come));
+            }
         }
     }
 }

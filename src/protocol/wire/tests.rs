@@ -360,15 +360,16 @@ const TICKETS: [Option<Ticket>; 4] =
 
 #[test]
 fn a_written_message_of_the_line_reads_back_unchanged() {
-    let mut all = vec![LineMessage::Come { after: ID }, LineMessage::Come { after: HolderId(0) }];
-    all.extend(TICKETS.iter().flatten().map(|ticket| LineMessage::Behind { ticket: *ticket }));
-    for message in all {
-        let written = write_line(message);
-        assert_eq!(read_line(&written), Some(message));
+    let passed = TICKETS.map(|ticket| ticket.map(|until| Passed { head: Ticket(1), until }));
+    for message in
+        passed.map(|passed| Come { after: ID, passed }).into_iter().chain([Come::UNCALLED])
+    {
+        let written = write_come(message);
+        assert_eq!(read_come(&written), Some(message));
         // Unknown fields are ignored.
         let more = with(written.clone(), json!({"since": 7, "queue": 2}));
-        assert_eq!(read_line(more.as_bytes()), Some(message));
-        (0..written.len()).for_each(|end| assert_eq!(read_line(&written[..end]), None));
+        assert_eq!(read_come(more.as_bytes()), Some(message));
+        (0..written.len()).for_each(|end| assert_eq!(read_come(&written[..end]), None));
         // On the other channels the message has no meaning.
         assert_eq!(read_ping(&names(), &written), None);
         assert_eq!(read_event(&written), None);
@@ -377,19 +378,14 @@ fn a_written_message_of_the_line_reads_back_unchanged() {
 
 #[test]
 fn unknown_messages_of_the_line_are_ignored() {
-    garbage().iter().for_each(|payload| assert_eq!(read_line(payload), None));
+    garbage().iter().for_each(|payload| assert_eq!(read_come(payload), None));
     for payload in [
         json!({"line": "come"}),
         json!({"line": "come", "after": 7}),
         json!({"line": "come", "after": "somebody"}),
         json!({"line": "come", "after": HEX.to_uppercase()}),
         json!({"line": "come", "ticket": 7}),
-        json!({"line": "behind"}),
-        json!({"line": "behind", "ticket": "7"}),
-        json!({"line": "behind", "ticket": -1}),
-        json!({"line": "behind", "ticket": 0}),
-        json!({"line": "behind", "ticket": Ticket::LIMIT}),
-        json!({"line": "behind", "ticket": u64::MAX}),
+        json!({"line": "behind", "ticket": 7}),
         json!({"line": "behind", "ticket": 1.5}),
         json!({"line": "behind", "after": HEX}),
         json!({"line": "beside", "ticket": 7}),
@@ -397,7 +393,7 @@ fn unknown_messages_of_the_line_are_ignored() {
         json!({"ticket": 7, "after": HEX}),
         json!([{"line": "come", "after": HEX}]),
     ] {
-        assert_eq!(read_line(payload.to_string().as_bytes()), None, "{payload}");
+        assert_eq!(read_come(payload.to_string().as_bytes()), None, "{payload}");
     }
 }
 

@@ -4,13 +4,15 @@
 //! No server counts too few, or counts subscribers on an empty channel. So a count is always safe as an upper limit,
 //! but only a right one may be subtracted, or awaited as a number of answers.
 
+use crate::protocol::{Called, Front};
+
 /// Higher counts are wrong. No server has so many connections, and the heap of a process begins above this address.
 const LIMIT: u64 = 1 << 22;
 /// Replaces a wrong count where it only steers the line: enough for a crowd, and too few for a waiter to pause or give up.
 const GUESS: u64 = 8;
-/// The same for a waiter that sees a crowd ahead. The shorter the line seems, the more often each waiter asks for a
-/// sign of life.
-const LONG_LINE: u64 = 256;
+/// The same for a waiter in the line. The shorter the line seems, the more often each waiter looks and asks.
+pub(super) const UNKNOWN_FRONT: Front =
+    Front { length: 40, seated: GUESS as u32, members: GUESS as u32, called: None };
 
 /// The count, unless it is wrong.
 pub(super) fn exact(count: u64) -> Option<u64> {
@@ -28,9 +30,15 @@ pub(super) fn estimate(count: u64) -> u64 {
     exact(count).unwrap_or(GUESS)
 }
 
-/// The length of the line, for a waiter that sees `ahead` others in it.
-pub(super) fn estimate_line(count: u64, ahead: usize) -> u64 {
-    exact(count).unwrap_or(if ahead as u64 >= GUESS { LONG_LINE } else { GUESS })
+/// What a call to the line has found, from the counts of the line, the seats and the lock channel.
+pub(super) fn estimate_front(counts: [u64; 3], called: Option<Called>) -> Front {
+    let [length, seated, members] = counts.map(|count| exact(count).map(|count| count as u32));
+    Front {
+        length: length.unwrap_or(UNKNOWN_FRONT.length),
+        seated: seated.unwrap_or(UNKNOWN_FRONT.seated),
+        members: members.unwrap_or(UNKNOWN_FRONT.members),
+        called,
+    }
 }
 
 /// The members that are not readers. No grant may depend on this number.

@@ -11,7 +11,7 @@ use super::hello::Product;
 use super::login::Login;
 use super::{refusal, reservations, rule, script};
 use crate::base::error::{Error, Status};
-use crate::protocol::{Count, Ticket};
+use crate::protocol::{Called, Count, Front, Ticket};
 
 /// Why a reply cannot be used.
 #[derive(Debug)]
@@ -61,32 +61,9 @@ pub(super) fn read(
             let number = integer(value).filter(|number| (1..Ticket::LIMIT).contains(number));
             Answer::Ticket(number.map(Ticket))
         }
-        Expect::Ahead(first) => {
-            let counts = counts(value).ok_or(Refusal::Nonsense)?;
-            let [members, readers, line, tickets @ ..] = &counts[..] else {
-                return Err(Refusal::Nonsense);
-            };
-            let nearest = tickets.iter().rposition(|count| *count > 0);
-            let present = tickets.iter().filter(|count| **count > 0).count();
-            Answer::Ahead {
-                writers: counts::estimate_writers(*members, *readers),
-                nearest: nearest.map(|at| Ticket(first + at as u64)),
-                present: u32::try_from(present).unwrap_or(u32::MAX),
-                line: counts::estimate_line(*line, present),
-            }
-        }
-        Expect::Scanned(first) => {
-            let counts = counts(value).ok_or(Refusal::Nonsense)?;
-            let (line, tickets) = counts.split_first().ok_or(Refusal::Nonsense)?;
-            let found = tickets.iter().position(|count| *count > 0);
-            Answer::Scanned(found.map(|at| Ticket(first + at as u64)), counts::estimate(*line))
-        }
+        Expect::Called => Answer::Called(front(value)),
         Expect::Turn => Answer::Turn(members()?),
         Expect::InLine(number) => Answer::InLine(number, beside()?),
-        Expect::ToldAhead => Answer::ToldAhead(integer(value).ok_or(Refusal::Nonsense)?),
-        Expect::Called(ticket) => {
-            Answer::Called(Ticket(ticket), integer(value).ok_or(Refusal::Nonsense)?)
-        }
         Expect::Members(Members::Now) => Answer::Counted(members()?),
         Expect::Members(Members::BesidePing(number)) => {
             let (receivers, members) = (*receivers, beside()?);
@@ -189,9 +166,11 @@ fn read_error(
         }
         // Without tickets, all waiters stay on the lock channel.
         Expect::Ticket => Ok(Answer::Ticket(None)),
-        // A busy server refuses for now. The waiter counts as present, and a timer checks it later.
-        Expect::ToldAhead if status == Status::Server => Ok(Answer::ToldAhead(1)),
-        Expect::Called(ticket) if status == Status::Server => Ok(Answer::Called(Ticket(ticket), 1)),
+        // The server refuses for now. A timer calls again.
+        Expect::Called if matches!(code, "BUSY" | "LOADING" | "TRYAGAIN") => {
+            Ok(Answer::Called(Some(counts::UNKNOWN_FRONT)))
+        }
+        Expect::Called => Ok(Answer::Called(None)),
         Expect::Question => {
             let (code, words) = (code.to_owned(), refusal::clean(words));
             Ok(Answer::Said(Said::Refused { code, words }))
@@ -331,6 +310,16 @@ fn counts(value: &Value) -> Option<Vec<u64>> {
         Value::Map(pairs) => pairs.iter().map(|(_, count)| integer(count)).collect(),
         _ => None,
     }
+}
+
+/// What a call to the line has found. `None` if the reply is not that of the script.
+fn front(value: &Value) -> Option<Front> {
+    let Value::Array(items) = value else { return None };
+    let numbers: Vec<_> = items.iter().map(integer).collect::<Option<_>>()?;
+    let (&[length, seated, members], tickets) = numbers.split_first_chunk()?;
+    let called = tickets.first_chunk().map(|tickets| tickets.map(Ticket));
+    let called = called.map(|[head, first, last]| Called { head, first, last });
+    Some(counts::estimate_front([length, seated, members], called))
 }
 
 fn members_and_readers(value: &Value) -> Result<(u64, u64), Refusal> {

@@ -150,12 +150,7 @@ impl Membership {
                 self.keep_counter(ticket, now, stream);
                 Input::Drawn(ticket)
             }
-            Answer::Ahead { writers, nearest, present, line } => {
-                Input::Ahead { writers, nearest, present, line }
-            }
-            Answer::ToldAhead(receivers) => Input::ToldAhead { receivers },
-            Answer::Called(ticket, receivers) => Input::Called { ticket, receivers },
-            Answer::Scanned(first, line) => Input::Scanned { first, line },
+            Answer::Called(front) => Input::Called(front),
             Answer::Counted(members) => Input::Counted { members, audience: Audience::All },
             Answer::CountedWriters(members) => {
                 Input::Counted { members, audience: Audience::Writers }
@@ -223,8 +218,9 @@ impl Membership {
             if self.contender.ticket() != Some(ticket) {
                 return None;
             }
-            let line = wire::read_line(payload).map(Input::Line);
-            return line.or_else(|| is_alive(payload).then_some(Input::Alive));
+            let come = wire::read_come(payload).map(Input::Come);
+            let come = come.or_else(|| wire::read_wait(payload).map(Input::Follows));
+            return come.or_else(|| is_alive(payload).then_some(Input::Alive));
         }
         let number = self.contender.number_of(token)?;
         if let (Phase::Held, Some(number)) = (self.contender.phase(), wire::read_health(payload)) {
@@ -243,6 +239,10 @@ impl Membership {
 
 /// Whether this answer shows that a member on the lock channel is alive and stays there.
 fn is_alive(payload: &[u8]) -> bool {
+    // Waiters of an earlier version send other messages of the line.
+    if payload.starts_with(br#"{"line":"#) {
+        return false;
+    }
     let standing = wire::read_pong(payload, 0).record.standing;
     !matches!(standing, Standing::Queue { state: State::Leaving, .. })
 }

@@ -39,7 +39,7 @@ pub(crate) struct Membership {
     owner: Owner,
     /// The contender's time zero.
     epoch: Instant,
-    /// When the server answered its first join.
+    /// When the server answered its first join, or when it left the line.
     joined: Option<Instant>,
     /// The database of the connection, from the first command on.
     database: i64,
@@ -50,6 +50,8 @@ pub(crate) struct Membership {
     may_look: bool,
     /// Whether it is subscribed to the events channel.
     follows_events: bool,
+    /// Whether it has a seat.
+    has_seat: bool,
     /// Whether the connection shows others that it is the turn of foreign members.
     marks_turn: bool,
     /// Whether the contender has found that other members come first.
@@ -103,6 +105,7 @@ impl Membership {
             lookout: Lookout::default(),
             may_look: true,
             follows_events: false,
+            has_seat: false,
             marks_turn: false,
             is_queued: false,
             verifying: VecDeque::new(),
@@ -180,6 +183,11 @@ impl Membership {
         self.contender.has_rivals()
     }
 
+    /// Whether it has come through the line.
+    pub(super) fn has_ticket(&self) -> bool {
+        self.contender.ticket().is_some()
+    }
+
     /// The reason why the connection has to end, if there is one.
     pub(super) fn fault(&self) -> Option<Fault> {
         self.fault.clone()
@@ -189,10 +197,7 @@ impl Membership {
     pub(super) fn joins_first(&self) -> bool {
         match self.contender.phase() {
             Phase::Joining | Phase::BackedOff => self.contender.ping_number() == 0,
-            Phase::BeforeLine => !self.contender.has_looked(),
-            Phase::EnteringDirectly => {
-                !self.contender.has_looked() && self.contender.ticket().is_none()
-            }
+            Phase::DrawingTicket => self.joined.is_none(),
             _ => false,
         }
     }
@@ -201,14 +206,9 @@ impl Membership {
         self.contender.phase()
     }
 
-    /// When the server answered its first join. `None` before that.
+    /// When the server answered its first join, or when it left the line. `None` before that.
     pub(super) fn joined(&self) -> Option<Instant> {
         self.joined
-    }
-
-    /// See [`Contender::unanswered_since`].
-    pub(super) fn unanswered_since(&self) -> Option<Instant> {
-        self.epoch.checked_add(self.contender.unanswered_since()?)
     }
 
     /// The next timer of the contender.

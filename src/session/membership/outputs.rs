@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use super::{Fault, Membership};
 use crate::protocol::{
-    Answer, Asker, Audience, Event, LineChannels, LineMessage, Mode, Mutant, Name, Names, Output,
-    Phase, Ping, ReplyTo, State, Ticket, wire,
+    Answer, Asker, Audience, Event, Mode, Mutant, Name, Names, Output, Phase, Ping, ReplyTo, State,
+    wire,
 };
 use crate::resp::{Commands, Deferrable, Members, RespStream};
 use crate::session::request::RequestEvent;
@@ -45,45 +45,34 @@ impl Membership {
     }
 
     fn perform(&mut self, output: Output, urgency: Urgency, now: Instant, commands: &mut Commands) {
-        if matches!(output, Output::Join { .. } | Output::LeaveLine { .. } | Output::Gone)
+        if matches!(output, Output::Join { .. } | Output::DropSeat { .. } | Output::Gone)
             && std::mem::take(&mut self.marks_turn)
         {
             commands.drop_response(self.owner.names.turn());
         }
+        let ends =
+            matches!(output, Output::Leave | Output::LeaveLine { .. } | Output::DropSeat { .. });
         let names = &self.owner.names;
         match output {
-            Output::Join { number, leaves } => self.join(number, leaves, commands),
-            Output::DrawTicket => commands.draw_ticket(names),
-            Output::FollowTicket { from, until } => {
-                commands.subscribe(&[names.ticket_channel(until)]);
-                commands.look_ahead(names, from, until);
+            Output::Join { number, seated } => self.join(number, seated, commands),
+            Output::TakeSeat => {
+                // A ping follows, so it needs the events, too.
+                commands.subscribe(&[names.seats(), names.events().into()]);
+                (self.has_seat, self.follows_events) = (true, true);
             }
-            Output::EnterLineDirectly { from, until } => {
-                commands.subscribe(&[names.ticket_channel(until), names.line()]);
-                commands.look_ahead(names, from, until);
-                if until > from {
-                    self.tell_ahead(Ticket(until.0 - 1), commands);
+            Output::DropSeat { confirm } => commands.leave_line(&[names.seats()], confirm),
+            Output::LeaveForLine { known } => {
+                commands.leave(&self.channels());
+                self.clear_name(commands);
+                if known {
+                    self.say_left(commands);
                 }
             }
-            Output::TellAhead(ahead) => self.tell_ahead(ahead, commands),
-            Output::EnterLine { ahead, known } => self.enter_line_behind(ahead, known, commands),
-            Output::LookAhead { from, until } => commands.look_ahead(names, from, until),
+            Output::DrawTicket => commands.draw_ticket(names),
+            Output::EnterLine => commands.subscribe(&self.line_channels()),
+            Output::LeaveLine { confirm } => commands.leave_line(&self.line_channels(), confirm),
+            Output::Call(call) => commands.call(names, self.contender.ticket(), call),
             Output::AskAlive => self.ask_alive_channel(commands),
-            Output::LeaveLine { confirm } => self.leave_line(confirm, commands),
-            Output::DropTicket => {
-                self.ticket_channel()
-                    .into_iter()
-                    .for_each(|channel| commands.drop_response(channel));
-            }
-            Output::Call { ticket, after } => {
-                let payload = wire::write_line(LineMessage::Come { after });
-                commands.call(ticket, names.ticket_channel(ticket), &payload);
-            }
-            Output::CallFirst { from, after } => {
-                let payload = wire::write_line(LineMessage::Come { after });
-                commands.call_first(names, from, &payload);
-            }
-            Output::Scan(from) => commands.scan(names, from),
             Output::Ask { number, exact, subscribe, drop, audience } => {
                 self.ask(number, exact, subscribe, audience, commands);
                 self.look(commands, Mutant::NoLookAtPing);
@@ -120,8 +109,15 @@ impl Membership {
                 self.is_queued = true;
                 self.request.notify(RequestEvent::Queued(ahead));
             }
+            Output::Unqueued => {
+                self.joined = Some(now);
+                self.request.notify(RequestEvent::Unqueued);
+            }
             Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
-            Output::Leave => self.leave(commands),
+            Output::Leave => {
+                self.leave(commands);
+                self.marks_turn |= self.contender.gives_turn();
+            }
             Output::BackOff { until } => {
                 let until = self.epoch.checked_add(until).unwrap_or(now);
                 self.request.notify(RequestEvent::BackOff(until));
@@ -138,6 +134,9 @@ impl Membership {
             Output::Verified { number } => self.verified(number),
             Output::Broken(why) => self.fault = Some(Fault::of_server(why)),
         }
+        if ends && self.contender.phase() == Phase::Leaving {
+            self.request.leave();
+        }
     }
 
     /// Notes that a verification has come back. Earlier ones will not come any more.
@@ -147,31 +146,22 @@ impl Membership {
         }
     }
 
-    fn join(&mut self, number: u32, leaves: LineChannels, commands: &mut Commands) {
+    fn join(&mut self, number: u32, seated: bool, commands: &mut Commands) {
         // On a shared connection, other requests can hold by this membership. So it has to know which other members
-        // wait.
-        self.follows_events = self.contender.shared_id().is_some();
+        // wait. A writer with a seat is about to ping.
+        self.follows_events = seated || self.contender.shared_id().is_some();
+        self.has_seat = seated;
         let names = &self.owner.names;
-        let (line, ticket) = (names.line(), self.ticket_channel());
-        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So it leaves the channel of its ticket,
-        // and joins it again with the others.
-        let followed = match leaves {
-            LineChannels::None => None,
-            LineChannels::Ticket => ticket.map(|ticket| vec![ticket]),
-            LineChannels::TicketAndLine => ticket.map(|ticket| vec![line, ticket]),
-        };
-        if let Some(followed) = followed {
-            commands.leave_line(&followed, false);
-        }
         // Other members take a connection with this name for a member that is on the lock channel, or about to join
         // it.
         if self.contender.shared_id().is_none() {
             commands.set_name(names.client_name(self.contender.id()));
         }
-        let mut channels = self.channels();
-        channels.extend(ticket);
+        let channels = self.channels();
         match self.contender.wants() {
-            Mode::Exclusive => commands.join(&channels, names.mode_channel(Mode::Shared), line),
+            Mode::Exclusive => {
+                commands.join(&channels, names.mode_channel(Mode::Shared), names.line())
+            }
             Mode::Shared => commands.join_readers(&channels),
         }
         self.look(commands, Mutant::NoLookAtJoin);
@@ -180,29 +170,11 @@ impl Membership {
         }
     }
 
-    fn enter_line_behind(&mut self, ahead: Ticket, known: bool, commands: &mut Commands) {
-        let names = &self.owner.names;
-        let Some(ticket) = self.contender.ticket() else { return };
-        self.unfollow_all(commands);
-        self.clear_name(commands);
-        commands.subscribe(&[names.ticket_channel(ticket), names.line()]);
-        if known {
-            self.say_left(commands);
-        }
-        self.tell_ahead(ahead, commands);
-    }
-
     /// Removes the name of a connection that is not on the lock channel any more.
     fn clear_name(&self, commands: &mut Commands) {
         if self.contender.shared_id().is_none() {
             commands.clear_name();
         }
-    }
-
-    fn tell_ahead(&self, ahead: Ticket, commands: &mut Commands) {
-        let Some(ticket) = self.contender.ticket() else { return };
-        let payload = wire::write_line(LineMessage::Behind { ticket });
-        commands.tell_ahead(self.owner.names.ticket_channel(ahead), &payload);
     }
 
     /// Tells the other members that this one has left. Only writers need to know when a reader leaves, because readers
@@ -225,53 +197,32 @@ impl Membership {
         commands.ask_members(names.channel(), &wire::write_ping(names, &ping));
     }
 
-    fn leave_line(&mut self, confirm: bool, commands: &mut Commands) {
-        let names = &self.owner.names;
-        let Some(ticket) = self.contender.ticket() else { return };
-        commands.leave_line(&[names.ticket_channel(ticket), names.line()], confirm);
-        if self.contender.phase() == Phase::Leaving {
-            self.request.leave();
-        }
-    }
-
     fn leave(&mut self, commands: &mut Commands) {
-        let stays_in_line = self.contender.phase() == Phase::BackingOff;
-        if !stays_in_line && !self.mutation().is(Mutant::KeepEntry) {
+        if self.contender.phase() != Phase::BackingOff && !self.mutation().is(Mutant::KeepEntry) {
             self.request.unreserve(commands, &self.owner.names);
         }
-        match stays_in_line {
-            true => self.unfollow_all(commands),
-            false => commands.leave(&self.channels()),
-        }
+        commands.leave(&self.channels());
         if !self.leaves_quietly() {
             self.say_left(commands);
         }
+        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off takes its seat
+        // anew.
         self.clear_name(commands);
-        if let Some(ticket) = self.ticket_channel().filter(|_| stays_in_line) {
-            commands.subscribe(&[ticket]);
+        if self.has_seat && self.contender.phase() == Phase::BackingOff {
+            commands.subscribe(&[self.owner.names.seats()]);
         }
         if self.contender.gives_turn() {
             commands.subscribe(&[self.owner.names.turn()]);
-            self.marks_turn = true;
-        }
-        if self.contender.phase() == Phase::Leaving {
-            self.request.leave();
         }
     }
 
-    /// Leaves the lock channel with all channels that belong to it, and the channel of its ticket.
-    fn unfollow_all(&self, commands: &mut Commands) {
-        let mut channels = self.channels();
-        channels.extend(self.ticket_channel());
-        commands.leave(&channels);
-    }
-
-    fn ticket_channel(&self) -> Option<Name<'_>> {
-        self.contender.ticket().map(|ticket| self.owner.names.ticket_channel(ticket))
+    fn line_channels(&self) -> Vec<Name<'_>> {
+        let ticket = self.contender.ticket();
+        ticket.into_iter().flat_map(|ticket| self.owner.names.line_channels(ticket)).collect()
     }
 
     /// The channels of a member: the lock channel, the channel of its mode, and the channels for answers to its pings.
-    /// Also the presence channel, and the events channel as soon as it needs it.
+    /// Also the presence channel, and the events channel and the seats as soon as it needs them.
     fn channels(&self) -> Vec<Name<'_>> {
         let names = &self.owner.names;
         let mode_channel = names.mode_channel(self.contender.wants());
@@ -279,6 +230,7 @@ impl Membership {
         channels.extend(self.responses(self.contender.open_pings()));
         channels.push(self.presence_channel());
         channels.extend(self.follows_events.then(|| Name::from(names.events())));
+        channels.extend(self.has_seat.then(|| names.seats()));
         channels
     }
 
@@ -301,7 +253,7 @@ impl Membership {
         let names = &self.owner.names;
         let (id, wants) = (self.contender.id(), self.contender.wants());
         let reply_to = ReplyTo::Token(self.contender.reply_to(number));
-        let (shared_id, ticket) = (self.contender.shared_id(), self.contender.shown_ticket());
+        let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
         let asker = Asker::Member { id, wants, shared_id, ticket };
         let payload = wire::write_ping(names, &Ping { reply_to, asker, audience });
         match audience {
@@ -321,15 +273,13 @@ impl Membership {
     fn pong(&self, answer: Answer, now: Instant) -> Vec<u8> {
         let (id, wants) = (self.contender.id(), self.contender.wants());
         let waits = answer.state == State::Waiting;
-        let ticket = self.contender.shown_ticket().filter(|_| waits);
+        let ticket = self.contender.ticket().filter(|_| waits);
         let shared_id = self.contender.shared_id();
         let sender = (id, wants, shared_id, ticket);
         let holder_info =
             wire::HolderInfo { db: Some(self.database), ..self.request.holder_info(now) };
         match self.contender.phase() {
-            Phase::EnteringDirectly | Phase::InLine => {
-                wire::write_pong_in_line(sender, &holder_info)
-            }
+            Phase::InLine => wire::write_pong_in_line(sender, &holder_info),
             _ if self.is_withheld() => wire::write_pong_withheld(sender, answer, &holder_info),
             _ => wire::write_pong(sender, answer, &holder_info),
         }

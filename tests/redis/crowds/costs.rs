@@ -90,7 +90,14 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
-    let crowd = start(&server, 1000);
+    // The rule that the first release has documented.
+    let rule = "ACL SETUSER first on >secret resetkeys resetchannels -@all ~crowd*-fence ~crowd*-lock-line \
+                ~crowd*-lock-turn &crowd* +subscribe +unsubscribe +publish +pubsub|numsub +client|setname \
+                +client|list +client|kill +eval +incr +expire";
+    server.run::<()>(&Vec::from_iter(rule.split(' ')));
+    let mut crowd =
+        Crowd::at(&format!("redis://first:secret@127.0.0.1:{}", server.port()), NAME, 1000);
+    crowd.begin(Mode::Exclusive, Wait::Forever);
     meter.settle(NAME, 1001);
     std::thread::sleep(ms(500));
     let at_rest = meter.at_rest(ms(3_000));

@@ -1,340 +1,260 @@
-//! When a waiter goes into the line, and when it comes back.
+//! When a waiter goes into the line, whom it calls, and when it comes back.
 
 use super::*;
 
-fn writer(channel_waiters: u32) -> Bench {
-    let timing = Timing { channel_waiters, ..TIMING };
-    let contender = Contender::new(ME, Mode::Exclusive, timing);
+const OWN: Ticket = Ticket(80);
+const LEAVES: Output = Output::LeaveLine { confirm: false };
+const JOINS: Output = Output::Join { number: 1, seated: true };
+
+fn ms(count: u64) -> Time {
+    Time::from_millis(count)
+}
+
+fn writer(timeout: Option<Time>) -> Bench {
+    let timing = Timing { channel_waiters: 3, non_blocking: timeout == Some(ms(0)), ..TIMING };
+    let contender = Contender::new(ME, Mode::Exclusive, timing).until(timeout);
     let mut bench = Bench { contender, now: Time::ZERO };
     bench.outputs();
     bench
 }
 
-fn in_line() -> Bench {
-    let mut bench = writer(2);
-    let outputs = bench.on(joined(4, 7));
-    assert_eq!(outputs, [Output::MetLine(true), Output::DrawTicket, Output::Queued { ahead: 9 }]);
-    let outputs = bench.on(Input::Drawn(Some(Ticket(8))));
-    assert_eq!(outputs, [Output::FollowTicket { from: Ticket(1), until: Ticket(8) }]);
-    let outputs = bench.on(ahead(4, Some(6)));
-    assert_eq!(outputs, [Output::EnterLine { ahead: Ticket(6), known: false }]);
-    assert_eq!(bench.on(Input::ToldAhead { receivers: 1 }), []);
+/// A waiter whose first call has no reply yet.
+pub(super) fn in_line(timeout: Option<Time>) -> Bench {
+    let mut bench = writer(timeout);
+    let leaves = [Output::MetLine(true), Output::LeaveForLine { known: false }, Output::DrawTicket];
+    assert_eq!(bench.on(joined(5, 7)), leaves);
     assert_eq!(bench.on(Input::Unsubscribed), []);
-    assert_eq!(bench.contender.phase(), Phase::InLine);
+    assert_eq!(bench.on(Input::Drawn(Some(OWN))), [Output::EnterLine, calls_as(Cause::Entered, 4)]);
     bench
 }
 
-fn looks_ahead(ticket: u64) -> Output {
-    Output::LookAhead { from: Ticket(1), until: Ticket(ticket) }
+fn calls(seats: u32) -> Output {
+    calls_as(Cause::Other, seats)
 }
 
-fn ahead(writers: u64, nearest: Option<u64>) -> Input {
-    let present = if nearest.is_some() { 9 } else { 0 };
-    Input::Ahead { writers, nearest: nearest.map(Ticket), present, line: 1 }
+fn calls_as(cause: Cause, seats: u32) -> Output {
+    Output::Call(Call { seats, count: 1, cause, come: Come::UNCALLED })
 }
 
-fn come(after: HolderId) -> Input {
-    Input::Line(LineMessage::Come { after })
+/// All seats are taken.
+fn full(length: u32) -> Input {
+    Input::Called(Some(Front { length, seated: 4, members: 4, called: None }))
+}
+
+/// No seat is taken. The line begins with ticket 1.
+fn called(first: u64, last: u64) -> Input {
+    let called = Some(Called { head: Ticket(1), first: Ticket(first), last: Ticket(last) });
+    Input::Called(Some(Front { length: 9, seated: 0, members: 0, called }))
 }
 
 #[test]
-fn a_writer_stays_if_few_others_are_on_the_channel() {
-    for (members, line, stays) in [(3, 0, true), (4, 0, false), (2, 1, false)] {
-        let outputs = writer(2).on(joined(members, line));
-        assert_eq!(matches!(outputs[..], [Output::Ask { .. }]), stays, "{members} {line}");
+fn a_writer_stays_if_there_is_no_crowd_and_no_line() {
+    for (members, line, stays) in [(4, 0, true), (5, 0, false), (2, 1, false), (1, 1, false)] {
+        let outputs = writer(None).on(joined(members, line));
+        assert_eq!(matches!(outputs[..], [Output::TakeSeat, Output::Ask { .. }]), stays);
+        assert_eq!(outputs.contains(&Output::DrawTicket), !stays);
     }
-    let mut reader = Bench::new(Mode::Shared);
-    let outputs = reader.on(joined(40, 9));
-    assert!(matches!(outputs[..], [Output::Ask { .. }]));
+    assert!(matches!(Bench::new(Mode::Shared).on(joined(40, 9))[..], [Output::Ask { .. }]));
 }
 
 #[test]
-fn a_writer_stays_without_a_ticket_or_a_waiter_ahead() {
-    let mut bench = writer(2);
-    bench.on(joined(4, 0));
-    assert!(matches!(bench.on(Input::Drawn(None))[..], [Output::Ask { .. }]));
-    let mut bench = writer(2);
-    bench.on(joined(4, 0));
-    bench.on(Input::Drawn(Some(Ticket(1))));
-    let again = bench.on(ahead(4, None));
-    assert_eq!(again, [looks_ahead(1)]);
-    let outputs = bench.on(ahead(4, None));
-    assert!(matches!(outputs[..], [Output::Ask { .. }]));
+fn a_writer_comes_back_if_the_server_refuses_a_ticket_or_a_call() {
+    let mut bench = writer(None);
+    bench.on(joined(5, 0));
+    bench.on(Input::Drawn(None));
+    assert_eq!(bench.on(Input::Unsubscribed)[..2], [Output::Unqueued, JOINS]);
+    assert!(matches!(bench.on(joined(9, 9))[..], [Output::Ask { .. }]), "it goes only once");
+    assert_eq!(in_line(None).on(Input::Called(None))[..3], [LEAVES, Output::Unqueued, JOINS]);
 }
 
 #[test]
-fn in_a_rush_a_new_waiter_looks_several_times() {
-    let mut bench = writer(2);
-    bench.on(joined(400, 0));
-    bench.on(Input::Drawn(Some(Ticket(9))));
-    let crowd = ahead(400, None);
-    assert_eq!(bench.on(crowd.clone()), [looks_ahead(9)]);
-    for _ in 0..5 {
-        assert_eq!(bench.on(crowd.clone()), []);
-        assert_eq!(bench.fire(Timer::Look), [looks_ahead(9)]);
-    }
-    assert!(
-        matches!(bench.on(crowd)[..], [Output::Ask { .. }]),
-        "the waiter must stop looking after a few times"
-    );
-    assert!(bench.now < Duration::from_millis(500));
-}
-
-/// Many tickets ahead may be empty. The waiter must still find the waiters before that gap.
-#[test]
-fn a_waiter_checks_more_tickets_while_the_line_has_others() {
-    let mut bench = writer(2);
-    bench.on(joined(4, 9));
-    bench.on(Input::Drawn(Some(Ticket(400))));
-    bench.on(Input::Ahead { writers: 4, nearest: Some(Ticket(399)), present: 16, line: 20 });
-    bench.on(Input::ToldAhead { receivers: 1 });
-    bench.on(Input::Unsubscribed);
-    let nobody = |line| Input::Ahead { writers: 4, nearest: None, present: 0, line };
-    let looks = |from, until| [Output::LookAhead { from: Ticket(from), until: Ticket(until) }];
-    assert_eq!(bench.fire_only(Timer::Look), looks(384, 400));
-    assert_eq!(bench.on(nobody(5)), looks(320, 384));
-    assert_eq!(bench.on(nobody(5)), looks(64, 320));
-    let found = Input::Ahead { writers: 4, nearest: Some(Ticket(70)), present: 1, line: 5 };
-    assert_eq!(bench.on(found), [Output::Queued { ahead: 1 }]);
-    assert_eq!(bench.fire_only(Timer::Look), looks(384, 400));
-    // The contender is the only waiter left in the line.
-    assert!(matches!(bench.on(nobody(1))[..], [Output::Join { .. }]));
-}
-
-#[test]
-fn a_called_waiter_takes_its_place_behind_the_caller() {
-    let mut bench = in_line();
-    let caller = HolderId(ME.0 | 7 << 80);
-    assert_eq!(
-        bench.on(come(caller)),
-        [Output::Join { number: 1, leaves: LineChannels::TicketAndLine }]
-    );
+fn a_called_waiter_follows_the_caller_and_calls_the_next_one() {
+    let mut bench = in_line(None);
+    let (after, passed) = (HolderId(7 << 80), Some(Passed { head: Ticket(1), until: Ticket(3) }));
+    assert_eq!(bench.on(Input::Follows(after)), []);
+    let outputs = bench.on(Input::Come(Come { after: LOW, passed }));
     let id = bench.contender.id();
-    assert!(id > caller && id.0 as u64 == ME.0 as u64, "{id}");
-    // The id of the caller may be in the future, because its clock is ahead.
-    let mut early = in_line();
-    early.on(come(HolderId(3)));
-    assert_eq!(early.contender.id(), HolderId(1 << 64 | ME.0));
-    // The contender has been in the line once, and does not go there again.
-    let outputs = bench.on(joined(9, 9));
-    assert!(matches!(outputs[..], [Output::Ask { .. }]));
-}
-
-/// An acquire that does not wait learns that other waiters come first. It reports that only when it
-/// is sure.
-#[test]
-fn of_many_acquires_that_do_not_wait_only_a_few_ping() {
-    let newcomer = || {
-        let mut bench = writer(2);
-        let timing = Timing { non_blocking: true, ..*bench.contender.timing() };
-        bench.contender = Contender::new(ME, Mode::Exclusive, timing);
-        bench.outputs();
-        assert_eq!(bench.on(joined(9, 0)), [Output::MetLine(true), Output::DrawTicket]);
-        bench
-    };
-    let mut second = newcomer();
-    second.on(Input::Drawn(Some(Ticket(8))));
-    assert_eq!(second.on(ahead(40, Some(7))), [Output::Queued { ahead: 9 }]);
-    let mut scout = newcomer();
-    scout.on(Input::Drawn(Some(Ticket(8))));
-    assert_eq!(scout.on(ahead(9, Some(7))), [asks(0, false, false)], "nine may be a dead host");
-    let mut first = newcomer();
-    first.on(Input::Drawn(None));
-    assert_eq!(first.contender.phase(), Phase::Waiting);
-}
-
-/// A foreign member cannot get the lock while waiters are on the lock channel. So the waiters back
-/// off, and do not call others to the lock channel.
-#[test]
-fn a_waiter_that_backs_off_calls_no_other_waiter() {
-    let mut bench = in_line();
-    bench.on(come(LOW));
-    bench.on(joined(2, 5));
-    bench.run_ping(1, 1);
-    let standing = Standing::Foreign(ForeignStanding::Exclusive);
-    let outputs = bench.pong(1, HIGH, standing);
-    assert_eq!(outputs, [Output::Queued { ahead: 0 }, Output::Leave]);
+    assert!(id > after && id.0 as u64 == ME.0 as u64, "{id}");
+    let come = Come { after: id, passed };
+    let call = |cause| Output::Call(Call { seats: 4, count: 1, cause, come });
+    assert_eq!(outputs, [LEAVES, Output::Unqueued, JOINS, call(Cause::Joined)]);
+    assert_eq!(bench.on(Input::Come(Come::UNCALLED)), []);
+    assert_eq!(bench.on(joined(1, 5)), [Output::Granted]);
+    assert_eq!(bench.on(Input::Stop(Stop::Release)), [Output::Leave, call(Cause::Other)]);
 }
 
 #[test]
-fn a_call_that_comes_on_the_way_into_the_line_counts() {
-    let mut bench = writer(2);
-    bench.on(joined(4, 1));
-    bench.on(Input::Drawn(Some(Ticket(8))));
-    bench.on(ahead(4, Some(7)));
-    assert_eq!(bench.on(come(LOW)), []);
-    let outputs = bench.on(Input::Unsubscribed);
-    assert_eq!(outputs, [Output::Join { number: 1, leaves: LineChannels::TicketAndLine }]);
+fn a_waiter_that_gives_up_calls_once() {
+    let mut bench = in_line(None);
+    assert_eq!(
+        bench.on(Input::Stop(Stop::Cancel)),
+        [Output::LeaveLine { confirm: true }, calls_as(Cause::GaveUp, 4)]
+    );
+    assert_eq!(bench.on(Input::Come(Come::UNCALLED)), []);
+    assert_eq!(bench.on(Input::Unsubscribed), [Output::Gone]);
 }
 
-/// While nothing changes, the waiter looks less and less often. It has nine others ahead.
 #[test]
-fn a_waiter_looks_every_few_seconds_and_comes_when_first() {
-    let mut bench = in_line();
-    let mut gaps = Vec::new();
-    for _ in 0..20 {
-        let before = bench.now;
-        assert_eq!(bench.fire_only(Timer::Look), [looks_ahead(8)]);
-        assert_eq!(bench.on(ahead(4, Some(6))), []);
-        gaps.push((bench.now - before).as_secs_f64());
-    }
-    assert!((1.0..=1.5).contains(&gaps[0]) && gaps.is_sorted(), "{gaps:?}");
-    assert!((2.0..=3.0).contains(&gaps[19]), "{gaps:?}");
-    bench.fire_only(Timer::Look);
-    let outputs = bench.on(ahead(4, None));
-    assert_eq!(outputs, [Output::Join { number: 1, leaves: LineChannels::TicketAndLine }]);
-}
-
-/// All members on the lock channel may have stopped while their connections still stand.
-#[test]
-fn a_waiter_goes_back_into_the_line_after_a_liveness_check() {
-    let mut bench = in_line();
-    bench.contender.line.is_scout = false;
-    bench.fire_only(Timer::Look);
-    bench.on(ahead(4, Some(6)));
-    assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
-    // Nine waiters are ahead at first. Each of them has the time after which a member counts as
-    // silent.
-    assert_eq!(bench.now, Duration::from_secs(9));
-    let outputs = bench.fire_only(Timer::LivenessCheck);
-    assert_eq!(outputs, [Output::Join { number: 1, leaves: LineChannels::TicketAndLine }]);
-    assert_eq!(bench.contender.id(), ME.later(bench.now), "the liveness check must use a later id");
-    bench.on(joined(4, 3));
-    bench.run_ping(1, 3);
-    for id in [1, 2] {
-        assert_eq!(bench.pong(1, HolderId(id), waiting(Mode::Exclusive)), []);
-    }
-    let outputs = bench.pong(1, HolderId(3), held(Mode::Exclusive));
-    assert_eq!(outputs, [looks_ahead(8)], "two live waiters are ahead");
-    let outputs = bench.on(ahead(4, Some(6)));
-    assert_eq!(outputs, [Output::EnterLine { ahead: Ticket(6), known: true }]);
-    bench.on(Input::ToldAhead { receivers: 1 });
+fn a_waiter_that_backs_off_keeps_its_seat() {
+    let mut bench = Bench::asking(Mode::Exclusive, 1);
+    let foreign = Standing::Foreign(ForeignStanding::Exclusive);
+    assert_eq!(bench.pong(0, HIGH, foreign), [Output::Queued { ahead: 0 }, Output::Leave]);
     bench.on(Input::Unsubscribed);
-    assert_eq!(bench.contender.id(), ME);
-    let next = bench.contender.due(Timer::LivenessCheck).unwrap();
-    assert!(next - bench.now > Duration::from_secs(5), "{:?}", next - bench.now);
+    let outputs = bench.on(Input::Stop(Stop::Timeout));
+    assert!(matches!(outputs[..], [Output::DropSeat { confirm: true }, Output::Call(_)]));
 }
 
 #[test]
-fn a_newcomer_behind_silent_members_comes_to_the_lock_channel_at_once() {
-    let mut bench = in_line();
+fn a_waiter_looks_less_often_the_longer_it_waits() {
+    for (length, most) in [(4, 1.0..=1.5), (1_000, 2.0..=3.0)] {
+        let mut bench = in_line(None);
+        assert_eq!(bench.on(full(length)), [Output::Queued { ahead: length as usize + 2 }]);
+        let mut gaps = Vec::new();
+        for _ in 0..20 {
+            let before = bench.now;
+            assert_eq!(bench.fire_only(Timer::Look), [calls(1)]);
+            assert_eq!(bench.on(full(length)), []);
+            gaps.push((bench.now - before).as_secs_f64());
+        }
+        assert!(gaps.is_sorted() && most.contains(&gaps[19]), "{gaps:?}");
+    }
+}
+
+#[test]
+fn waiters_that_do_not_come_are_passed_over_in_growing_steps() {
+    let mut bench = in_line(None);
+    bench.on(called(1, 1));
+    for (first, last, count) in
+        [(1, 1, 2), (2, 3, 4), (4, 7, 8), (8, 15, 16), (16, 31, 32), (32, 63, 64)]
+    {
+        assert!(matches!(bench.fire_only(Timer::Call)[..], [Output::Call(Call { count: 1, .. })]));
+        let passed = Some(Passed { head: Ticket(1), until: Ticket(last + 1) });
+        let wider =
+            Call { seats: 4, count, cause: Cause::Other, come: Come { passed, ..Come::UNCALLED } };
+        assert_eq!(bench.on(called(first, first)), [Output::Call(wider)]);
+        bench.on(called(last + 1, (last + u64::from(count)).min(OWN.0)));
+    }
+    assert_eq!((bench.now, bench.contender.due(Timer::Call)), (ms(600), None));
+}
+
+#[test]
+fn a_line_that_moves_passes_over_nobody() {
+    let mut bench = in_line(None);
+    bench.on(called(1, 1));
+    bench.fire_only(Timer::Call);
+    assert_eq!(bench.on(called(2, 2)), []);
+    assert_eq!(bench.contender.due(Timer::Call), None);
+}
+
+#[test]
+fn silent_members_make_room_for_one_more_waiter() {
+    let mut bench = in_line(None);
+    bench.on(full(1));
     assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
-    assert!(matches!(bench.fire_only(Timer::LivenessCheck)[..], [Output::Join { .. }]));
-    assert_eq!(bench.now, Duration::from_millis(125));
+    assert_eq!(bench.fire_only(Timer::LivenessCheck), [calls(5)]);
+    bench.on(called(1, 1));
+    bench.fire_only(Timer::Call);
+    assert_eq!(bench.on(called(1, 1))[2], JOINS, "the first waiter is silent, too");
+    assert!(bench.now < ms(226), "{:?}", bench.now);
 }
 
-/// A sign of life makes the liveness check unnecessary. All waiters together ask seldom.
 #[test]
-fn a_waiter_that_gets_a_sign_of_life_stays_in_the_line() {
-    let mut bench = in_line();
-    bench.on(ahead(4, Some(6)));
-    let mut asked = 0;
-    while bench.now < Duration::from_secs(130) {
+fn waiters_that_get_signs_of_life_ask_seldom() {
+    let mut bench = in_line(None);
+    bench.on(full(10));
+    for _ in 0..11 {
         assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
         assert_eq!(bench.on(Input::Alive), []);
-        assert_eq!(bench.contender.phase(), Phase::InLine);
-        asked += 1;
     }
-    assert!((6..=20).contains(&asked), "{asked}");
-    // After a change ahead the next question comes sooner.
-    bench.fire_only(Timer::Look);
-    bench.on(Input::Ahead { writers: 3, nearest: Some(Ticket(6)), present: 2, line: 1 });
-    let due = bench.contender.due(Timer::LivenessCheck).unwrap();
-    assert_eq!(due - bench.now, Duration::from_secs(2));
+    assert!((100..=300).contains(&bench.now.as_secs()), "{:?}", bench.now);
 }
 
+/// An acquire that knows no place does not time out.
 #[test]
-fn a_waiter_called_during_its_liveness_check_stays() {
-    for is_called in [true, false] {
-        let mut bench = in_line();
-        bench.fire_only(Timer::LivenessCheck);
-        bench.fire_only(Timer::LivenessCheck);
-        assert_eq!(
-            bench.contender.shown_ticket(),
-            None,
-            "a ping of a liveness check must have no ticket"
-        );
-        if is_called {
-            assert_eq!(bench.on(come(LOW)), []);
-            assert_eq!(bench.contender.shown_ticket(), Some(Ticket(8)));
-        }
-        bench.on(joined(2, 3));
-        bench.run_ping(1, 1);
-        let outputs = bench.pong(1, HolderId(1), held(Mode::Exclusive));
-        match is_called {
-            true => {
-                assert!(matches!(outputs[..], [Output::Call { .. }, Output::Queued { .. }]))
-            }
-            false => {
-                assert_eq!(outputs, [looks_ahead(8)], "a holder is ahead");
-                let outputs = bench.on(come(LOW));
-                let asks_anew =
-                    matches!(outputs[..], [Output::Ask { number: 2, subscribe: true, .. }]);
-                assert!(asks_anew, "late answers to the first ping would count: {outputs:?}");
-            }
-        }
+fn a_short_acquire_learns_its_place_only_from_a_sign_of_life() {
+    for timeout in [0, 30].map(ms) {
+        let asks = || {
+            let mut bench = in_line(Some(timeout));
+            assert_eq!(bench.on(full(2)), [Output::AskAlive]);
+            bench
+        };
+        assert_eq!(asks().on(Input::Alive), [Output::Queued { ahead: 4 }]);
+        assert_eq!(asks().fire_only(Timer::LivenessCheck)[..3], [LEAVES, Output::Unqueued, JOINS]);
+        assert_eq!(in_line(Some(timeout)).on(full(10_000)), [Output::Queued { ahead: 10_002 }]);
     }
 }
 
-/// If the lock channel has no writer, no member there can call the next waiter.
 #[test]
-fn a_waiter_that_finds_no_writer_calls_the_first_one_and_soon_checks() {
-    let mut bench = in_line();
-    bench.fire_only(Timer::Look);
-    let empty = || Input::Ahead { writers: 0, nearest: Some(Ticket(6)), present: 3, line: 4 };
-    assert_eq!(bench.on(empty()), [Output::Queued { ahead: 3 }]);
-    let seen = bench.now;
-    bench.fire_only(Timer::Look);
-    let called = Output::CallFirst { from: Ticket(1), after: HolderId(0) };
-    assert_eq!(bench.on(empty()), [called]);
-    bench.fire_only(Timer::LivenessCheck);
-    assert_eq!(bench.now - seen, Duration::from_millis(300));
+fn a_waiter_leaves_the_line_before_its_timeout_and_follows_a_crossing_call() {
+    let leaves = || {
+        let mut bench = in_line(Some(ms(1_000)));
+        bench.now = ms(10);
+        bench.on(full(2));
+        assert_eq!(bench.fire_only(Timer::OutOfTime), [LEAVES, Output::Unqueued, calls(0)]);
+        assert_eq!(bench.now, ms(970));
+        bench
+    };
+    assert_eq!(leaves().on(full(1)), [Output::Queued { ahead: 4 }]);
+    assert_eq!(leaves().on(Input::Stop(Stop::Cancel)), [calls_as(Cause::GaveUp, 4), Output::Gone]);
+    assert_eq!(leaves().on(Input::Come(Come::UNCALLED))[..2], [Output::Unqueued, JOINS]);
 }
 
-/// It has taken no turn. If it called the waiter behind it, those ahead would lose theirs.
+/// The waiter has waited for others of its client to leave, and drew its ticket when it came.
 #[test]
-fn a_waiter_that_gets_the_lock_by_a_liveness_check_calls_the_first_one() {
-    let mut bench = in_line();
-    bench.fire_only(Timer::Look);
-    bench.on(Input::Ahead { writers: 0, nearest: Some(Ticket(6)), present: 3, line: 4 });
-    bench.fire_only(Timer::LivenessCheck);
-    // Another waiter is there, but on its way into the line.
-    bench.on(joined(2, 3));
-    bench.run_ping(1, 1);
-    let outputs = bench.pong(1, HolderId(1), leaving(Mode::Exclusive));
-    assert_eq!(outputs, [Output::DropTicket, Output::Scan(Ticket(1)), Output::Granted]);
-    let outputs = bench.on(Input::Scanned { first: Some(Ticket(3)), line: 3 });
-    assert!(matches!(outputs[..], [Output::Call { ticket: Ticket(3), .. }]), "{outputs:?}");
-}
-
-/// All waiters ahead may go at once, without a message.
-#[test]
-fn the_first_waiters_in_the_line_look_more_often() {
-    let mut bench = in_line();
-    let head = |present| Input::Ahead { writers: 3, nearest: Some(Ticket(6)), present, line: 2 };
-    for present in [2, 1, 2] {
-        bench.fire_only(Timer::Look);
-        bench.on(head(present));
-        let at = bench.contender.due(Timer::Look).unwrap();
-        assert!(at - bench.now <= Duration::from_millis(100), "{:?}", at - bench.now);
+fn a_ticket_drawn_before_the_join_keeps_its_place() {
+    for (head, stays) in [(79, false), (81, true)] {
+        let mut bench =
+            Bench { contender: Contender::new(ME, Mode::Exclusive, TIMING), now: ms(0) };
+        bench.contender.handle(ms(0), Input::Drawn(Some(OWN)));
+        bench.contender.joins_at(ms(0));
+        assert!(matches!(
+            bench.outputs()[..],
+            [Output::Call(Call { count: 0, .. }), Output::Join { .. }]
+        ));
+        let called = Some(Called { head: Ticket(head), first: Ticket(head), last: Ticket(head) });
+        bench.on(Input::Called(Some(Front { length: 7, seated: 4, members: 4, called })));
+        let outputs = bench.on(joined(5, 7));
+        assert_eq!(outputs.contains(&Output::TakeSeat), stays);
+        assert!(!outputs.contains(&Output::DrawTicket));
     }
-    let mut looks = 0;
-    let calm = bench.now;
-    while bench.now < calm + Duration::from_secs(10) {
-        bench.fire_only(Timer::Look);
-        bench.on(head(2));
-        looks += 1;
-    }
-    assert!(looks <= 20, "{looks}");
 }
 
 #[test]
-fn a_waiter_that_leaves_the_line_only_passes_on_a_call() {
-    let mut bench = in_line();
-    assert_eq!(bench.on(Input::Stop(Stop::Timeout)), [Output::LeaveLine { confirm: true }]);
-    let passed_on = Output::CallFirst { from: Ticket(9), after: ME };
-    assert_eq!(bench.on(come(LOW)), [passed_on]);
-    assert_eq!(bench.on(Input::Unsubscribed), [Output::Gone]);
+fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
+    let first = |mode, timing| {
+        let contender = Contender::new(ME, mode, timing).expecting_line();
+        let mut bench = Bench { contender, now: Time::ZERO };
+        (bench.outputs(), bench)
+    };
+    let (outputs, mut bench) = first(Mode::Exclusive, TIMING);
+    assert_eq!(outputs, [Output::DrawTicket]);
+    assert_eq!(bench.on(Input::Drawn(Some(OWN))), [Output::EnterLine, calls_as(Cause::Entered, 6)]);
+    let called = Some(Called { head: OWN, first: OWN, last: OWN });
+    let alone = Front { length: 1, seated: 0, members: 0, called };
+    assert_eq!(bench.on(Input::Called(Some(alone))), [Output::MetLine(false)]);
+    // Readers and acquires that do not wait never expect a line.
+    for (mode, timing) in
+        [(Mode::Shared, TIMING), (Mode::Exclusive, Timing { non_blocking: true, ..TIMING })]
+    {
+        assert_eq!(first(mode, timing).0, [Output::Join { number: 0, seated: false }]);
+    }
+}
+
+#[test]
+fn a_short_acquire_stays_out_of_a_line_that_is_far_too_long() {
+    for (timeout, length, enters) in
+        [(50, 1_000, false), (50, 64, true), (700, 300, true), (800, 1_000, true)]
+    {
+        let contender = Contender::new(HIGH, Mode::Exclusive, TIMING).until(Some(ms(timeout)));
+        let mut bench = Bench { contender: contender.expecting_long_line(), now: ms(1) };
+        assert!(matches!(
+            bench.outputs()[..],
+            [Output::Call(Call { seats: 0, .. }), Output::DrawTicket]
+        ));
+        bench.on(full(length));
+        let first = if enters { Output::EnterLine } else { Output::Queued { ahead: 1_000 } };
+        assert_eq!(bench.on(Input::Drawn(Some(OWN)))[0], first, "{timeout} ms, {length} waiters");
+    }
 }
 
 #[test]
@@ -345,138 +265,4 @@ fn the_id_after_another_id_is_a_uuid_just_above_it() {
     assert_eq!(after, HolderId(0x0193_0000_0001_7000_9000_0000_0000_0042));
     let next = own.just_after(after);
     assert_eq!(next, HolderId(0x0193_0000_0001_7001_9000_0000_0000_0042));
-}
-
-/// The waiter has waited for others of its client to leave, and drew its ticket when it came.
-#[test]
-fn a_ticket_drawn_before_the_join_keeps_its_place() {
-    let early = || {
-        let mut bench = writer(2);
-        assert_eq!(bench.on(Input::Drawn(Some(Ticket(8)))), []);
-        bench
-    };
-    let enters = [Output::FollowTicket { from: Ticket(1), until: Ticket(8) }];
-    assert_eq!(early().on(joined(4, 7)), enters);
-    // The called waiter is not there yet, and comes first.
-    assert_eq!(early().on(joined(1, 7)), enters);
-    assert!(early().on(joined(1, 0)).contains(&Output::Granted));
-}
-
-fn expecting_line() -> Bench {
-    let timing = Timing { channel_waiters: 2, ..TIMING };
-    let contender = Contender::new(ME, Mode::Exclusive, timing).expecting_line();
-    let mut bench = Bench { contender, now: Time::ZERO };
-    assert_eq!(bench.outputs(), [Output::DrawTicket]);
-    bench
-}
-
-#[test]
-fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
-    let mut bench = expecting_line();
-    let enters = Output::EnterLineDirectly { from: Ticket(4), until: Ticket(8) };
-    assert_eq!(bench.on(Input::Drawn(Some(Ticket(8)))), [enters]);
-    let outputs = bench.on(ahead(4, Some(6)));
-    assert_eq!(outputs, [Output::TellAhead(Ticket(6)), Output::Queued { ahead: 9 }]);
-    assert_eq!(bench.contender.phase(), Phase::InLine);
-    let mut next = expecting_line();
-    next.on(Input::Drawn(Some(Ticket(8))));
-    let outputs = next.on(ahead(4, Some(7)));
-    assert_eq!(outputs, [Output::Queued { ahead: 9 }], "the message was on its way already");
-    assert_eq!(
-        bench.on(come(LOW)),
-        [Output::Join { number: 1, leaves: LineChannels::TicketAndLine }]
-    );
-}
-
-#[test]
-fn a_writer_that_expects_a_line_joins_if_there_is_none() {
-    let mut bench = expecting_line();
-    bench.on(Input::Drawn(Some(Ticket(2))));
-    let outputs = bench.on(ahead(1, None));
-    assert_eq!(
-        outputs,
-        [Output::MetLine(false), Output::Join { number: 1, leaves: LineChannels::TicketAndLine }]
-    );
-    let mut refused = expecting_line();
-    let joins = [Output::Join { number: 0, leaves: LineChannels::None }];
-    assert_eq!(refused.on(Input::Drawn(None)), joins);
-    // Readers and acquires that do not wait never expect a line.
-    let timing = Timing { non_blocking: true, ..TIMING };
-    for (mode, timing) in [(Mode::Shared, TIMING), (Mode::Exclusive, timing)] {
-        let contender = Contender::new(ME, mode, timing).expecting_line();
-        assert_eq!(Bench { contender, now: Time::ZERO }.outputs(), joins);
-    }
-}
-
-/// Without this, the first waiters of a line with short timeouts would be called in vain.
-#[test]
-fn a_waiter_leaves_the_line_when_its_turn_would_come_too_late() {
-    let waits = || {
-        let mut bench = expecting_line();
-        bench.contender.gives_up_at = Some(Duration::from_millis(100));
-        bench.now = Duration::from_millis(10);
-        bench.on(Input::Drawn(Some(Ticket(8))));
-        bench.now = Duration::from_millis(20);
-        bench.on(ahead(4, Some(6)));
-        bench
-    };
-    let looks = Output::LookAhead { from: Ticket(4), until: Ticket(8) };
-    let leaves = [Output::LeaveLine { confirm: false }, looks];
-    let mut bench = waits();
-    assert_eq!(bench.fire_only(Timer::OutOfTime), leaves);
-    assert_eq!(bench.now, Duration::from_micros(87_500), "three round trips are too much");
-    assert_eq!(bench.on(Input::Stop(Stop::Timeout)), [Output::Gone]);
-    let joins = [Output::Join { number: 1, leaves: LineChannels::None }];
-    for (writers, nearest, outputs) in [(1, None, &[][..]), (0, Some(6), &[]), (0, None, &joins)] {
-        let mut bench = waits();
-        bench.fire_only(Timer::OutOfTime);
-        assert_eq!(bench.on(ahead(writers, nearest)), outputs, "{writers} writers, {nearest:?}");
-    }
-    let mut slow = waits();
-    slow.fire_only(Timer::OutOfTime);
-    slow.now += Duration::from_millis(5);
-    assert_eq!(slow.on(ahead(0, None)), [], "the time is not enough for a join");
-    let mut called = waits();
-    called.fire_only(Timer::OutOfTime);
-    assert_eq!(called.on(come(LOW)), joins, "the lock may be free");
-}
-
-/// Without this, waiters that cannot be served in time would slow down those that can.
-#[test]
-fn a_writer_stays_out_of_a_line_that_is_too_long_for_its_timeout() {
-    let ms = Duration::from_millis;
-    let begin = |timeout: Option<Duration>| {
-        let contender = Contender::new(ME, Mode::Exclusive, TIMING).until(timeout);
-        let mut bench = Bench { contender: contender.expecting_long_line(), now: Time::ZERO };
-        let outputs = bench.outputs();
-        (bench, outputs)
-    };
-    let looks = [Output::LookAhead { from: Ticket(1), until: Ticket(1) }];
-    let long = Input::Ahead { writers: 4, nearest: None, present: 0, line: 30 };
-    let waits = || {
-        let (mut bench, outputs) = begin(Some(ms(50)));
-        assert_eq!(outputs, looks);
-        bench.now = ms(1);
-        assert_eq!(bench.on(long.clone()), [Output::Queued { ahead: 34 }]);
-        assert_eq!(bench.contender.phase(), Phase::BeforeLine);
-        bench
-    };
-    let mut bench = waits();
-    assert_eq!(bench.fire_only(Timer::Look), looks);
-    assert_eq!(bench.now, ms(25));
-    bench.now = ms(26);
-    assert_eq!(bench.on(long.clone()), []);
-    assert_eq!(bench.contender.next_timer(), None, "it looks only twice");
-    assert_eq!(bench.on(Input::Stop(Stop::Timeout)), [Output::Gone]);
-    // The line has become short enough, or there is none.
-    for (took, line) in [(ms(1), 4), (ms(20), 0)] {
-        let mut bench = waits();
-        bench.fire_only(Timer::Look);
-        bench.now += took;
-        let short = Input::Ahead { writers: 1, nearest: None, present: 0, line };
-        assert_eq!(bench.on(short), [Output::DrawTicket], "{line}");
-        bench.on(Input::Drawn(Some(Ticket(8))));
-        assert_eq!(bench.contender.phase(), Phase::EnteringDirectly);
-    }
-    assert_eq!(begin(None).1, [Output::DrawTicket], "without a timeout no line is too long");
 }

@@ -6,10 +6,15 @@ mod reaping;
 use std::time::Duration;
 
 use super::*;
-use crate::protocol::message::{Count, ForeignStanding, LineMessage, Record};
-use crate::protocol::{Asker, ReplyTo};
+use crate::protocol::message::{
+    Call, Called, Cause, Come, Count, ForeignStanding, Front, Passed, Record,
+};
+use crate::protocol::{Asker, Ticket};
 
 const ALL: Audience = Audience::All;
+
+const REJOINS: [Output; 2] =
+    [Output::DropSeat { confirm: false }, Output::Join { number: 1, seated: true }];
 
 const ME: HolderId = HolderId(0x500);
 const LOW: HolderId = HolderId(0x100);
@@ -43,7 +48,7 @@ struct Bench {
 impl Bench {
     fn new(wants: Mode) -> Self {
         let mut bench = Self { contender: Contender::new(ME, wants, TIMING), now: Time::ZERO };
-        assert_eq!(bench.outputs(), [Output::Join { number: 0, leaves: LineChannels::None }]);
+        assert_eq!(bench.outputs(), [Output::Join { number: 0, seated: false }]);
         bench
     }
 
@@ -56,10 +61,9 @@ impl Bench {
             Mode::Exclusive => (false, ALL),
             Mode::Shared => (true, Audience::Writers),
         };
-        assert_eq!(
-            outputs,
-            [Output::Ask { number: 0, exact, subscribe: false, drop: vec![], audience }]
-        );
+        let seat = (wants == Mode::Exclusive).then_some(Output::TakeSeat);
+        let ask = Output::Ask { number: 0, exact, subscribe: false, drop: vec![], audience };
+        assert_eq!(outputs, Vec::from_iter(seat.into_iter().chain([ask])));
         bench.run_ping(0, others);
         bench
     }
@@ -134,10 +138,6 @@ fn held(wants: Mode) -> Standing {
     Standing::Queue { wants, state: State::Held }
 }
 
-fn leaving(wants: Mode) -> Standing {
-    Standing::Queue { wants, state: State::Leaving }
-}
-
 fn foreign_ping() -> Ping {
     Ping { reply_to: ReplyTo::Name("elsewhere".into()), asker: Asker::Foreign, audience: ALL }
 }
@@ -158,7 +158,7 @@ fn a_lone_member_pings_if_it_has_received_a_ping() {
         audience: ALL,
     };
     assert_eq!(bench.on(Input::Ping(ping)).len(), 1);
-    assert!(matches!(bench.on(joined(1, 0))[..], [Output::Ask { .. }]));
+    assert!(matches!(bench.on(joined(1, 0))[..], [Output::TakeSeat, Output::Ask { .. }]));
 }
 
 /// Garbage on the response channel must not count as the answer of the holder.
@@ -273,7 +273,7 @@ fn a_waiter_backs_off_for_a_foreign_writer_and_returns() {
     bench.count_until(Timer::Rejoin, 1);
     let away = bench.contender.due(Timer::Rejoin).unwrap();
     assert!((250..=750).contains(&away.as_millis()), "{away:?}");
-    assert_eq!(bench.fire(Timer::Rejoin), [Output::Join { number: 1, leaves: LineChannels::None }]);
+    assert_eq!(bench.fire(Timer::Rejoin), REJOINS);
     assert_eq!(bench.on(joined(1, 0)), [Output::Granted]);
 }
 
@@ -284,10 +284,7 @@ fn a_waiter_returns_at_once_to_an_empty_channel() {
     bench.pong(0, HIGH, foreign);
     bench.on(Input::Unsubscribed);
     bench.fire(Timer::Count);
-    assert_eq!(
-        bench.on(Input::Counted { members: 0, audience: ALL }),
-        [Output::Join { number: 1, leaves: LineChannels::None }]
-    );
+    assert_eq!(bench.on(Input::Counted { members: 0, audience: ALL }), REJOINS);
 }
 
 #[test]
@@ -357,19 +354,6 @@ fn later_waiters_count_less_often() {
     assert_eq!(due(&third), 3 * due(&first));
 }
 
-/// The connection may already belong to another acquire, or may have ended.
-#[test]
-fn a_contender_that_has_left_calls_no_waiter() {
-    let behind = || Input::Line(LineMessage::Behind { ticket: Ticket(7) });
-    let mut bench = Bench::new(Mode::Exclusive);
-    bench.on(joined(9, 0));
-    bench.on(Input::Drawn(Some(Ticket(4))));
-    bench.on(Input::Stop(Stop::Timeout));
-    assert!(matches!(bench.on(behind())[..], [Output::Call { ticket: Ticket(7), .. }]));
-    assert_eq!(bench.on(Input::Unsubscribed), [Output::Gone]);
-    assert_eq!(bench.on(behind()), []);
-}
-
 /// Any client that may publish can send such an id. It must not put a waiter before others.
 #[test]
 fn the_id_after_the_highest_id_is_not_a_low_one() {
@@ -379,17 +363,8 @@ fn the_id_after_the_highest_id_is_not_a_low_one() {
         assert!(own.0 >> 64 >= after.0 >> 64, "{own} comes before {after}");
     }
     assert!(ME.just_after(millis(7)) > millis(7));
-    let mut bench = Bench::new(Mode::Exclusive);
-    bench.on(joined(9, 0));
-    bench.on(Input::Drawn(Some(Ticket(4))));
-    let nearest = Some(Ticket(3));
-    bench.on(Input::Ahead { writers: 9, nearest, present: 1, line: 1 });
-    bench.on(Input::Unsubscribed);
-    let come = LineMessage::Come { after: HolderId(u128::MAX) };
-    assert!(matches!(
-        bench.on(Input::Line(come))[0],
-        Output::Join { leaves: LineChannels::TicketAndLine, .. }
-    ));
+    let mut bench = line::in_line(None);
+    bench.on(Input::Come(Come { after: HolderId(u128::MAX), passed: None }));
     assert!(bench.contender.id() > HIGH);
 }
 
@@ -409,10 +384,7 @@ fn the_order_of_arrival_holds_if_clocks_differ() {
     assert_eq!(joins(at(99)).1, [Output::Queued { ahead: 1 }]);
     let (mut bench, outputs) = joins(at(110));
     assert_eq!(outputs, [Output::Leave]);
-    assert_eq!(
-        bench.on(Input::Unsubscribed),
-        [Output::Join { number: 1, leaves: LineChannels::None }]
-    );
+    assert_eq!(bench.on(Input::Unsubscribed), REJOINS);
     assert!(bench.contender.id() > at(110));
     bench.on(joined(2, 0));
     bench.run_ping(1, 1);
@@ -444,7 +416,7 @@ fn waiters_leave_the_channel_for_the_turn_of_portalocker_3_2() {
         "the contender must leave the channel to the foreign member"
     );
     assert_eq!(counts(&mut bench, 1), []);
-    assert!(matches!(counts(&mut bench, 0)[..], [Output::Join { .. }]));
+    assert!(matches!(counts(&mut bench, 0)[..], [_, Output::Join { .. }]));
 
     let mut holder = Bench::new(Mode::Exclusive);
     holder.on(joined(1, 0));
@@ -479,7 +451,7 @@ fn a_waiter_backs_off_for_the_turn_of_foreign_members() {
     bench.fire(Timer::Count);
     // These members leave the channel between two attempts, so an empty channel means nothing.
     assert_eq!(bench.on(Input::Counted { members: 0, audience: ALL }), []);
-    assert!(matches!(bench.fire_only(Timer::Rejoin)[..], [Output::Join { number: 1, .. }]));
+    assert!(matches!(bench.fire_only(Timer::Rejoin)[..], [_, Output::Join { number: 1, .. }]));
 }
 
 #[test]
@@ -490,7 +462,7 @@ fn an_acquire_that_expects_a_turn_waits_until_the_others_come_back() {
         assert_eq!(bench.outputs(), [Output::LookForTurn]);
         bench
     };
-    let joins = [Output::Join { number: 0, leaves: LineChannels::None }];
+    let joins = [Output::Join { number: 0, seated: false }];
     assert_eq!(begin().on(Input::TurnSeen { waiters: 0 }), joins);
     let mut bench = begin();
     assert_eq!(bench.on(Input::TurnSeen { waiters: 3 }), []);

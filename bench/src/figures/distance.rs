@@ -1,0 +1,124 @@
+//! A busy lock whose server is far away.
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use portalock::{Client, ClientOptions, LockOptions, Wait};
+
+use super::{Bench, quantile, side_by_side, time};
+use crate::process::Worker;
+use crate::proxy::distant_url;
+use crate::work::{now, peer};
+
+/// How the clients use portalock, and the most round trips for a hand-over.
+#[derive(Clone, Copy)]
+struct Usage {
+    name: &'static str,
+    fencing: bool,
+    new_objects: bool,
+    shared: bool,
+    most: f64,
+}
+
+const PLAIN: Usage =
+    Usage { name: "portalock", fencing: false, new_objects: false, shared: false, most: 1.4 };
+const USAGES: [Usage; 4] = [
+    PLAIN,
+    Usage { name: "with a new lock object for each acquire", new_objects: true, ..PLAIN },
+    Usage { name: "on shared connections", shared: true, ..PLAIN },
+    Usage { name: "with fencing", fencing: true, most: 2.4, ..PLAIN },
+];
+
+/// The time of each grant, and the client that got it.
+type Grants = Vec<(u64, usize)>;
+
+impl Bench {
+    pub fn distance(&mut self) {
+        self.report.table("round trips a hand-over");
+        let (many, samples) = self.pick((256, 150), (20, 10));
+        for (ms, clients) in
+            self.pick(&[(1, 16), (1, many), (10, 16), (10, many)][..], &[(1, many)])
+        {
+            let url = distant_url(&self.server, Duration::from_millis(*ms));
+            let column = format!("{ms} ms, {clients} clients");
+            let round_trip = round_trip(&url);
+            for usage in USAGES {
+                // All clients are in the queue before the measurement begins.
+                let grants = closed_loop(&url, usage, *clients, clients / 2 + 16 + samples);
+                let trips = hand_over(&grants[grants.len() - samples..]) / round_trip;
+                self.report.cell(usage.name, &column, format!("{trips:.2}"));
+                if *ms == 10 {
+                    let with = if usage.fencing { " with fencing" } else { "" };
+                    let words = format!("at most {} round trips at 10 ms{with}", usage.most);
+                    self.report.target(&words, trips <= usage.most);
+                }
+            }
+            for who in ["minimal", "python-redis-lock"].iter().filter(|_| *clients == 16) {
+                let trips = hand_over(&processes(who, &url, *clients)) / round_trip;
+                self.report.cell(who, &column, format!("{trips:.2}"));
+            }
+            self.report.cell("a PING, for comparison", &column, time(round_trip));
+        }
+    }
+}
+
+fn round_trip(url: &str) -> f64 {
+    let mut ping = peer("ping", url, "");
+    let one = |_| {
+        let begin = now();
+        ping.acquire();
+        now() - begin
+    };
+    quantile(&mut (0..21).map(one).collect::<Vec<_>>(), 0.5)
+}
+
+/// Returns the mean time from one grant to the next. Only a change of the client counts.
+fn hand_over(grants: &[(u64, usize)]) -> f64 {
+    let changes = grants.windows(2).filter(|pair| pair[0].1 != pair[1].1).count();
+    (grants[grants.len() - 1].0 - grants[0].0) as f64 / changes as f64
+}
+
+/// Each client has a thread, releases at once and acquires again. Returns the first `count` grants.
+fn closed_loop(url: &str, usage: Usage, clients: usize, count: usize) -> Grants {
+    let (grants, inside) = (Mutex::new(Grants::new()), AtomicBool::new(false));
+    side_by_side(0..clients, |number| {
+        let (mut of_client, mut of_lock) = (ClientOptions::new(), LockOptions::new());
+        of_client.shared_connection(usage.shared);
+        of_lock.fencing(usage.fencing);
+        let client = Client::new(url, of_client).unwrap();
+        let new = || client.lock("distance", of_lock.clone()).unwrap();
+        let mut lock = new();
+        while grants.lock().unwrap().len() < count {
+            if usage.new_objects {
+                lock = new();
+            }
+            lock.acquire(Wait::Forever).unwrap();
+            assert!(!inside.swap(true, Ordering::SeqCst), "two clients hold the lock");
+            grants.lock().unwrap().push((now(), number));
+            inside.store(false, Ordering::SeqCst);
+            lock.release().unwrap();
+        }
+        // The proxy drops what is under way when a connection ends.
+        client
+    });
+    let mut grants = grants.into_inner().unwrap();
+    grants.truncate(count);
+    grants
+}
+
+/// Does the same with a process for each client. Returns the grants until the first one has finished.
+fn processes(who: &str, url: &str, clients: usize) -> Grants {
+    const EACH: usize = 12;
+    let start = |_| Worker::start(who, "contend", url, who, EACH, 0);
+    let mut workers: Vec<_> = (0..clients).map(start).collect();
+    workers.iter_mut().for_each(|worker| assert_eq!(worker.line(), "ready"));
+    workers.iter_mut().for_each(Worker::go);
+    let stays: Vec<Vec<[u64; 2]>> = workers.iter_mut().map(Worker::json).collect();
+    let end = stays.iter().map(|own| own[EACH - 1][0]).min().unwrap();
+    let of_worker =
+        |(number, own): (usize, Vec<[u64; 2]>)| own.into_iter().map(move |[at, _]| (at, number));
+    let mut grants: Grants = stays.into_iter().enumerate().flat_map(of_worker).collect();
+    grants.retain(|(at, _)| *at <= end);
+    grants.sort_unstable();
+    grants
+}

@@ -1,0 +1,73 @@
+//! The script that calls a waiter from the line (`src/resp/call.rs`), for servers without Lua.
+
+/// The commands that the script uses.
+pub trait ScriptHost {
+    /// `PUBSUB NUMSUB`
+    fn subscribers(&self, channel: &[u8]) -> u64;
+    /// `PUBLISH`
+    fn send(&mut self, channel: &[u8], payload: &[u8]);
+    /// `INCR`
+    fn draw(&mut self, key: &[u8]) -> u64;
+}
+
+/// The level of the largest blocks of tickets, and how many of them are searched on each side of the own one.
+const TOP: u64 = 4;
+const REACH: u64 = 4;
+
+/// Runs the script with its key and its arguments. Returns `None` if they are not those of a call.
+pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>> {
+    let [key, line, seats, channel, come, numbers @ .., before, wait, longest] = words else {
+        return None;
+    };
+    let number = |word: &&[u8]| std::str::from_utf8(word).ok()?.parse().ok();
+    let numbers: Vec<u64> = numbers.iter().map(number).collect::<Option<_>>()?;
+    let [most_seats, count, own, passed, until] = numbers[..] else { return None };
+    let mut reply = [line, seats, channel].map(|channel| host.subscribers(channel)).to_vec();
+    let is_over = |count, most| count > most && count < 1 << 22;
+    let is_full = most_seats == 0 || is_over(reply[1], most_seats - 1);
+    if reply[0] == 0
+        || is_over(reply[0], number(longest)?)
+        || host.subscribers(before) > 0
+        || is_full && wait.is_empty()
+    {
+        return Some(reply);
+    }
+    let own = if own == 0 { host.draw(key) } else { own };
+    let stem = seats.get(..seats.len().checked_sub(16)?)?;
+    let name =
+        |level: u64, block: u64| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat();
+    let middle = own >> (4 * TOP);
+    let first = |host: &_, from| {
+        let has_waiter = |level, block| ScriptHost::subscribers(host, &name(level, block)) > 0;
+        let mut blocks = middle.saturating_sub(REACH)..=middle + REACH;
+        blocks.find_map(|block| lowest(&has_waiter, TOP, block, from))
+    };
+    let Some(head) = first(host, 1) else { return Some(reply) };
+    let start = if head == passed { first(host, until) } else { Some(head) };
+    let Some(start) = start else { return Some(reply) };
+    if is_full {
+        host.send(&name(0, start), wait);
+        return Some(reply);
+    }
+    let mut last = start;
+    for left in (0..count).rev() {
+        host.send(&name(0, last), come);
+        match (left > 0 && last != own).then(|| first(host, last + 1)).flatten() {
+            Some(next) => last = next,
+            None => break,
+        }
+    }
+    reply.extend([head, start, last]);
+    Some(reply)
+}
+
+/// Returns the lowest ticket of a block that has a waiter, from the ticket `from` on.
+fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u64) -> Option<u64> {
+    if block < from >> (4 * level) || !has_waiter(level, block) {
+        return None;
+    }
+    match level {
+        0 => Some(block),
+        _ => (0..16).find_map(|part| lowest(has_waiter, level - 1, block * 16 + part, from)),
+    }
+}

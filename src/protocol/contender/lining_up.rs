@@ -1,0 +1,95 @@
+//! How a contender goes from the lock channel into the [`Line`](super::line::Line), and back.
+
+use super::io::{Output, Timer};
+use super::line::Waiter;
+use super::stage::Stage;
+use super::state::Contender;
+use crate::protocol::Time;
+use crate::protocol::id::Ticket;
+use crate::protocol::message::{Come, Mode};
+use crate::protocol::mutant::Mutant;
+
+impl Contender {
+    /// Returns the own ticket, if the contender has drawn one.
+    pub fn ticket(&self) -> Option<Ticket> {
+        self.line.ticket()
+    }
+
+    /// Tells whether a newcomer has to go into the line. Readers stay on the lock channel. They often
+    /// come in groups, and a whole group gets the lock at once.
+    pub(super) fn finds_a_line(&self, writers: u64, line: u64) -> bool {
+        let is_crowded = writers > u64::from(self.timing.seats());
+        let has_waiters = line > 0 && !self.is_mutant(Mutant::JumpLine);
+        let is_new = self.number == 0 && !self.line.is_overdue();
+        is_new && self.wants == Mode::Exclusive && (is_crowded || has_waiters)
+    }
+
+    /// Leaves the lock channel, and draws a ticket meanwhile. A contender that has answered a ping is
+    /// `known` to other members.
+    pub(super) fn go_to_line(&mut self, known: bool) {
+        self.outputs.extend([Output::MetLine(true), Output::LeaveForLine { known }]);
+        self.stage = Stage::EnteringLine { has_drawn: self.ticket().is_some() };
+        self.outputs.extend(self.ticket().is_none().then_some(Output::DrawTicket));
+    }
+
+    pub(super) fn on_drawn(&mut self, now: Time, ticket: Option<Ticket>) {
+        match &mut self.stage {
+            // It has drawn while it waited for others of its client to leave.
+            Stage::Joining { .. } if self.number == 0 => self.line.set_ticket(ticket),
+            Stage::EnteringLine { has_drawn: has_drawn @ false } => {
+                *has_drawn = true;
+                self.line.set_ticket(ticket);
+            }
+            Stage::DrawingTicket => {
+                if self.round_trip.is_zero() {
+                    self.round_trip = now.saturating_sub(self.begun_at);
+                }
+                self.line.set_ticket(ticket);
+                self.enter_line(now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Enters the line, now that the contender is off the lock channel.
+    pub(super) fn enter_line(&mut self, now: Time) {
+        if self.ticket().is_none() {
+            return self.come(now, Come::UNCALLED);
+        }
+        let Self { timing, gives_up_at, .. } = *self;
+        let gives_up_at = if timing.non_blocking { Some(Time::ZERO) } else { gives_up_at };
+        let waiter = Waiter { unavailable: timing.unavailable, gives_up_at, jitter: self.jitter() };
+        self.stage = Stage::InLine;
+        self.line.enter(now, waiter, &mut self.outputs);
+        self.forget_call_if(Mutant::EnterLineUnseen);
+    }
+
+    /// Takes a seat, joins the lock channel, and calls the next waiter.
+    pub(super) fn come(&mut self, now: Time, come: Come) {
+        // It takes its place behind the waiters with lower tickets, even if the clocks differ. Members
+        // that were on the lock channel before its id was drawn stay ahead, too.
+        let after = self.line.follow(come, &mut self.outputs);
+        if self.id <= after {
+            self.id = self.id.just_after(after);
+        }
+        self.join();
+        self.line.has_joined(now, self.id, &mut self.outputs);
+    }
+
+    /// Returns the time of a timer of the line.
+    pub(super) fn due_in_line(&self, timer: Timer) -> Option<Time> {
+        let fault = match timer {
+            Timer::Look => Mutant::NeverLook,
+            Timer::LivenessCheck => Mutant::NeverCheckLiveness,
+            Timer::Call => Mutant::NeverPassOver,
+            _ => return self.line.due(timer),
+        };
+        self.line.due(timer).filter(|_| !self.is_mutant(fault))
+    }
+
+    pub(super) fn forget_call_if(&mut self, fault: Mutant) {
+        if self.is_mutant(fault) {
+            self.outputs.retain(|output| !matches!(output, Output::Call(_)));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The line keeps its order, and keeps the lock busy, while waiters give up or are killed.
+
+use portalock::Wait;
+use portalock::protocol::Mutant;
+
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::dice::Dice;
+use crate::faults::Fault;
+use crate::setup::{Role, Setup, WAKE};
+use crate::world::{Outcome, World};
+
+/// An acquire has its place after so many round trips: to connect, to log in, to join, to draw a
+/// ticket, and to enter the line.
+const ARRIVAL: f64 = 5.0;
+/// The most round trips for which the lock is free while an acquire waits.
+const IDLE: f64 = 10.0;
+
+/// Up to forty writers. Some are patient, and the others time out or are cancelled at any step.
+fn impatient_line(dice: &mut Dice, faults: &[Fault]) -> Setup {
+    let latency = dice.pick(&[(2 * MS, 5 * MS), (5 * MS, 5 * MS), (5 * MS, 20 * MS)]);
+    let (crowd, trip) = (dice.pick(&[6, 10, 16, 40]), 2 * latency.1);
+    let (patient, hold) = (dice.between(1, crowd), dice.pick(&[MS, trip, 4 * trip]));
+    let think = dice.pick(&[0, trip, crowd * trip]);
+    let role = |n: u64| {
+        let mut timeout = || Wait::For(span(dice.skewed(trip / 2, 2 * crowd * (hold + trip))));
+        let waits = if n < patient { [Wait::Forever; 2] } else { [timeout(), timeout()] };
+        Role {
+            host: n as usize % 6,
+            lock: 0,
+            reads: 0,
+            waits: [waits[0], if n % 8 == 7 { Wait::Once } else { waits[1] }],
+            section: (0, hold),
+            think: (0, think),
+            starts: 0,
+            session: None,
+            health_every: SECOND,
+            fencing: false,
+            cancels: dice.pick(&[0, 1, 3]),
+        }
+    };
+    Setup {
+        hosts: 6,
+        locks: 1,
+        actors: (0..crowd).map(role).collect(),
+        latency,
+        spike: None,
+        unavailable: vec![SECOND],
+        skew: 0,
+        faults: faults.to_vec(),
+        fault_every: dice.pick(&[10 * trip, 50 * trip]),
+        faults_until: 150 * trip,
+        acquires_until: 150 * trip,
+        channel_waiters: 3,
+        shares: vec![false; 6],
+        ..Setup::draw(dice)
+    }
+}
+
+/// Returns by how many round trips an acquire was overtaken, and for how many the lock was free.
+fn run(seed: u64, faults: &[Fault], mutant: Option<Mutant>) -> (f64, f64) {
+    let mut dice = Dice::with_seed(seed);
+    let setup = Setup { mutant, ..impatient_line(&mut dice, faults) };
+    let trip = 2 * setup.latency.1 + WAKE;
+    let mut world = World::new(setup, dice);
+    if std::env::var("PORTALOCK_SIM_SEED") == Ok(seed.to_string()) {
+        world = world.traced(|line| println!("{line}"));
+    }
+    let Outcome { violation, overtaken_by, longest_idle, .. } = world.run();
+    assert!(violation.is_none() || mutant.is_some(), "seed {seed}: {violation:?}");
+    let trips = |time: Moment| time as f64 / trip as f64;
+    (trips(overtaken_by), trips(longest_idle))
+}
+
+fn check(seeds: u64) {
+    let mut worst = [0.0_f64; 3];
+    for seed in 1..=seeds {
+        let (overtaken, idle) = run(seed, &[], None);
+        assert!(overtaken <= ARRIVAL, "seed {seed}: overtaken by {overtaken:.1} round trips");
+        assert!(idle <= IDLE, "seed {seed}: free for {idle:.1} round trips");
+        let (killed, _) = run(seed, &[Fault::Crash, Fault::Kick], None);
+        assert!(killed <= ARRIVAL, "seed {seed} with kills: overtaken by {killed:.1} round trips");
+        worst = [worst[0].max(overtaken), worst[1].max(idle), worst[2].max(killed)];
+    }
+    println!("round trips at worst: overtaken, free, overtaken with kills: {worst:.1?}");
+}
+
+#[test]
+fn a_line_keeps_its_order_and_the_lock_busy() {
+    check(100);
+}
+
+#[test]
+#[ignore = "long: ./dev soak sim"]
+fn soak_finds_no_line_out_of_order_and_no_idle_lock() {
+    check(2_000);
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn the_checks_of_the_line_find_known_faults() {
+    let any = |mutant, is_wrong: fn((f64, f64)) -> bool| {
+        assert!((1..=200).any(|seed| is_wrong(run(seed, &[], Some(mutant)))), "{mutant:?}");
+    };
+    any(Mutant::JumpLine, |(overtaken, _)| overtaken > ARRIVAL);
+    any(Mutant::ForgetToCall, |(_, idle)| idle > IDLE);
+    any(Mutant::EnterLineUnseen, |(_, idle)| idle > IDLE);
+}
