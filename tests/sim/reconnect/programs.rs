@@ -215,7 +215,13 @@ impl World {
             }
             (RequestEvent::Granted { token, .. }, thread) => {
                 self.judge.granted(number, attempt.entry.mode, deadline, now);
-                token.into_iter().for_each(|token| self.judge.token(master, token, true));
+                match (token, attempt.entry.mode) {
+                    (Some(token), _) => self.judge.token(master, token, true),
+                    (None, Mode::Exclusive) => {
+                        self.judge.violates(format!("{number} has no token"))
+                    }
+                    (None, Mode::Shared) => {}
+                }
                 let until = now + self.dice.skewed(MS, self.plan.longest_section);
                 *thread = Thread::Holding { attempt, until, token, place: Place::There };
             }
