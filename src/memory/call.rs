@@ -1,5 +1,7 @@
 //! The script that calls a waiter from the line (`src/resp/call.rs`), for servers without Lua.
 
+use crate::protocol::Ticket;
+
 /// The commands that the script uses.
 pub trait ScriptHost {
     /// `PUBSUB NUMSUB`
@@ -14,9 +16,14 @@ pub trait ScriptHost {
 const TOP: u64 = 4;
 const REACH: u64 = 4;
 
-/// Runs the script with its key and its arguments. Returns `None` if they are not those of a call.
+/// Runs the script with the words that follow it in `EVAL`. Returns `None` if they are not those of a call.
 pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>> {
-    let [key, line, seats, channel, come, numbers @ .., before, wait, longest] = words else {
+    let (key, arguments) = match words {
+        [b"1", key, arguments @ ..] => (Some(key), arguments),
+        [b"0", arguments @ ..] => (None, arguments),
+        _ => return None,
+    };
+    let [line, seats, channel, come, numbers @ .., before, wait, longest] = arguments else {
         return None;
     };
     let number = |word: &&[u8]| std::str::from_utf8(word).ok()?.parse().ok();
@@ -32,7 +39,10 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     {
         return Some(reply);
     }
-    let own = if own == 0 { host.draw(key) } else { own };
+    let own = if own == 0 { host.draw(key?) } else { own };
+    if own >= Ticket::LIMIT {
+        return Some(reply);
+    }
     let stem = seats.get(..seats.len().checked_sub(16)?)?;
     let name =
         |level: u64, block: u64| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat();

@@ -74,7 +74,7 @@ impl State {
                 });
                 counts
             }
-            (b"EVAL", [script, b"1", words @ ..]) if *script == CALL.as_bytes() => {
+            (b"EVAL", [script, words @ ..]) if *script == CALL.as_bytes() => {
                 let numbers = run_call(self, words).unwrap_or_default();
                 Frame::List(numbers.into_iter().map(|n| Frame::Number(n as usize)).collect())
             }

@@ -7,7 +7,8 @@
 ///
 /// `lowest` counts blocks of tickets, and goes down into the first one that has a waiter. The first waiter is mostly near
 /// the own ticket, so the blocks around that are split at once, and one count is enough. A caller without a ticket draws
-/// one, only to know where to search. A count that is wrong (2^22 or more) must not keep a waiter in the line.
+/// one, only to know where to search, and gives the counter its expiry as any draw does. With a counter near 2^53 the loops
+/// would never end. A count that is wrong (2^22 or more) must not keep a waiter in the line.
 pub(crate) const CALL: &str = "\
     local counts = redis.call('PUBSUB', 'NUMSUB', ARGV[1], ARGV[2], ARGV[3], ARGV[10]) \
     local reply = {counts[2], counts[4], counts[6]} \
@@ -16,7 +17,11 @@ pub(crate) const CALL: &str = "\
     if counts[2] == 0 or over(counts[2], ARGV[12] + 0) or counts[8] > 0 then return reply end \
     if full and ARGV[11] == '' then return reply end \
     local own, floor, max, min = ARGV[7] + 0, math.floor, math.max, math.min \
-    if own == 0 then own = redis.call('INCR', KEYS[1]) end \
+    if own == 0 then \
+      own = redis.call('INCR', KEYS[1]) \
+      if own % 16 == 1 then redis.pcall('EXPIRE', KEYS[1], 604800) end \
+      if own < 1 or own >= 2 ^ 52 then return reply end \
+    end \
     local stem = string.sub(ARGV[2], 1, -17) \
     local digits = {[0] = '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f'} \
     local function lowest(level, from, to) \

@@ -297,11 +297,9 @@ impl Commands {
         // No waiter has the last ticket.
         let before =
             Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
-        let eval = words![
-            "EVAL",
-            &*script,
-            "1",
-            names.ticket_key(),
+        // A cluster refuses a script whose key has left a moving slot, and waiters that are refused leave the line.
+        let keys: &[_] = if own == 0 { words!["1", names.ticket_key()] } else { words!["0"] };
+        let arguments = words![
             names.line(),
             names.seats(),
             names.channel(),
@@ -315,7 +313,7 @@ impl Commands {
             &*wait,
             longest
         ];
-        self.push(Expect::Called, eval);
+        self.push(Expect::Called, &[words!["EVAL", &*script], keys, arguments].concat());
     }
 
     /// Publishes ping `number` of an observer to the waiters in the line, and counts them.

@@ -6,9 +6,10 @@ use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, LockOptions, Loss, LossReason, Status};
+use portalock::{Lock, LockOptions, Loss, LossReason, Mode, Status, Wait};
 
 use crate::support::cluster::{Cluster, is_up};
+use crate::support::crowd::Crowd;
 use crate::support::locks::unchecked_lock;
 use crate::support::wait_until;
 use crate::support::worker::Worker;
@@ -212,4 +213,24 @@ fn acquires_succeed_while_their_slot_moves() {
     });
     println!("{rounds:?} rounds");
     assert!(rounds.iter().sum::<u32>() > 100, "too few rounds");
+}
+
+/// The counter of tickets leaves the node before the locks do.
+#[test]
+fn the_line_stands_and_is_served_while_its_slot_is_being_moved() {
+    let cluster = Cluster::start();
+    let name = cluster.name_at(0, "moving");
+    let holder = lone_lock(&cluster.url(), &name);
+    holder.acquire(wait(5_000)).unwrap();
+    let mut crowd = Crowd::at(&cluster.url(), &name, 12);
+    crowd.begin(Mode::Exclusive, Wait::Forever);
+    let observer = client(&cluster.url());
+    let all_wait = || observer.holders(&name, LONG).is_ok_and(|members| members.len() == 13);
+    assert!(wait_until(LONG, all_wait));
+    assert!(wait_until(LONG, || cluster.members(0, &name) <= 5));
+    cluster.begin_move(&name, 0, 1);
+    // Each waiter in the line looks at least once in this time.
+    assert!(!wait_until(Duration::from_secs(2), || cluster.members(0, &name) > 8));
+    holder.release().unwrap();
+    assert_eq!(crowd.drain(12).len(), 12);
 }

@@ -197,7 +197,7 @@ impl Node {
             [b"EVAL", _, b"0", channel, readers, writers, payload, response] => {
                 self.ping_writers(conn, channel, [readers, writers], payload, response);
             }
-            [b"EVAL", script, b"1", words @ ..] if script.starts_with(b"local counts") => {
+            [b"EVAL", script, words @ ..] if script.starts_with(b"local counts") => {
                 let numbers =
                     run_call(&mut Script(self, conn), words).expect("the script is a call");
                 self.reply(conn, |out| {

@@ -94,3 +94,26 @@ fn a_waiter_that_gives_up_lets_nobody_overtake() {
     });
     assert!(most.iter().all(|passed| *passed <= 16), "{most:?}");
 }
+
+/// The first waiters have seats, but no tickets. So their calls draw from the counter.
+#[test]
+fn a_call_makes_a_lost_counter_that_expires_and_ends_with_a_strange_one() {
+    for counter in [None, Some(1_i64 << 60), Some(-(1 << 60))] {
+        let server = Server::start();
+        let (mut meter, holder) = (meter(&server), held(&server));
+        let mut crowd = Crowd::at(&server.url(), NAME, 6);
+        for members in 2..=7 {
+            crowd.begin_next(Mode::Exclusive, Wait::Forever);
+            meter.settle(NAME, members);
+        }
+        match counter {
+            None => server.run::<()>(&["DEL", "crowd-lock-line"]),
+            Some(number) => server.run(&["SET", "crowd-lock-line", &number.to_string()]),
+        }
+        holder.release().unwrap();
+        assert_eq!(crowd.drain(6).len(), 6);
+        if counter.is_none() {
+            assert!(server.run::<i64>(&["TTL", "crowd-lock-line"]) > 0);
+        }
+    }
+}
