@@ -73,7 +73,9 @@ fn run(seed: u64, faults: &[Fault], mutant: Option<Mutant>) -> (f64, f64) {
 
 fn check(seeds: u64) {
     let mut worst = [0.0_f64; 3];
-    for seed in 1..=seeds {
+    let first =
+        std::env::var("PORTALOCK_SIM_SEED").or_else(|_| std::env::var("PORTALOCK_SIM_FIRST"));
+    for seed in first.map_or(1, |seed| seed.parse().expect("a seed is a number"))..=seeds {
         let (overtaken, idle) = run(seed, &[], None);
         assert!(overtaken <= ARRIVAL, "seed {seed}: overtaken by {overtaken:.1} round trips");
         assert!(idle <= IDLE, "seed {seed}: free for {idle:.1} round trips");

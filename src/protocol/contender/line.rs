@@ -383,9 +383,10 @@ impl Line {
         if self.unanswered > 0 && timer != Timer::OutOfTime {
             return None;
         }
-        // A long line can be a rush, in which processes are slow.
+        // A long line can be a rush, in which processes are slow. An answer takes two round trips,
+        // and each may be slower than those so far.
         let patience =
-            self.crowding().clamp(PATIENCE, PATIENCE * 5).max(self.slowest.saturating_mul(4));
+            self.crowding().clamp(PATIENCE, PATIENCE * 5).max(self.slowest.saturating_mul(6));
         if timer == Timer::Call {
             return Some(self.awaited?.since?.saturating_add(patience));
         }
