@@ -171,8 +171,7 @@ impl Cause {
 /// The message that calls a waiter from the line to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Come {
-    /// The highest id that the caller knows of waiters from the line. The called waiter takes its
-    /// place after it.
+    /// The highest id that the caller knows of writers. The called waiter takes its place after it.
     pub after: HolderId,
     /// The waiters that this call leaves out. The calls of the called waiter leave them out, too.
     pub passed: Option<Passed>,

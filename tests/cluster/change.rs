@@ -221,7 +221,7 @@ fn the_line_stands_and_is_served_while_its_slot_is_being_moved() {
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "moving");
     let holder = lone_lock(&cluster.url(), &name);
-    holder.acquire(wait(5_000)).unwrap();
+    holder.acquire(wait(LONG)).unwrap();
     let mut crowd = Crowd::at(&cluster.url(), &name, 12);
     crowd.begin(Mode::Exclusive, Wait::Forever);
     let observer = client(&cluster.url());

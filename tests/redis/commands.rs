@@ -108,7 +108,7 @@ fn a_waiter_at_rest_sends_one_message_a_second() {
         let caused = caused(&server, || std::thread::sleep(ms(5_000)));
         println!("{caused:?}");
         // The first waiter counts 50 times a second. The six others are new: some of them still
-        // look ahead and make liveness checks more often.
+        // look and make liveness checks more often.
         assert!(caused["pubsub|numsub"] <= 250 + 120, "{caused:?}");
         assert!(caused["publish"] <= 6 * 8 + 10, "{caused:?}");
         // Close the holder last. Otherwise the next waiter would get the lock before it is closed.

@@ -14,7 +14,7 @@ const CROWD: usize = 5;
 /// The longest time from the death of a holder to the next grant. Usually it is 20 ms. If the first
 /// waiter has died just before, the caller of the next one notices that after 200 ms.
 const LIMIT: Duration = ms(500);
-/// The same, if the first waiter dies with the holder. Later waiters look ahead every 1.5 s when
+/// The same, if the first waiter dies with the holder. Later waiters look every 1.5 s when
 /// they are at rest.
 const LIMIT_OF_TWO: Duration = ms(2_500);
 /// The same, if all members on the lock channel die. At rest the waiters in the line look every 3 s.

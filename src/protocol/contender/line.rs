@@ -158,8 +158,9 @@ impl Line {
     /// Enters the line.
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
         // Of short acquires that time out again and again, a few are enough to find dead members.
+        let follows_timeout = self.has_counted() && self.call.seats == 0;
         let is_spare =
-            waiter.is_hasty() && self.has_counted() && !waiter.jitter.is_multiple_of(SAMPLE);
+            waiter.is_hasty() && follows_timeout && !waiter.jitter.is_multiple_of(SAMPLE);
         if is_spare && self.is_hopeless(now, waiter) {
             let ahead = self.length as usize;
             self.place = Place::OutOfTime { ahead };
@@ -391,9 +392,9 @@ impl Line {
             return Some(self.awaited?.since?.saturating_add(patience));
         }
         let Standing { waiter, since, told, question, .. } = *self.standing()?;
-        // All waiters together ask about once in twice `unavailable`.
-        let seldom = waiter.unavailable.saturating_mul(self.length.max(1));
-        let seldom = seldom.saturating_add(waiter.share_of(seldom).saturating_mul(2));
+        // The times are spread from `unavailable` on, so that one waiter asks soon even if all have come together.
+        let spread = waiter.unavailable.saturating_mul(self.length.max(1).saturating_mul(3) - 1);
+        let seldom = waiter.unavailable.saturating_add(waiter.share_of(spread));
         let (from, wait) = match (timer, question) {
             (Timer::Look, _) => (self.called_at, self.look_gap(waiter, since, told.is_some())),
             (Timer::LivenessCheck, Question::Unasked) if !waiter.is_hasty() => {

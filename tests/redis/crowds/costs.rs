@@ -52,14 +52,14 @@ fn cost_in_short_queue(server: &Server, waiters: usize) -> Cost {
     cost
 }
 
-/// A hand-over in a queue with at least this number of waiters, and the cost of one look ahead.
+/// A hand-over in a queue with at least this number of waiters, and the cost of one look.
 fn cost_in_long_queue(server: &Server, waiters: usize) -> (Part, Cost) {
     const PARTS: usize = 16;
     let mut meter = meter(server);
     let holder = held(server);
     let crowd = start(server, waiters + PARTS * PART);
     meter.settle(NAME, crowd.locks.len() + 1);
-    // Each waiter looks ahead once a second, for the first time a second after its join.
+    // The first looks and liveness checks must not count as the cost at rest.
     std::thread::sleep(ms(1_300));
     let at_rest = meter.at_rest(ms(200));
     holder.release().unwrap();

@@ -48,7 +48,7 @@ fn the_first_waiter_of_a_long_line_follows_a_killed_holder() {
 }
 
 /// Kills neighbours in the line, and later the holder with the waiters behind it. If all members of
-/// the lock channel die, no waiter is called. Then the first one that looks ahead comes first.
+/// the lock channel die, no waiter is called. Then the first one that looks calls the next.
 #[test]
 fn killed_neighbours_in_the_line_are_passed_over() {
     let server = Server::start();

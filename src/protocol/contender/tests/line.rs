@@ -1,5 +1,8 @@
 //! When a waiter goes into the line, whom it calls, and when it comes back.
 
+use std::collections::VecDeque;
+
+use super::super::line::{Line, Waiter};
 use super::*;
 
 const OWN: Ticket = Ticket(80);
@@ -159,14 +162,24 @@ fn silent_members_make_room_for_one_more_waiter() {
 }
 
 #[test]
-fn waiters_that_get_signs_of_life_ask_seldom() {
-    let mut bench = in_line(None);
-    bench.on(full(10));
-    for _ in 0..11 {
-        assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
-        assert_eq!(bench.on(Input::Alive), []);
-    }
-    assert!((100..=300).contains(&bench.now.as_secs()), "{:?}", bench.now);
+fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
+    const WAITERS: u32 = 200;
+    let gap = |number| {
+        let jitter = number * 65_536 / WAITERS;
+        let waiter = Waiter { unavailable: ms(1_000), gives_up_at: None, jitter };
+        let (mut line, out) = (Line::new(4), &mut VecDeque::new());
+        line.enter(ms(0), waiter, out);
+        line.on_reply(
+            ms(0),
+            Some(Front { length: WAITERS, seated: 4, members: 4, called: None }),
+            out,
+        );
+        line.on_alive(ms(0), out);
+        line.due(Timer::LivenessCheck).unwrap().as_secs_f64()
+    };
+    assert!(gap(1) < 5.0, "{} s", gap(1));
+    let rate: f64 = (0..WAITERS).map(|number| 1.0 / gap(number)).sum();
+    assert!(rate < 4.0, "{rate} questions a second");
 }
 
 /// An acquire that knows no place does not time out.
@@ -265,4 +278,15 @@ fn the_id_after_another_id_is_a_uuid_just_above_it() {
     assert_eq!(after, HolderId(0x0193_0000_0001_7000_9000_0000_0000_0042));
     let next = own.just_after(after);
     assert_eq!(next, HolderId(0x0193_0000_0001_7001_9000_0000_0000_0042));
+}
+
+#[test]
+fn a_first_short_acquire_enters_a_long_line_after_it_has_waited_in_its_client() {
+    let contender = Contender::new(HIGH, Mode::Exclusive, TIMING).until(Some(ms(700)));
+    let mut bench = Bench { contender, now: ms(20) };
+    bench.contender.handle(ms(0), Input::Drawn(Some(OWN)));
+    bench.contender.joins_at(ms(20));
+    bench.on(full(100));
+    bench.on(joined(5, 100));
+    assert_eq!(bench.on(Input::Unsubscribed)[0], Output::EnterLine);
 }
