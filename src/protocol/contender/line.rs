@@ -384,10 +384,9 @@ impl Line {
         if self.unanswered > 0 && timer != Timer::OutOfTime {
             return None;
         }
-        // A long line can be a rush, in which processes are slow. An answer takes two round trips,
-        // and each may be slower than those so far.
+        // A long line can be a rush, in which processes are slow.
         let patience =
-            self.crowding().clamp(PATIENCE, PATIENCE * 5).max(self.slowest.saturating_mul(6));
+            self.crowding().clamp(PATIENCE, PATIENCE * 5).max(self.slowest.saturating_mul(4));
         if timer == Timer::Call {
             return Some(self.awaited?.since?.saturating_add(patience));
         }
