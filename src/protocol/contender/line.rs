@@ -291,7 +291,8 @@ impl Line {
         match standing.question {
             _ if has_moved || standing.told.is_some() => self.tell(out),
             Question::Unasked if standing.waiter.is_hasty() && asks_at_once => self.ask(now, out),
-            Question::Open { .. } => {}
+            // The question may have reached only members that were leaving.
+            Question::Open { .. } => out.push_back(Output::AskAlive),
             Question::Unasked | Question::Closed { .. } => self.tell(out),
         }
         None
