@@ -1,7 +1,5 @@
 //! The script that calls a waiter from the line (`src/resp/call.rs`), for servers without Lua.
 
-use crate::protocol::Ticket;
-
 /// The commands that the script uses.
 pub trait ScriptHost {
     /// `PUBSUB NUMSUB`
@@ -40,7 +38,7 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
         return Some(reply);
     }
     let own = if own == 0 { host.draw(key?) } else { own };
-    if own >= Ticket::LIMIT {
+    if own >= 1 << 52 {
         return Some(reply);
     }
     let stem = seats.get(..seats.len().checked_sub(16)?)?;

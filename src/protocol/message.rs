@@ -163,6 +163,7 @@ pub enum Cause {
     Other,
 }
 
+/// cbindgen:ignore
 impl Cause {
     /// So many waiters may enter an empty line before one of them has called.
     pub const NEW_LINE: u64 = 4;
@@ -177,6 +178,7 @@ pub struct Come {
     pub passed: Option<Passed>,
 }
 
+/// cbindgen:ignore
 impl Come {
     /// What a waiter knows that comes without a call.
     pub const UNCALLED: Self = Self { after: HolderId(0), passed: None };

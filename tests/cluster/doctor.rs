@@ -91,7 +91,9 @@ fn nodes_with_different_settings_are_named() {
         | "+cluster|info" => Severity::Warning,
         _ => Severity::Danger,
     };
-    for rule in line.split(' ').filter(|word| word.starts_with('+')) {
+    // A user without these locks as in 0.1.0, so they are a problem only with `--reconnect`.
+    let optional = ["+exists", "+hgetall"];
+    for rule in line.split(' ').filter(|word| word.starts_with('+') && !optional.contains(word)) {
         set(5, &["ACL", "SETUSER", "portalock", "reset"]);
         allow(5, rule);
         let parts = ["may not run the command (at ", &address(&cluster, 5)];

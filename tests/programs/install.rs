@@ -174,7 +174,7 @@ fn expected_files() -> Vec<String> {
         "share/fish/vendor_completions.d/portalock.fish".to_owned(),
         "share/zsh/site-functions/_portalock".to_owned(),
     ];
-    let pages = ["", "-doctor", "-holders", "-reap", "-run", "-wait"];
+    let pages = ["", "-doctor", "-evict", "-holders", "-leader", "-list", "-reap", "-run", "-wait"];
     names.extend(pages.map(|page| format!("share/man/man1/portalock{page}.1")));
     names.sort();
     names
