@@ -10,7 +10,7 @@ WATCHED=(env "PORTALOCK_SCHEDULES_SECONDS=${PORTALOCK_SCHEDULES_SECONDS:-20}"
 TIMED=(timeouts:: crowds::congestion crowds::costs crowds::rush sixteen_readers ten_thousand_invalid two_hundred_kills eight_processes_never_hold
     a_timeout_below_the_round_trip a_queue_needs_no_client_list a_huge_message health_checks_overtake
     replies_that_break_off guarded_jobs_wait_for_each_other a_release_costs_a_round_trip)
-TIMED+=(cut_off::a_default_acquire)
+TIMED+=(cut_off::a_default_acquire the_largest_semaphore)
 TIMED+=(clocks::) # libfaketime does not work with the sanitizers
 SKIP=() # the same for cargo test
 for one in "${TIMED[@]}"; do SKIP+=(--skip "$one"); done
