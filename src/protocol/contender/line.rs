@@ -193,7 +193,7 @@ impl Line {
     /// Waiters that all time out would only slow down the server, until nobody is served.
     fn is_hopeless(&self, now: Time, waiter: Waiter) -> bool {
         let needed = now.saturating_mul(self.length.saturating_mul(2));
-        self.is_long() && waiter.gives_up_at.is_some_and(|end| end < needed)
+        self.length > 2 * SHORT && waiter.gives_up_at.is_some_and(|end| end < needed)
     }
 
     /// Leaves the line for a seat. Returns the id after which the contender has to join. Then it has to

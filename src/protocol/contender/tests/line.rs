@@ -256,7 +256,7 @@ fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
 #[test]
 fn a_short_acquire_stays_out_of_a_line_that_is_far_too_long() {
     for (timeout, length, enters) in
-        [(50, 1_000, false), (50, 32, true), (700, 300, true), (800, 1_000, true)]
+        [(50, 1_000, false), (50, 64, true), (700, 300, true), (800, 1_000, true)]
     {
         let contender = Contender::new(HIGH, Mode::Exclusive, TIMING).until(Some(ms(timeout)));
         let mut bench = Bench { contender: contender.expecting_long_line(), now: ms(1) };
