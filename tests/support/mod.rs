@@ -21,6 +21,7 @@ pub mod reconnect;
 pub mod relay;
 pub mod sentinel;
 pub mod tls;
+mod watchdog;
 pub mod worker;
 
 use std::io::Write;
@@ -98,6 +99,7 @@ impl Server {
     }
 
     fn new(before: &[&str], settings: &[(&str, &str)]) -> Self {
+        watchdog::watch_this_thread();
         let args = settings.iter().flat_map(|(key, value)| {
             let words = value.split(' ').map(str::to_owned);
             std::iter::once(format!("--{key}")).chain(words)
