@@ -90,12 +90,11 @@ fn a_queue_needs_no_client_list_and_few_calls() {
     assert!(caused["publish"] <= 4 + 4 * 4 + 5 + 7 * tickets, "{caused:?}");
 }
 
-/// The first waiter counts 50 times a second and pings once. Each other waiter answers with one
-/// message.
-#[test]
-fn a_waiter_at_rest_sends_one_message_a_second() {
+/// The commands in five seconds, while a holder and these waiters are at rest.
+fn caused_at_rest(waiters: usize) -> BTreeMap<String, u64> {
     let server = Server::start();
-    let locks: Vec<_> = (0..8).map(|_| seldom_checked_lock(&client(&server.url()), NAME)).collect();
+    let lock = || seldom_checked_lock(&client(&server.url()), NAME);
+    let locks: Vec<_> = std::iter::repeat_with(lock).take(1 + waiters).collect();
     locks[0].acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
         for (number, lock) in locks.iter().enumerate().skip(1) {
@@ -106,14 +105,36 @@ fn a_waiter_at_rest_sends_one_message_a_second() {
         // Wait until the queue is at rest.
         std::thread::sleep(ms(4_000));
         let caused = caused(&server, || std::thread::sleep(ms(5_000)));
-        println!("{caused:?}");
-        // The first waiter counts 50 times a second. The six others are new: some of them still
-        // look and make liveness checks more often.
-        assert!(caused["pubsub|numsub"] <= 250 + 120, "{caused:?}");
-        assert!(caused["publish"] <= 6 * 8 + 10, "{caused:?}");
         // Close the holder last. Otherwise the next waiter would get the lock before it is closed.
         locks.iter().rev().for_each(Lock::close);
-    });
+        caused
+    })
+}
+
+/// What happens once a second happens at most so often in five seconds.
+const TIMES: u64 = 6;
+/// The first waiter counts 50 times a second, and once with each ping. The three behind it seldom count.
+const COUNTS: u64 = 250 + 4 * TIMES;
+/// The first waiter pings once a second, and the four other members answer. Each makes one health check.
+const MESSAGES: u64 = 5 * TIMES + 5;
+
+#[test]
+fn a_waiter_on_a_seat_sends_one_message_a_second() {
+    let caused = caused_at_rest(4);
+    assert!(caused["pubsub|numsub"] <= COUNTS, "{caused:?}");
+    assert!(caused["publish"] <= MESSAGES, "{caused:?}");
+    assert_eq!(caused.get("eval"), None, "{caused:?}");
+}
+
+/// The times are random, so these are the limits for the shortest ones. `crowds::costs` has the mean.
+#[test]
+fn a_waiter_in_the_line_looks_and_asks_at_most_once_a_second() {
+    let in_line = 3;
+    let caused = caused_at_rest(4 + in_line as usize);
+    assert!((in_line..=in_line * TIMES).contains(&caused["eval"]), "{caused:?}");
+    assert!(caused["pubsub|numsub"] <= COUNTS + caused["eval"], "{caused:?}");
+    // All five members answer a liveness check.
+    assert!(caused["publish"] <= MESSAGES + in_line * TIMES * (1 + 5), "{caused:?}");
 }
 
 #[test]
