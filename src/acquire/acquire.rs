@@ -11,7 +11,7 @@ use super::events::EventKind;
 use super::expected_line::ExpectedLine;
 use super::hold_id::HoldId;
 use super::lock_core::{LockCore, Or, Watcher};
-use super::lock_state::{Acquiring, LockState};
+use super::lock_state::{Acquiring, LockState, closed_error, in_use_error};
 use super::process_holds::describe_holder;
 use super::reconnecting::Reconnecting;
 use super::retry::{Next, RetryPolicy, is_passing, worth_another};
@@ -19,7 +19,6 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::options::Wait;
 use crate::keepalive::{Connection, LoginRetry, Service, Waiter, Waker};
 use crate::protocol::{Contender, HolderId, Mode, Names, Stop, Terms, Timing, Tokens};
-
 use crate::session::{AttemptId, Membership, RequestObserver, Stopped, Usage};
 use crate::transport::Address;
 
@@ -127,11 +126,10 @@ impl Acquire {
         let policy = RetryPolicy::new(wait, options.fail_when_locked, patience, step, now);
         let mut inner = core.inner();
         if core.is_closed() {
-            return Err(Error::new(Status::Invalid, "the lock is already closed"));
+            return Err(closed_error());
         }
         if !matches!(inner.state, LockState::Idle | LockState::Lost(_)) {
-            let text = "this lock object is already in use; locks are not reentrant";
-            return Err(Error::new(Status::Active, text));
+            return Err(in_use_error());
         }
         let (arrival, attempt) = (Arrival::draw(), new_attempt());
         inner.state = LockState::Acquiring(Acquiring::new(now, attempt));

@@ -25,8 +25,9 @@ impl Alarm {
         lock(&self.0).iter_mut().for_each(|timer| timer.bring_forward(time));
     }
 
-    pub(super) fn unset(&self) {
-        lock(&self.0).iter_mut().for_each(|timer| timer.set(None));
+    /// Sets the timer, also to a later time. `None` unsets it.
+    pub(super) fn set(&self, time: Option<Instant>) {
+        lock(&self.0).iter_mut().for_each(|timer| timer.set(time));
     }
 
     pub(super) fn end(&self) {

@@ -12,11 +12,6 @@ pub struct ExpectedLine {
 }
 
 impl ExpectedLine {
-    /// Notes whether an acquire has met a line.
-    pub fn met(&mut self, line: bool) {
-        self.exists = line;
-    }
-
     /// Tells a contender that has had no input yet what to expect.
     #[must_use]
     pub fn prepare(self, contender: Contender) -> Contender {

@@ -323,7 +323,6 @@ impl LockCore {
             token,
             connection,
             verified: None,
-            since: Instant::now(),
             absence: None,
             _listed: listed,
         });
@@ -383,7 +382,7 @@ impl RequestObserver for LockCore {
             RequestEvent::BackOff(until) => {
                 (inner.back_off_until, inner.met_turn) = (Some(until), Some(until));
             }
-            RequestEvent::MetLine(line) => inner.line.met(line),
+            RequestEvent::MetLine(line) => inner.line.exists = line,
             RequestEvent::Reaped(whom) => {
                 self.report(EventKind::Reaped(whom.map(|id| id.to_string())));
             }

@@ -66,7 +66,7 @@ pub(super) struct Held {
     pub(super) connection: Arc<Connection>,
     /// When the latest verification was sent that has come back.
     pub(super) verified: Option<Instant>,
-    pub(super) since: Instant,
+
     /// With the option `reconnect`: the return of a holder whose connection has ended.
     pub(super) absence: Option<Box<Absence>>,
     pub(super) _listed: ProcessHold,
@@ -198,6 +198,14 @@ impl Attempt {
             deferred_until: None,
         }
     }
+}
+
+pub(super) fn closed_error() -> Error {
+    Error::new(Status::Invalid, "the lock is already closed")
+}
+
+pub(super) fn in_use_error() -> Error {
+    Error::new(Status::Active, "this lock object is already in use; locks are not reentrant")
 }
 
 pub(super) fn not_held_error() -> Error {

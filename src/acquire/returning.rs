@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::absence::{Absence, PAUSE, Progress, Returner};
+use super::alarm::Alarm;
 use super::arrival::Arrival;
 use super::lock_core::{Inner, LockCore};
 use super::lock_state::{Held, LockState};
@@ -12,7 +13,7 @@ use super::lock_state::{Held, LockState};
 use crate::base::error::{Error, Result};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::mutex::lock;
-use crate::keepalive::{Connection, KeepAlive, Task, Timer, uptime};
+use crate::keepalive::{Connection, Task, uptime};
 use crate::protocol::{Contender, Entry, HolderId};
 use crate::session::{AttemptId, Comeback, Membership, RequestEvent, RequestObserver, Usage};
 use crate::transport::Address;
@@ -29,8 +30,7 @@ struct Return {
     observer: Arc<dyn RequestObserver>,
     entry: Entry,
     attempt: AttemptId,
-    /// `None` after the end.
-    timer: Mutex<Option<Timer>>,
+    alarm: Alarm,
     /// The connection that has ended, and the one of the latest try.
     old: Arc<Connection>,
     new: Mutex<Option<Arc<Connection>>>,
@@ -57,19 +57,18 @@ pub(super) fn begin(
         channel = core.names.channel(), holder:% = held.holder, state = "away", reason:? = cause.reason;
         "the lock needs another connection: {}", cause.message
     );
-    let keep_alive = KeepAlive::get()?;
-    let key = keep_alive.new_key();
+
     let task = Arc::new_cyclic(|own| Return {
         own: own.clone(),
         core: core.clone(),
         observer,
         entry,
         attempt,
-        timer: Mutex::new(Some(Timer::new(&keep_alive, key))),
+        alarm: Alarm::default(),
         old: held.connection.clone(),
         new: Mutex::default(),
     });
-    keep_alive.register(key, task.clone())?;
+    task.alarm.start(task.clone())?;
     Ok(Absence::new(task, cause))
 }
 
@@ -83,7 +82,7 @@ pub(super) fn remove_orphan(core: &Arc<LockCore>, entry: &Entry, attempt: Attemp
 
 impl Returner for Return {
     fn wake(&self) {
-        self.wake_at(Instant::now());
+        self.alarm.set(Some(Instant::now()));
     }
 
     fn release(&self) {
@@ -93,10 +92,6 @@ impl Returner for Return {
 }
 
 impl Return {
-    fn wake_at(&self, at: Instant) {
-        lock(&self.timer).iter_mut().for_each(|timer| timer.set(Some(at)));
-    }
-
     /// The held lock, if it still waits for this task.
     fn held<'a>(&self, inner: &'a mut Inner) -> Option<&'a mut Held> {
         let LockState::Held(held) = &mut inner.state else { return None };
@@ -116,7 +111,6 @@ impl Return {
     fn decide(&self) -> Next {
         let (core, now) = (&self.core, Instant::now());
         let mut inner = core.inner();
-
         let Some(held) = self.held(&mut inner) else { return Next::Leave };
         let Some(absence) = &mut held.absence else { return Next::Leave };
         let age = core.verified_age().unwrap_or(Duration::MAX);
@@ -125,14 +119,15 @@ impl Return {
             core.lose(&mut inner, loss);
             return Next::Leave;
         };
-        self.wake_at(now + left);
+        self.alarm.set(Some(now + left));
         let token = held.token.filter(|_| !core.options.fencing_clock);
-        let comeback = Comeback { confirmed: core.hold.confirmed(), since: held.since, token };
+        let since = now.checked_sub(core.hold.age()).unwrap_or(now);
+        let comeback = Comeback { confirmed: core.hold.confirmed(), since, token };
         match std::mem::replace(&mut absence.progress, Progress::Trying) {
             Progress::Trying => Next::Sleep,
             Progress::Pause(until) if now < until => {
                 absence.progress = Progress::Pause(until);
-                self.wake_at(until.min(now + left));
+                self.alarm.by(Some(until));
                 Next::Sleep
             }
             Progress::Pause(_) => Next::Try(comeback, None),
@@ -202,11 +197,6 @@ impl Return {
         );
         Box::new(membership.reserving(entry, Some(comeback)))
     }
-
-    fn end(&self) {
-        let timer = lock(&self.timer).take();
-        timer.into_iter().for_each(|mut timer| timer.end());
-    }
 }
 
 impl Task for Return {
@@ -221,16 +211,15 @@ impl Task for Return {
             }
             Next::Arrive => {
                 self.old.stop_lingering();
-                self.end();
+                self.alarm.end();
             }
             Next::Leave => {
                 self.old.desert(&core.names, self.attempt);
-
                 if let Some(connection) = lock(&self.new).take() {
                     connection.desert(&core.names, self.attempt);
                     core.pool.discard(&connection);
                 }
-                self.end();
+                self.alarm.end();
             }
         }
     }
@@ -242,6 +231,6 @@ impl Task for Return {
             core.lose(&mut inner, Loss { reason: LossReason::Internal, message: why.to_owned() });
         }
         drop(inner);
-        self.end();
+        self.alarm.end();
     }
 }

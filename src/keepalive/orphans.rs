@@ -1,7 +1,6 @@
 //! Removes reservations whose connection has ended before it could do that. Otherwise the next holder would have to wait
 //! until they expire.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -25,7 +24,7 @@ const AT_ONCE: usize = 256;
 pub(crate) struct Orphans {
     target: Arc<Target>,
     /// `None` while there is no thread.
-    waiting: Mutex<Option<VecDeque<Orphan>>>,
+    waiting: Mutex<Option<Vec<Orphan>>>,
 }
 
 struct Orphan {
@@ -57,7 +56,7 @@ impl Orphans {
             }
         }
         let expires = Instant::now() + entry.life;
-        waiting.get_or_insert_default().push_back(Orphan {
+        waiting.get_or_insert_default().push(Orphan {
             names,
             entry,
             expires,
@@ -90,13 +89,8 @@ impl Orphans {
     fn next_batch(&self) -> Option<Vec<Orphan>> {
         let mut waiting = lock(&self.waiting);
         let mut all = waiting.take()?;
-        let slot = all.front()?.names.slot();
-        let mut batch = Vec::new();
-        while let Some(at) =
-            all.iter().position(|one| one.names.slot() == slot && batch.len() < AT_ONCE)
-        {
-            batch.extend(all.remove(at));
-        }
+        let slot = all.first()?.names.slot();
+        let batch = all.extract_if(.., |one| one.names.slot() == slot).take(AT_ONCE).collect();
         *waiting = Some(all);
         Some(batch)
     }

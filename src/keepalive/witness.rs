@@ -46,10 +46,9 @@ impl Pool {
         // The next request may come as soon as the receipt has arrived.
         drop(is_open);
         self.talk(names, |mut dialogue| {
-            let publish = if names.slot().is_some() { "SPUBLISH" } else { "PUBLISH" };
-            let channel = eviction::receipt_channel(names, eviction.connection).to_string();
-            let mut commands = Commands::default();
-            commands.question(&[publish, &channel, eviction::RECEIPT]);
+            let channel = eviction::receipt_channel(names, eviction.connection);
+            let mut commands = Commands::of(names);
+            commands.publish_as_question(channel, eviction::RECEIPT);
             dialogue.send(commands);
             dialogue.answer().map(drop)
         })

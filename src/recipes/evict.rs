@@ -85,14 +85,13 @@ fn tell(
     names: &Names,
     mut holders: BTreeMap<u128, Holder>,
 ) -> Result<Vec<Holder>> {
-    let publish = if names.slot().is_some() { "SPUBLISH" } else { "PUBLISH" };
     let receipt = |id: &u128| eviction::receipt_channel(names, *id).to_string();
     for id in holders.keys() {
         let mut commands = Commands::of(names);
         commands.subscribe(&[eviction::receipt_channel(names, *id)]);
-        dialogue.send(commands);
         // Only once: after the grace, another hold may use the same connection.
-        send(dialogue, &[publish, &names.token_channel(*id).to_string(), eviction::REQUEST]);
+        commands.publish_as_question(names.token_channel(*id), eviction::REQUEST);
+        dialogue.send(commands);
     }
     let mut told = Vec::new();
     while !holders.is_empty() {

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-use super::question::send;
 use super::survey::survey;
 use crate::api::{Client, Holder};
 use crate::base::error::{Error, Result, Status};
@@ -149,9 +148,8 @@ impl Watcher {
         let channel = self.names.token_channel(WATCHERS).to_string();
         let mut commands = Commands::of(&self.names);
         commands.subscribe(&[(&channel).into()]);
+        commands.count_as_question((&channel).into());
         dialogue.send(commands);
-        let count = if self.names.slot().is_some() { "SHARDNUMSUB" } else { "NUMSUB" };
-        send(dialogue, &["PUBSUB", count, &channel]);
         let mut watchers = dialogue.answer()?.pairs().into_iter().filter_map(|(_, n)| n.text());
         let wait =
             if watchers.any(|n| n == "1") { Duration::ZERO } else { TAKE_OVER + self.delay() };
@@ -180,8 +178,9 @@ impl Watcher {
             None => NOBODY.into(),
         };
         if turn.is_reporter {
-            let publish = if self.names.slot().is_some() { "SPUBLISH" } else { "PUBLISH" };
-            send(dialogue, &[publish, channel, &format!("{} {seen}", self.id)]);
+            let mut commands = Commands::of(&self.names);
+            commands.publish_as_question(channel.into(), &format!("{} {seen}", self.id));
+            dialogue.send(commands);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::{HolderId, Names, State};
-use crate::resp::{Dialogue, Said, rule};
+use crate::resp::{Commands, Dialogue, Said, rule};
 use crate::topology::Role;
 
 /// The channels of the line, the readers and the writers of all locks.
@@ -117,14 +117,12 @@ impl Client {
 
     /// Counts the line of each lock, and leaves out those whose channels the user may not use.
     fn count_lines(&self, dialogue: &mut Dialogue, locks: Vec<Names>) -> Result<Vec<(Names, u64)>> {
-        let (publish, count) = match self.target().cluster() {
-            Some(_) => ("SPUBLISH", "SHARDNUMSUB"),
-            None => ("PUBLISH", "NUMSUB"),
-        };
         for names in &locks {
+            let mut commands = Commands::of(names);
             // Nobody follows this channel of the lock.
-            send(dialogue, &[publish, &names.token_channel(0).to_string(), ""]);
-            send(dialogue, &["PUBSUB", count, &names.line().to_string()]);
+            commands.publish_as_question(names.token_channel(0), "");
+            commands.count_as_question(names.line());
+            dialogue.send(commands);
         }
         let mut allowed = Vec::new();
         for names in locks {

@@ -491,6 +491,16 @@ impl Commands {
         self.push(Expect::Question, &words);
     }
 
+    /// Publishes a message, as a question.
+    pub(crate) fn publish_as_question(&mut self, channel: Name<'_>, payload: &str) {
+        self.publish(Expect::Question, channel, payload.as_bytes());
+    }
+
+    /// Counts the subscribers of a channel, as a question.
+    pub(crate) fn count_as_question(&mut self, channel: Name<'_>) {
+        self.count_all(Expect::Question, &[channel]);
+    }
+
     /// Asks whether the server is a master.
     pub(super) fn ask_role(&mut self, question: RoleQuestion) {
         let expect = Expect::Role(question);

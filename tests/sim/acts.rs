@@ -241,7 +241,7 @@ impl World {
                 return;
             }
             RequestEvent::MetLine(line) => {
-                me.expected.met(line);
+                me.expected.exists = line;
                 return;
             }
             RequestEvent::Failed(error) => {

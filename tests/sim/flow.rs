@@ -6,6 +6,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
 use crate::faults::Fault;
+use crate::runs::setting;
 use crate::setup::{Role, Setup, WAKE};
 use crate::world::{Outcome, World};
 
@@ -62,7 +63,7 @@ fn run(seed: u64, faults: &[Fault], mutant: Option<Mutant>) -> (f64, f64) {
     let setup = Setup { mutant, ..impatient_line(&mut dice, faults) };
     let trip = 2 * setup.latency.1 + WAKE;
     let mut world = World::new(setup, dice);
-    if std::env::var("PORTALOCK_SIM_SEED") == Ok(seed.to_string()) {
+    if setting("PORTALOCK_SIM_SEED") == Some(seed) {
         world = world.traced(|line| println!("{line}"));
     }
     let Outcome { violation, overtaken_by, longest_idle, .. } = world.run();
@@ -73,9 +74,8 @@ fn run(seed: u64, faults: &[Fault], mutant: Option<Mutant>) -> (f64, f64) {
 
 fn check(seeds: u64) {
     let mut worst = [0.0_f64; 3];
-    let first =
-        std::env::var("PORTALOCK_SIM_SEED").or_else(|_| std::env::var("PORTALOCK_SIM_FIRST"));
-    for seed in first.map_or(1, |seed| seed.parse().expect("a seed is a number"))..=seeds {
+    let first = setting("PORTALOCK_SIM_SEED").or_else(|| setting("PORTALOCK_SIM_FIRST"));
+    for seed in first.unwrap_or(1)..=seeds {
         let (overtaken, idle) = run(seed, &[], None);
         assert!(overtaken <= ARRIVAL, "seed {seed}: overtaken by {overtaken:.1} round trips");
         assert!(idle <= IDLE, "seed {seed}: free for {idle:.1} round trips");

@@ -11,6 +11,7 @@ use super::state::{Composite, Grant, Inner, Outlet, State};
 use crate::acquire::callbacks::fire_once;
 use crate::acquire::events::EventKind;
 use crate::acquire::hold_id::HoldId;
+use crate::acquire::lock_state::{closed_error, in_use_error};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::mutex::lock;
@@ -35,11 +36,10 @@ impl Composite {
         }
         let mut inner = lock(&self.inner);
         if self.reporter.closed.load(Ordering::Acquire) {
-            return Err(Error::new(Status::Invalid, "the lock is already closed"));
+            return Err(closed_error());
         }
         if !matches!(inner.state, State::Idle | State::Lost(_)) {
-            let text = "this lock object is already in use; locks are not reentrant";
-            return Err(Error::new(Status::Active, text));
+            return Err(in_use_error());
         }
         self.alarm.start(self.clone())?;
         let hold = HoldId(NEXT_HOLD.fetch_add(1, Ordering::Relaxed));
@@ -54,7 +54,7 @@ impl Composite {
     /// Acts on the changes of the parts.
     pub(super) fn look(&self, inner: &mut Inner) {
         // Unset first: every later change sets the timer again.
-        self.alarm.unset();
+        self.alarm.set(None);
         match inner.state {
             State::Acquiring(limit, _) => match inner.advance(limit) {
                 Ok(None) => {}
