@@ -56,18 +56,18 @@ cmd_test() {
         "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
     check "API pages for C and C++" ./dev docs c
     finish check "the bench, with its lints"
-    finish tests "tests/redis, in memory"
     exclusion_on_valkey
+    finish tests "tests/redis, in memory"
     finish tests "optimised tests"
     exit 0
 }
 
 # The optimised tests are built and run beside all other steps. They are built in a folder of their own, so that no other
-# step has to wait for cargo. Only the run has low priority: the build takes long even with a free core.
+# step has to wait for cargo. With their low priority they use the time in which the other tests wait for timers.
 begin_core() {
     local core=("${CORE[@]}" --target-dir "$TARGET/core" "${OPTIMISED[@]/#/--test=}")
     dev.d/link-dependencies "$TARGET/debug" "$TARGET/core/debug"
-    begin "optimised tests" bash -c '"$@" --no-run && nice "$@" --no-fail-fast' core "${core[@]}"
+    begin "optimised tests" nice "${core[@]}" --no-fail-fast
 }
 
 tests_without_nextest() {

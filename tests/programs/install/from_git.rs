@@ -48,6 +48,8 @@ impl Project {
         shell.args(["-ec", line]).current_dir(&self.dir).env("URL", &self.url).env("ROOT", root());
         shell.env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "0");
         shell.env("PORTALOCK_BUILD_TYPE", "Debug");
+        // RubyGems would set this to the present time, and each new value compiles TLS and the library again.
+        shell.env("SOURCE_DATE_EPOCH", "1577836800");
         shell
             .env("GEM_HOME", self.dir.path().join("gems"))
             .env("BUNDLE_USER_HOME", self.dir.path());
