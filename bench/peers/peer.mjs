@@ -34,13 +34,14 @@ async function contend() {
   await new Promise((go) => createInterface(process.stdin).once("line", go));
   const stays = [];
   for (let i = 0; i < count; i++) {
+    const asked = now();
     const lock = await acquire();
     const enter = now();
     if (hold >= 1000) console.log(JSON.stringify(enter));
     if (hold) await sleep(hold);
     const leave = now();
     await lock.unlock();
-    stays.push([enter, leave]);
+    stays.push([enter, leave, asked]);
   }
   return stays;
 }

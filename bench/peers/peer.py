@@ -50,6 +50,7 @@ def contend():
     sys.stdin.readline()
     stays = []
     for _ in range(count):
+        asked = now()
         acquire()
         enter = now()
         if hold >= 1:
@@ -58,7 +59,7 @@ def contend():
             time.sleep(hold)
         leave = now()
         release()
-        stays.append([enter, leave])
+        stays.append([enter, leave, asked])
     return stays
 
 

@@ -1,4 +1,4 @@
-//! Pins measured processes to a processor.
+//! Pins measured processes to a processor, and keeps the processors awake.
 
 /// Does this work while the process and its new children run only on this processor. The first has the number 0.
 pub fn on_core<T>(number: usize, work: impl FnOnce() -> T) -> T {
@@ -12,6 +12,23 @@ pub fn on_core<T>(number: usize, work: impl FnOnce() -> T) -> T {
     let result = work();
     run_on(all);
     result
+}
+
+/// Lets a thread spin on each processor while nothing else wants to run there. A virtual processor that sleeps has to
+/// wait for its host when it wakes, and that time would decide most figures.
+pub fn keep_awake() {
+    let spin = || {
+        // SAFETY: a plain call with a local value of the right type. It changes only this thread.
+        let is_idle =
+            unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) } == 0;
+        assert!(is_idle, "{}", std::io::Error::last_os_error());
+        loop {
+            std::hint::spin_loop();
+        }
+    };
+    for number in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+        std::thread::spawn(move || on_core(number, spin));
+    }
 }
 
 /// Lets this process and its future children run only on the processors of `set`. Returns those before.

@@ -117,25 +117,30 @@ impl Bench {
         spans
     }
 
-    /// Returns the start, the end and the worker of each critical section, in the order of the
-    /// starts.
-    fn stays(
-        &self,
-        who: &str,
-        name: &str,
-        n: usize,
-        count: usize,
-        hold: u64,
-    ) -> Vec<(u64, u64, usize)> {
+    /// Returns the critical sections of `n` processes in their order.
+    fn stays(&self, who: &str, name: &str, n: usize, count: usize, hold: u64) -> Vec<Stay> {
         let name = format!("{name}-{who}");
         let mut workers = self.contenders(who, &name, n, count, hold);
         workers.iter_mut().for_each(Worker::go);
         let mut stays = Vec::new();
-        for (i, worker) in workers.iter_mut().enumerate() {
-            let own: Vec<[u64; 2]> = worker.json();
-            stays.extend(own.into_iter().map(|[enter, leave]| (enter, leave, i)));
+        for (worker, process) in workers.iter_mut().enumerate() {
+            let own: Vec<[u64; 3]> = process.json();
+            stays.extend(own.into_iter().map(|[enter, leave, asked]| Stay {
+                asked,
+                enter,
+                leave,
+                worker,
+            }));
         }
-        stays.sort_unstable();
+        stays.sort_unstable_by_key(|stay| stay.enter);
         stays
     }
+}
+
+/// One critical section: when its acquire began, when it began, and when it ended.
+struct Stay {
+    asked: u64,
+    enter: u64,
+    leave: u64,
+    worker: usize,
 }

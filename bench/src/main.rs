@@ -66,6 +66,9 @@ fn main() {
         refuse(&format!("unknown section {unknown}: use {}", names.join(", ")));
     }
     own::raise_file_limit();
+    if !quick {
+        cores::keep_awake();
+    }
     let mut failed = Vec::new();
     for (name, steps) in figures::SECTIONS {
         if !only.is_empty() && !only.contains(&name) {

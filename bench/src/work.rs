@@ -157,13 +157,14 @@ fn cold(who: &str, url: &str, name: &str) -> serde_json::Value {
     span(begin).into()
 }
 
-/// Returns `[[enter, leave], ...]` by the monotonic clock, which all processes share. The work
+/// Returns `[[enter, leave, asked], ...]` by the monotonic clock, which all processes share. The work
 /// starts at a line on the standard input.
 fn contend(peer: &mut dyn Peer, count: usize, hold: Duration) -> serde_json::Value {
     println!("ready");
     let _ = BufReader::new(std::io::stdin()).read_line(&mut String::new());
     let mut stays = Vec::new();
     for _ in 0..count {
+        let asked = now();
         peer.acquire();
         let enter = now();
         if hold >= Duration::from_secs(1) {
@@ -174,7 +175,7 @@ fn contend(peer: &mut dyn Peer, count: usize, hold: Duration) -> serde_json::Val
         }
         let leave = now();
         peer.release();
-        stays.push([enter, leave]);
+        stays.push([enter, leave, asked]);
     }
     stays.into()
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, LockOptions, Status, Wait};
 
-use super::{Bench, OURS, quantile};
+use super::{Bench, OURS, Stay, quantile};
 
 impl Bench {
     /// Measures hand-overs while all processes work: until the first one has finished.
@@ -17,12 +17,12 @@ impl Bench {
             let stays = self.stays(who, &format!("crowd-{n}"), n, count, 0);
             let mut left = vec![count; n];
             let end = stays.iter().position(|stay| {
-                left[stay.2] -= 1;
-                left[stay.2] == 0
+                left[stay.worker] -= 1;
+                left[stay.worker] == 0
             });
             let seen = &stays[..=end.unwrap()];
-            let changes = seen.windows(2).filter(|pair| pair[0].2 != pair[1].2).count();
-            let rate = changes as f64 * 1e9 / (seen[seen.len() - 1].0 - seen[0].0) as f64;
+            let changes = seen.windows(2).filter(|pair| pair[0].worker != pair[1].worker).count();
+            let rate = changes as f64 * 1e9 / (seen[seen.len() - 1].enter - seen[0].enter) as f64;
             self.report.cell(
                 &n.to_string(),
                 &format!("hand-overs of {who}"),
@@ -49,12 +49,11 @@ impl Bench {
         let (n, rounds) = (33, self.pick(20, 6));
         let stays = self.stays(OURS, "fair", n, rounds, 500);
         let steady = &stays[2 * n..stays.len() - 2 * n];
-        // In the order of arrival, every process has one turn before any has its next.
-        let in_order = steady.windows(n + 1).all(|turn| turn[0].2 == turn[n].2);
+        let in_order = steady.is_sorted_by_key(|stay| stay.asked);
         let mut last = BTreeMap::new();
         let mut waits = Vec::new();
-        for (enter, leave, who) in &stays[n..stays.len() - n] {
-            if let Some(left) = last.insert(who, *leave) {
+        for Stay { enter, leave, worker, .. } in &stays[n..stays.len() - n] {
+            if let Some(left) = last.insert(worker, *leave) {
                 waits.push(enter - left);
             }
         }

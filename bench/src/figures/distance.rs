@@ -113,10 +113,10 @@ fn processes(who: &str, url: &str, clients: usize) -> Grants {
     let mut workers: Vec<_> = (0..clients).map(start).collect();
     workers.iter_mut().for_each(|worker| assert_eq!(worker.line(), "ready"));
     workers.iter_mut().for_each(Worker::go);
-    let stays: Vec<Vec<[u64; 2]>> = workers.iter_mut().map(Worker::json).collect();
+    let stays: Vec<Vec<[u64; 3]>> = workers.iter_mut().map(Worker::json).collect();
     let end = stays.iter().map(|own| own[EACH - 1][0]).min().unwrap();
     let of_worker =
-        |(number, own): (usize, Vec<[u64; 2]>)| own.into_iter().map(move |[at, _]| (at, number));
+        |(number, own): (usize, Vec<[u64; 3]>)| own.into_iter().map(move |[at, ..]| (at, number));
     let mut grants: Grants = stays.into_iter().enumerate().flat_map(of_worker).collect();
     grants.retain(|(at, _)| *at <= end);
     grants.sort_unstable();

@@ -71,8 +71,8 @@ impl Bench {
     /// Returns the times between a release of one process and the grant of the other.
     fn gaps(&self, who: &str, count: usize, hold: Duration) -> Vec<u64> {
         let stays = self.stays(who, "hand-over", 2, count, hold.as_micros() as u64);
-        let changes = stays.windows(2).filter(|pair| pair[0].2 != pair[1].2);
-        changes.map(|pair| pair[1].0.saturating_sub(pair[0].1)).collect()
+        let changes = stays.windows(2).filter(|pair| pair[0].worker != pair[1].worker);
+        changes.map(|pair| pair[1].enter.saturating_sub(pair[0].leave)).collect()
     }
 
     /// Returns the time from the signal to the acquire of the next holder.
@@ -87,7 +87,7 @@ impl Bench {
         sleep(Duration::from_millis(150 + i as u64));
         let begin = now();
         holder.signal(signal);
-        let stays: Vec<[u64; 2]> = next.json();
+        let stays: Vec<[u64; 3]> = next.json();
         stays[0][0].saturating_sub(begin)
     }
 }
