@@ -51,17 +51,19 @@ tested_packages() {
         older_packages "$PACKING/tested/older"
 }
 
-# The last version in which writers did not wait in a line (docs/compatibility.md).
-export PACKING PACKAGES BEFORE=c940fa5
+export PACKING PACKAGES
+# The last version without a line, and the release, whose line has no seats (docs/compatibility.md).
+BEFORE=(c940fa5 8f6f558)
 
 # sources_at REVISION FOLDER: puts the sources of an earlier version into an empty folder.
 sources_at() { rm -rf "$2" && mkdir -p "$2" && git archive "$1" | tar -x -C "$2"; }
 export -f sources_at
 
+# before_and_now REVISION
 before_and_now() {
-    local dir=$PACKING/before
+    local dir=$PACKING/before-$1
     if [ ! -e "$dir/libportalock.so" ]; then
-        sources_at "$BEFORE" "$dir" &&
+        sources_at "$1" "$dir" &&
             (cd "$dir" && CARGO_TARGET_DIR=$dir/target cargo build --locked --lib) &&
             cp "$dir/target/debug/libportalock.so" "$dir" && rm -rf "$dir/target" || return
     fi
@@ -140,6 +142,7 @@ test_packages() {
     check "the recipe for Conan" bash -c conan_package
     for triple in {x86_64,aarch64}-apple-darwin x86_64-unknown-freebsd; do compiles_for "$triple"; done
     check "names of the library on macOS" packaging/test/macos "$PACKING/macos"
-    tests "versions meet" bash -c before_and_now
+    local revision
+    for revision in "${BEFORE[@]}"; do tests "this version meets $revision" bash -c "before_and_now $revision"; done
     exit 0
 }

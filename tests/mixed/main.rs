@@ -95,7 +95,7 @@ fn processes_in_all_languages_share_one_lock() {
     assert!(summary.contended * 2 > summary.sections, "too few sections with waiters: {summary:?}");
 }
 
-/// Enough workers for a line, which the earlier version does not know. `docs/compatibility.md` promises this.
+/// Enough workers for a line, whose rules the earlier version does not know. `docs/compatibility.md` promises this.
 #[test]
 #[ignore = "./dev package test builds the earlier version"]
 fn two_versions_share_one_lock() {
