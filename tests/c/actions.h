@@ -11,7 +11,8 @@ enum {
     ALWAYS = MAY(PL_OK) | MAY(PL_INVALID),
     /* The test kills connections at any moment, and the server is busy. */
     NETWORK = MAY(PL_DISCONNECTED) | MAY(PL_UNRESPONSIVE),
-    ACQUIRE = ALWAYS | NETWORK | MAY(PL_TIMEOUT) | MAY(PL_LOCKED) | MAY(PL_ACTIVE) |
+    /* With reconnect, a server that has just started makes no grant: PL_SERVER. */
+    ACQUIRE = ALWAYS | NETWORK | MAY(PL_SERVER) | MAY(PL_TIMEOUT) | MAY(PL_LOCKED) | MAY(PL_ACTIVE) |
               MAY(PL_CANCELLED),
     RELEASE = ALWAYS | MAY(PL_NOT_HELD) | MAY(PL_LOST),
 };
