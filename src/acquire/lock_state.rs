@@ -66,7 +66,6 @@ pub(super) struct Held {
     pub(super) connection: Arc<Connection>,
     /// When the latest verification was sent that has come back.
     pub(super) verified: Option<Instant>,
-
     /// With the option `reconnect`: the return of a holder whose connection has ended.
     pub(super) absence: Option<Box<Absence>>,
     pub(super) _listed: ProcessHold,

@@ -64,7 +64,7 @@ fn evict(dialogue: &mut Dialogue, names: &Names) -> Result<Evicted> {
     let holders = tell(dialogue, names, holders)?;
     if !is_silent && answers.away().next().is_some() {
         let text = "a holder is away and cannot be told: it returns, or its reservation expires";
-        return Err(Error::new(Status::Unclear, text));
+        return Err(unclear(text, &holders));
     }
     if !is_silent {
         return Ok(Evicted { holders, reaped: 0 });
@@ -96,8 +96,8 @@ fn tell(
     let mut told = Vec::new();
     while !holders.is_empty() {
         if dialogue.is_over() {
-            let text = "the holder has not confirmed its eviction: it may be an older version, or have just left";
-            return Err(Error::new(Status::Unclear, text));
+            let text = "a holder has not confirmed its eviction: it may be an older version, or have just left";
+            return Err(unclear(text, &told));
         }
         send(dialogue, &["CLIENT", "LIST"]);
         let until = Instant::now() + LOOK_EVERY;
@@ -122,4 +122,11 @@ fn tell(
         }
     }
     Ok(told)
+}
+
+/// The error of an eviction that is not complete. The holds of `told` have ended all the same.
+fn unclear(text: &str, told: &[Holder]) -> Error {
+    let ids: Vec<_> = told.iter().map(|holder| holder.id.as_str()).collect();
+    let evicted = if ids.is_empty() { "no holder".to_owned() } else { ids.join(", ") };
+    Error::new(Status::Unclear, format!("{text}; evicted so far: {evicted}"))
 }

@@ -216,12 +216,10 @@ impl Semaphore {
 
     /// The message of a part alone would speak of one lock.
     fn describe(&self, error: Error) -> Error {
-        let Self { name, permits, .. } = self;
+        let name = &self.name;
         let text = match error.status() {
-            Status::Locked => format!("none of the {permits} permits of {name:?} is free"),
-            Status::Timeout => {
-                format!("none of the {permits} permits of {name:?} was free in time")
-            }
+            Status::Locked => format!("no permit of {name:?} is free"),
+            Status::Timeout => format!("no permit of {name:?} was free in time"),
             _ => return error,
         };
         Error::new(error.status(), format!("{text}: {error}"))

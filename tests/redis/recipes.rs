@@ -192,7 +192,11 @@ fn the_loss_of_one_lock_ends_the_set_and_keeps_exclusion_for_the_grace() {
     assert!(server.kill_client(&member));
     lone_lock(&server.url(), "a").acquire(Wait::For(LONG)).unwrap();
     assert!(killed.elapsed() >= GRACE && !both.is_held());
-    assert_eq!(losses.try_recv().unwrap().1.reason, LossReason::Disconnected);
+    let (_, loss) = losses.try_recv().unwrap();
+    assert!(
+        loss.reason == LossReason::Disconnected && loss.message.ends_with("(lock \"b\")"),
+        "{loss:?}"
+    );
     assert_eq!(status(both.check()), Status::Lost);
 
     both.acquire(Wait::For(LONG)).unwrap();

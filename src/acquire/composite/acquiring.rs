@@ -42,6 +42,7 @@ impl Composite {
             return Err(in_use_error());
         }
         self.alarm.start(self.clone())?;
+        lock(&self.reporter.troubles).clear();
         let hold = HoldId(NEXT_HOLD.fetch_add(1, Ordering::Relaxed));
         self.latest_hold.store(hold.0, Ordering::Release);
         let limit = Limit::of(if wait == Wait::Default { self.options.wait } else { wait });

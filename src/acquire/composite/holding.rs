@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use super::part::loss_of_whole;
 use super::state::{Composite, Grant, Outlet, State};
 use crate::acquire::acquire::cancelled_error;
 use crate::acquire::callbacks::{AcquiredCallback, CallbackSlot};
@@ -85,7 +86,10 @@ impl Composite {
         };
         let mut inner = lock(&self.inner);
         let is_lost = outcome.as_ref().is_err_and(|error| error.status() == Status::Lost);
-        let mut losses = grant.cores.iter().filter_map(|core| core.loss_of(core.latest_hold()));
+        let mut losses = grant
+            .cores
+            .iter()
+            .filter_map(|core| Some(loss_of_whole(core, &core.loss_of(core.latest_hold())?)));
         if is_lost && let Some(loss) = losses.next() {
             self.lose(&mut inner, loss);
             inner.lost_holds.take(self.latest_hold());

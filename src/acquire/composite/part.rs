@@ -96,8 +96,13 @@ impl Part {
 
     pub(super) fn loss(&self) -> Option<Loss> {
         match &self.core.inner().state {
-            LockState::Lost(loss) => Some(loss.clone()),
+            LockState::Lost(loss) => Some(loss_of_whole(&self.core, loss)),
             _ => None,
         }
     }
+}
+
+/// The loss of a part as that of the whole. Its message names the part.
+pub(super) fn loss_of_whole(part: &LockCore, loss: &Loss) -> Loss {
+    Loss { reason: loss.reason, message: format!("{} (lock {:?})", loss.message, part.name()) }
 }

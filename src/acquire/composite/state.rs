@@ -12,9 +12,10 @@ use crate::acquire::callbacks::{Callback, CallbackSlot};
 use crate::acquire::events::{Event, EventKind, EventQueue};
 use crate::acquire::hold_id::LostHolds;
 use crate::acquire::lock_core::LockCore;
-use crate::base::error::Result;
+use crate::base::error::{Result, Status};
 use crate::base::fork::Generation;
 use crate::base::loss::Loss;
+use crate::base::mutex::lock;
 use crate::base::options::LockOptions;
 use crate::keepalive::Pool;
 use crate::protocol::Names;
@@ -74,9 +75,27 @@ pub(super) struct Reporter {
     pub(super) name: String,
     pub(super) tag: AtomicUsize,
     pub(super) closed: AtomicBool,
+    /// The kinds of problems that the present acquire has reported. Each part that waits meets them.
+    pub(super) troubles: Mutex<Vec<Status>>,
 }
 
 impl Reporter {
+    /// Reports the events of a part that matter for the whole.
+    fn pass_on(&self, kind: EventKind) {
+        match &kind {
+            EventKind::Trouble(error) if self.is_new(error.status()) => self.report(kind),
+            EventKind::Reaped(_) => self.report(kind),
+            _ => {}
+        }
+    }
+
+    fn is_new(&self, trouble: Status) -> bool {
+        let mut troubles = lock(&self.troubles);
+        let is_new = !troubles.contains(&trouble);
+        troubles.extend(is_new.then_some(trouble));
+        is_new
+    }
+
     pub(super) fn report(&self, kind: EventKind) {
         if let Some(events) = self.events.get() {
             let (name, tag) = (self.name.clone(), self.tag.load(Ordering::Relaxed));
@@ -99,6 +118,7 @@ impl Composite {
             name: name.to_owned(),
             tag: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
+            troubles: Mutex::default(),
         });
         let alarm = Arc::default();
         let part = |(names, mut options): (Names, LockOptions)| {
@@ -106,11 +126,7 @@ impl Composite {
             options.hold_at_least = Duration::ZERO;
             let mut core = LockCore::new(pool.clone(), events.clone(), Arc::new(names), options);
             let reporter = reporter.clone();
-            core.whole = Some(Box::new(move |kind| {
-                if let EventKind::Trouble(_) | EventKind::Reaped(_) = kind {
-                    reporter.report(kind);
-                }
-            }));
+            core.whole = Some(Box::new(move |kind| reporter.pass_on(kind)));
             Part::new(core, &alarm)
         };
         let (recipe, parts) = (Box::new(recipe), parts.into_iter().map(part).collect());
