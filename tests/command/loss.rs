@@ -42,6 +42,21 @@ fn with_reconnect_the_command_outlives_the_connection() {
 }
 
 #[test]
+fn a_signal_ends_the_wait_for_the_removal_of_a_reservation() {
+    let server = Server::with(&[]);
+    settle(&server);
+    let job = format!("kill -KILL {}; echo done", server.pid());
+    let mut running = portalock(&server)
+        .args(&["run", "--reconnect", "--session-timeout=1h", "x", "-c", &job])
+        .start();
+    running.await_out("done");
+    assert!(!running.ends_within(std::time::Duration::from_secs(3)));
+    running.signal(libc::SIGTERM);
+    let ended = running.wait();
+    assert!(ended.code() == 0 && ended.err.contains("until its reservation expires"), "{ended:?}");
+}
+
+#[test]
 fn a_holder_that_is_away_is_shown_and_awaited() {
     let server = Server::with(&[]);
     settle(&server);

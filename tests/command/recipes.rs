@@ -189,6 +189,51 @@ fn a_short_job_that_three_hosts_start_runs_once() {
 }
 
 #[test]
+fn a_server_that_is_slow_at_the_end_of_the_job_does_not_shorten_the_least_hold() {
+    let server = Server::start();
+    let stop = format!("kill -STOP {}; sleep 1; echo done", server.pid());
+    let mut first =
+        portalock(&server).args(&["run", "--hold-at-least", "1m", "cron", "-c", &stop]).start();
+    first.await_out("done");
+    std::thread::sleep(Duration::from_millis(1_500));
+    server.cont();
+    assert_eq!(portalock(&server).args(&["run", "-w", "0.5", "cron", "true"]).code(), 1);
+    assert!(!first.is_over(), "{:?}", first.wait());
+    first.signal(libc::SIGTERM);
+    assert_eq!(first.wait().code(), 0);
+}
+
+#[test]
+fn a_waiter_for_a_permit_reports_a_problem_once() {
+    let mut server = Server::with(&[]);
+    let run = |line| portalock(&server).args(&["run", "--permits", "4", "gpu", "-c", line]).start();
+    let holders = [0; 4].map(|_| run("echo in; exec sleep 60"));
+    holders.iter().for_each(|holder| holder.await_out("in"));
+    let waiter = run("true");
+    assert!(wait_until(LONG, || server.members("gpu-permit-3") == 2));
+    server.kill();
+    waiter.await_err("goes on trying");
+    std::thread::sleep(Duration::from_millis(300));
+    let said = waiter.err();
+    assert_eq!(said.lines().count(), said.lines().collect::<BTreeSet<_>>().len(), "{said}");
+}
+
+#[test]
+fn a_nested_run_warns_of_each_lock_that_it_may_wait_for() {
+    let server = Server::start();
+    let program = env!("CARGO_BIN_EXE_portalock");
+    let nested = |outer: &str, inner: &str| {
+        let words = outer.split(' ').chain([program, "run"]).chain(inner.split(' '));
+        portalock(&server).arg("run").args(&words.collect::<Vec<_>>())
+    };
+    nested("a", "--with a b true").start().await_err("already runs under \"a\"");
+    nested("--permits 1 c", "--permits 1 c true").start().await_err("already runs under \"c\"");
+    let ended = nested("--permits 2 d", "--permits 2 d true").run();
+    assert_eq!((ended.code(), ended.err.as_str()), (0, ""));
+    assert_eq!(nested("e", "--with f f printenv PORTALOCK_NAMES").run().out, "[\"e\",\"f\"]\n");
+}
+
+#[test]
 fn an_eviction_keeps_exclusion_for_a_job_that_ignores_signals_and_for_a_stopped_one() {
     let server = Server::start();
     // flock(1) is the judge: the file stays locked until the last process of the job has ended.
@@ -258,6 +303,8 @@ fn options_that_contradict_each_other_are_refused() {
     for words in [
         "--permits 0",
         "--permits 257",
+        "--permits -1",
+        "--hold-at-least -1",
         "--permits 2 -s",
         "--permits 2 --with b",
         "--campaign --on-lost ignore",

@@ -144,7 +144,8 @@ pub struct Run {
     pub shared: bool,
     /// Hold one of N permits of a semaphore, 1 to 256; PORTALOCK_SLOT says which
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256))]
-    #[arg(conflicts_with_all = ["shared", "with", "with_shared"], help_heading = "Lock")]
+    #[arg(conflicts_with_all = ["shared", "with", "with_shared"])]
+    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub permits: Option<u32>,
     /// Hold this lock too, alone: all locks or none, without a deadlock; can be repeated
     #[arg(long, value_name = "NAME", help_heading = "Lock")]
@@ -155,7 +156,8 @@ pub struct Run {
     /// Keep the lock until this time after the grant, even if the command ends earlier
     ///
     /// With -n, a short job that several hosts start at about the same time runs once. portalock ends after this time.
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Lock")]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub hold_at_least: Option<Duration>,
     /// After a loss, wait for the lock again and start the command anew; its own end resigns
     #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
@@ -243,9 +245,11 @@ impl Run {
         if self.nonblock { Some(Duration::ZERO) } else { self.wait }
     }
 
-    /// The names of all locks of the run.
+    /// The names of all locks of the run, each once.
     pub fn names(&self) -> impl Iterator<Item = &String> {
-        std::iter::once(&self.name).chain(&self.with).chain(&self.with_shared)
+        let mut seen = std::collections::HashSet::new();
+        let all = std::iter::once(&self.name).chain(&self.with).chain(&self.with_shared);
+        all.filter(move |name| seen.insert(*name))
     }
 
     /// Whether the run holds exactly the lock with its name.

@@ -21,6 +21,8 @@ pub enum News {
     Signal(Notice),
     /// The acquire has ended, with the lock or with an error.
     Acquired(Result<(), Error>),
+    /// The release has ended.
+    Released(Result<(), Error>),
     /// The lock is lost.
     Lost(Loss),
     /// The acquire has a problem with the server, and goes on trying.

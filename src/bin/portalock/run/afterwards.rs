@@ -31,7 +31,7 @@ pub fn keep_until(end: Instant, name: &str, inbox: &mut Inbox) {
 
 /// Replaces this process by a new run with the same arguments: a guard can only be started without threads.
 pub fn campaign_again() -> Failure {
-    say("portalock campaigns again");
+    say("the run campaigns again");
     voice::finish();
     let mut words = std::env::args_os();
     let called = words.next().unwrap_or_default();

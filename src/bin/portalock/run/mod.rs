@@ -7,12 +7,14 @@ mod job;
 mod live;
 mod orphans;
 mod processes;
+mod release;
 mod spawn;
 mod tree;
 mod waiting;
 mod watch;
 
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
 use portalock::{Client, Lock, LockOptions, Mode, Status};
 use rustix::process::Signal;
@@ -28,11 +30,9 @@ use crate::voice;
 pub use guard::Guard;
 use guard::Order;
 use job::stop_here;
+use release::release_lock;
 use waiting::WaitEnd;
 use watch::Watch;
-
-/// How long the server has to confirm the release. portalock waits for this, so that the lock is free when it ends.
-const RELEASE: Duration = Duration::from_secs(2);
 
 /// Runs the command under the lock, and returns the exit status.
 pub fn run(client: &Client, guard: Guard, arguments: &Run) -> Outcome {
@@ -44,7 +44,7 @@ pub fn run(client: &Client, guard: Guard, arguments: &Run) -> Outcome {
             "--campaign has to end the command after a loss, so it cannot have --on-lost=ignore";
         return Err(Failure::new(exit::USAGE, why));
     }
-    let lock = lock_of(client, arguments)?;
+    let lock = Arc::new(lock_of(client, arguments)?);
     let mut inbox = Inbox::open(client)?;
     match run_once(client, &guard, &lock, &mut inbox, arguments)? {
         End::Status(code) => Ok(code),
@@ -65,7 +65,7 @@ enum End {
 fn run_once(
     client: &Client,
     guard: &Guard,
-    lock: &Lock,
+    lock: &Arc<Lock>,
     inbox: &mut Inbox,
     arguments: &Run,
 ) -> Result<End, Failure> {
@@ -79,7 +79,7 @@ fn run_once(
     }
     voice::settle();
     if let Some(code) = is_over(lock, inbox) {
-        let loss = release_lock(lock, arguments);
+        let loss = release_lock(lock, inbox, arguments);
         if code == exit::LOST {
             let why = loss.unwrap_or_else(|| "the lock was lost".to_owned());
             say(&format!("{}: {why}; the command did not start", quote(&arguments.name)));
@@ -89,15 +89,15 @@ fn run_once(
     }
     let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
     if let (Ok((code, _)), Some(span)) = (&outcome, arguments.hold_at_least)
-        && lock.check().is_ok()
+        && is_confirmed(lock, inbox)
     {
         // What the command has left in the background is not under the lock.
         guard.socket.order(Order::RunUntil(None));
         afterwards::keep_until(granted + span, &arguments.name, inbox);
-        release_lock(lock, arguments);
+        release_lock(lock, inbox, arguments);
         return Ok(End::Status(*code));
     }
-    let loss = release_lock(lock, arguments);
+    let loss = release_lock(lock, inbox, arguments);
     let (code, is_told) = outcome?;
     let Some(loss) = loss else {
         return Ok(End::Status(code));
@@ -120,6 +120,18 @@ fn is_over(lock: &Lock, inbox: &mut Inbox) -> Option<u8> {
     }
     // This process may have been stopped since the grant, and other clients then end its connection.
     lock.check().is_err().then_some(exit::LOST)
+}
+
+/// Whether the lock has been held until now. A slow server is asked until the hold is lost, or a signal ends the run.
+fn is_confirmed(lock: &Lock, inbox: &mut Inbox) -> bool {
+    loop {
+        match lock.check() {
+            Err(error) if error.status() == Status::Timeout && !inbox.was_asked_to_end() => {
+                while inbox.next(Some(Instant::now())).is_some() {}
+            }
+            outcome => return outcome.is_ok(),
+        }
+    }
 }
 
 /// The lock object of the run: a semaphore, a lock set, or one lock.
@@ -148,16 +160,4 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
         options.label(label)?;
     }
     Ok(options)
-}
-
-/// Releases the lock. Returns a message if the lock was lost before the release, or if the server has not confirmed the
-/// release. Without the confirmation nobody knows whether the lock was held until then.
-fn release_lock(lock: &Lock, arguments: &Run) -> Option<String> {
-    if arguments.reconnect {
-        // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
-        let error = lock.release_wait(arguments.session_timeout).err()?;
-        return (error.status() == Status::Lost).then(|| error.message().to_owned());
-    }
-    let error = lock.release_wait(RELEASE).err()?;
-    matches!(error.status(), Status::Lost | Status::Timeout).then(|| error.message().to_owned())
 }

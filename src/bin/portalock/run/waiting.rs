@@ -78,13 +78,21 @@ fn patience(arguments: &Run) -> Wait {
 }
 
 fn announce(arguments: &Run) {
-    let name = quote(&arguments.name);
     if arguments.verbose {
-        let mode = if arguments.shared { "shared" } else { "exclusive" };
-        say(&format!("acquiring {name}, {mode}"));
+        let what = match arguments.permits {
+            Some(_) => "a permit",
+            None if arguments.shared => "shared",
+            None => "exclusive",
+        };
+        say(&format!("acquiring {}, {what}", quote(&arguments.name)));
     }
-    let is_inside = arguments.permits.is_none() && outer_names().contains(&arguments.name);
-    if is_inside && arguments.limit().is_none() {
+    // A larger semaphore has a permit for each of the two runs.
+    if arguments.limit().is_some() || arguments.permits.is_some_and(|permits| permits > 1) {
+        return;
+    }
+    let outer = outer_names();
+    if let Some(name) = arguments.names().find(|name| outer.contains(name)) {
+        let name = quote(name);
         say(&format!(
             "this process already runs under {name}: it may wait for its own end; use -n or -w"
         ));
@@ -117,7 +125,7 @@ impl Waiting<'_> {
                 Some(News::Trouble(error)) => self.ping_server(error, inbox),
                 Some(News::Ping(trouble, answer)) => self.handle_ping(&trouble, answer),
                 Some(News::Members(members)) => self.live.take(members),
-                Some(News::Lost(_)) => {}
+                Some(News::Lost(_) | News::Released(_)) => {}
                 None => self.live.draw(),
             }
         }

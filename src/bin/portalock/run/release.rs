@@ -1,0 +1,52 @@
+//! The release at the end of `portalock run`. It waits for the server, so that the lock is free when portalock has ended.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use portalock::{Error, Lock, Status};
+
+use crate::arguments::Run;
+use crate::news::{self, Inbox, News};
+use crate::output::{quote, say};
+
+/// How long the server has to confirm the release of a lock without a reservation.
+const RELEASE: Duration = Duration::from_secs(2);
+
+/// Releases the lock. Returns a message if nobody knows whether the lock was held until then.
+pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
+    if !arguments.reconnect {
+        let error = lock.release_wait(RELEASE).err()?;
+        let is_in_doubt = matches!(error.status(), Status::Lost | Status::Timeout);
+        return is_in_doubt.then(|| error.message().to_owned());
+    }
+    // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
+    match release_unless_signalled(lock, inbox, arguments.session_timeout) {
+        Some(Err(error)) if error.status() == Status::Lost => {
+            return Some(error.message().to_owned());
+        }
+        Some(Ok(())) => {}
+        Some(Err(_)) | None => say(&format!(
+            "the server has not confirmed the release of {}; it may stay taken until its reservation expires",
+            quote(&arguments.name)
+        )),
+    }
+    None
+}
+
+/// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.
+fn release_unless_signalled(
+    lock: &Arc<Lock>,
+    inbox: &mut Inbox,
+    limit: Duration,
+) -> Option<Result<(), Error>> {
+    let (own, outbox) = (lock.clone(), inbox.outbox());
+    if news::start(move || _ = outbox.send(News::Released(own.release_wait(limit)))).is_err() {
+        return Some(lock.release_wait(RELEASE));
+    }
+    let earliest = Instant::now() + RELEASE;
+    loop {
+        if let News::Released(outcome) = inbox.next(inbox.was_asked_to_end().then_some(earliest))? {
+            return Some(outcome);
+        }
+    }
+}
