@@ -123,12 +123,13 @@ impl Lockable for LockCore {
         self.latest_hold()
     }
 
+    // A grant can cross the close. It is given back at once, and the program must not see it.
     fn is_held(&self) -> bool {
-        self.is_held()
+        self.is_held() && !self.is_closed()
     }
 
     fn verified_age(&self) -> Option<Duration> {
-        self.verified_age()
+        self.verified_age().filter(|_| !self.is_closed())
     }
 
     fn check(&self) -> Result<()> {

@@ -245,6 +245,25 @@ fn a_lock_stays_taken_for_its_least_hold_unless_it_is_evicted() {
     lock(&other, "c").acquire(Wait::For(LONG)).unwrap();
 }
 
+/// The grant may be on its way when the candidate resigns.
+#[test]
+fn a_candidate_that_has_resigned_does_not_lead() {
+    let server = Server::start();
+    let own = client(&server.url());
+    let spin = |micros, check: &dyn Fn()| {
+        let begun = Instant::now();
+        while begun.elapsed().as_micros() < micros {
+            check();
+        }
+    };
+    for round in 0..500 {
+        let election = own.campaign("leader", LockOptions::new(), Wait::Forever, |_| {}).unwrap();
+        spin(round, &|| {});
+        election.resign();
+        spin(300, &|| assert!(!election.is_leader(), "round {round}"));
+    }
+}
+
 #[test]
 fn a_campaign_ends_with_its_timeout_and_a_watch_with_its_close() {
     let server = Server::start();
