@@ -202,7 +202,7 @@ fn check_order_with_skewed_clocks(before: usize) {
             _ => Worker::spawn(&server.url(), "skewed"),
         };
         waiter.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("skewed") == number as u64 + 2));
+        server.await_waiters("skewed", number as u64 + 1);
         std::thread::sleep(ms(10));
         waiters.push(waiter);
     }

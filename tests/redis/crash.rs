@@ -178,10 +178,10 @@ fn a_resting_line_keeps_its_order_when_all_before_it_die() {
         let member = |number: u64| {
             let mut worker = Worker::spawn(&server.url(), name);
             worker.tell("x 60000");
-            assert!(wait_until(LONG, || server.members(name) == number));
+            server.await_waiters(name, number);
             worker
         };
-        (1..=6).map(member).collect()
+        (0..6).map(member).collect()
     };
     let names: Vec<_> = (0..6).map(|number| format!("jobs {number}")).collect();
     let mut queues: Vec<_> = names.iter().map(queue).collect();

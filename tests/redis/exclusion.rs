@@ -48,15 +48,6 @@ fn read_journal(path: &Path) -> BTreeMap<String, usize> {
     served
 }
 
-/// Leaves 20 ms between two waiters, or more if the machine is too busy to join in that time.
-fn await_arrival(server: &Server, number: usize) {
-    std::thread::sleep(ms(20));
-    assert!(
-        wait_until(LONG, || server.members("jobs") == 2 + number as u64),
-        "waiter {number} has not joined"
-    );
-}
-
 #[test]
 fn twenty_processes_are_served_in_order() {
     let server = Server::start();
@@ -69,7 +60,7 @@ fn twenty_processes_are_served_in_order() {
     holder.acquire(wait(5_000)).unwrap();
     for (number, worker) in workers.iter_mut().enumerate() {
         worker.tell(&format!("turn {number} {}", path.display()));
-        await_arrival(&server, number);
+        server.await_waiters("jobs", number as u64 + 1);
     }
     holder.release().unwrap();
     for worker in &workers {
@@ -77,9 +68,7 @@ fn twenty_processes_are_served_in_order() {
     }
     let turns = std::fs::read_to_string(path).unwrap();
     let turns: Vec<usize> = turns.lines().map(|line| line.parse().unwrap()).collect();
-    let in_place = turns.iter().enumerate().filter(|(place, number)| place == *number).count();
-    assert_eq!(turns.len(), 20);
-    assert!(in_place >= 19, "{turns:?}");
+    assert_eq!(turns, Vec::from_iter(0..20));
 }
 
 #[test]
@@ -98,14 +87,12 @@ fn twenty_threads_of_one_client_are_served_in_order() {
                 turns.lock().unwrap().push(number);
                 lock.release().unwrap();
             });
-            await_arrival(&server, number);
+            server.await_waiters("jobs", number as u64 + 1);
         }
         holder.release().unwrap();
     });
     let turns = turns.into_inner().unwrap();
-    let in_place = turns.iter().enumerate().filter(|(place, number)| place == *number).count();
-    assert_eq!(turns.len(), 20);
-    assert!(in_place >= 19, "{turns:?}");
+    assert_eq!(turns, Vec::from_iter(0..20));
 }
 
 #[test]

@@ -62,8 +62,7 @@ fn waiters_of_a_semaphore_are_served_in_order() {
                 let hold = permit.hold(Wait::For(LONG)).unwrap();
                 served.send((number, hold.slot())).unwrap();
             });
-            assert!(wait_until(LONG, || server.members("gpu") == number + 1));
-            sleep(ms(30));
+            server.await_waiters("gpu", number);
         }
         holders[1].release().unwrap();
     });

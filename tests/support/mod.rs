@@ -259,6 +259,18 @@ impl Server {
         there + in_line
     }
 
+    /// Waits until so many writers have their place behind a holder that has found the lock free. A newcomer is a
+    /// member before it has a seat or a ticket, and until then a later one can overtake it.
+    pub fn await_waiters(&self, channel: &str, waiters: u64) {
+        let mut meter = meter::Meter::new(self.connection());
+        let seats = portalock::protocol::Names::new(channel).unwrap().seats().to_string();
+        let have_places = || {
+            let (seated, (members, in_line)) = (meter.queue(&seats).0, meter.queue(channel));
+            seated + in_line == waiters && members == seated + 1
+        };
+        assert!(wait_until(process::LONG, have_places), "waiter {waiters} has no place");
+    }
+
     /// Returns the lines of `CLIENT LIST`.
     pub fn clients(&self) -> Vec<String> {
         self.run::<String>(&["CLIENT", "LIST"]).lines().map(str::to_owned).collect()
