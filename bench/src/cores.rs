@@ -1,5 +1,7 @@
 //! Pins measured processes to a processor, and keeps the processors awake.
 
+use std::sync::{Arc, Weak};
+
 /// Does this work while the process and its new children run only on this processor. The first has the number 0.
 pub fn on_core<T>(number: usize, work: impl FnOnce() -> T) -> T {
     // SAFETY: an empty set is valid. The system refuses the set if there is no such processor, and that changes nothing.
@@ -14,20 +16,24 @@ pub fn on_core<T>(number: usize, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Lets a thread spin on each processor while nothing else wants to run there. A virtual processor that sleeps has to
-/// wait for its host when it wakes, and that time would decide most figures.
-pub fn keep_awake() {
-    let spin = || {
-        // SAFETY: a plain call with a local value of the right type. It changes only this thread.
-        let is_idle =
-            unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) } == 0;
-        assert!(is_idle, "{}", std::io::Error::last_os_error());
-        loop {
-            std::hint::spin_loop();
-        }
-    };
+/// Lets a thread spin on each processor while nothing else wants to run there, until the result is dropped. A virtual
+/// processor that sleeps has to wait for its host when it wakes, and that time would decide most figures.
+pub fn keep_awake() -> Arc<()> {
+    let is_wanted = Arc::new(());
     for number in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-        std::thread::spawn(move || on_core(number, spin));
+        let is_wanted = Arc::downgrade(&is_wanted);
+        std::thread::spawn(move || on_core(number, || spin_while(&is_wanted)));
+    }
+    is_wanted
+}
+
+fn spin_while(is_wanted: &Weak<()>) {
+    // SAFETY: a plain call with a local value of the right type. It changes only this thread.
+    let is_idle =
+        unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) } == 0;
+    assert!(is_idle, "{}", std::io::Error::last_os_error());
+    while is_wanted.strong_count() > 0 {
+        std::hint::spin_loop();
     }
 }
 

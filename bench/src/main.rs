@@ -66,14 +66,14 @@ fn main() {
         refuse(&format!("unknown section {unknown}: use {}", names.join(", ")));
     }
     own::raise_file_limit();
-    if !quick {
-        cores::keep_awake();
-    }
+
     let mut failed = Vec::new();
     for (name, steps) in figures::SECTIONS {
         if !only.is_empty() && !only.contains(&name) {
             continue;
         }
+        // The languages share one processor with the server, and a runtime that yields would give it to the spinning thread.
+        let _awake = (!quick && name != "languages").then(cores::keep_awake);
         // A section that fails takes its processes with it, and the others still run.
         let section = std::thread::spawn(move || {
             let begun = std::time::Instant::now();
