@@ -57,7 +57,6 @@ pub(super) fn begin(
         channel = core.names.channel(), holder:% = held.holder, state = "away", reason:? = cause.reason;
         "the lock needs another connection: {}", cause.message
     );
-
     let task = Arc::new_cyclic(|own| Return {
         own: own.clone(),
         core: core.clone(),
