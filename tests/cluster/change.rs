@@ -6,6 +6,7 @@ use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use portalock::protocol::Names;
 use portalock::{Lock, LockOptions, Loss, LossReason, Mode, Status, Wait};
 
 use crate::support::cluster::{Cluster, is_up};
@@ -223,10 +224,15 @@ fn the_line_stands_and_is_served_while_its_slot_is_being_moved() {
     let holder = lone_lock(&cluster.url(), &name);
     holder.acquire(wait(LONG)).unwrap();
     let mut crowd = Crowd::at(&cluster.url(), &name, 12);
-    crowd.begin(Mode::Exclusive, Wait::Forever);
-    let observer = client(&cluster.url());
-    let all_wait = || observer.holders(&name, LONG).is_ok_and(|members| members.len() == 13);
-    assert!(wait_until(LONG, all_wait));
+    let names = Names::in_one_slot(&name).unwrap();
+    let (seats, line) = (names.seats().to_string(), names.line().to_string());
+    // One after the other, because in a rush a few more than four get a seat.
+    for waiters in 1..=12 {
+        crowd.begin_next(Mode::Exclusive, Wait::Forever);
+        assert!(
+            wait_until(LONG, || cluster.members(0, &seats) + cluster.members(0, &line) == waiters)
+        );
+    }
     assert!(wait_until(LONG, || cluster.members(0, &name) <= 5));
     cluster.begin_move(&name, 0, 1);
     // Each waiter in the line looks at least once in this time.

@@ -99,8 +99,7 @@ fn caused_at_rest(waiters: usize) -> BTreeMap<String, u64> {
     std::thread::scope(|scope| {
         for (number, lock) in locks.iter().enumerate().skip(1) {
             scope.spawn(|| lock.acquire(Wait::Forever).unwrap_err());
-            assert!(wait_until(SOON, || server.members(NAME) == number as u64 + 1));
-            std::thread::sleep(ms(20));
+            server.await_waiters(NAME, number as u64);
         }
         // Wait until the queue is at rest.
         std::thread::sleep(ms(4_000));
