@@ -233,6 +233,9 @@ fn the_line_stands_and_is_served_while_its_slot_is_being_moved() {
             wait_until(LONG, || cluster.members(0, &seats) + cluster.members(0, &line) == waiters)
         );
     }
+    let observer = client(&cluster.url());
+    let all_wait = || observer.holders(&name, LONG).is_ok_and(|members| members.len() == 13);
+    assert!(wait_until(LONG, all_wait));
     assert!(wait_until(LONG, || cluster.members(0, &name) <= 5));
     cluster.begin_move(&name, 0, 1);
     // Each waiter in the line looks at least once in this time.
