@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::keepalive::{AtomicUptime, uptime};
 use crate::protocol::Terms;
@@ -40,9 +40,9 @@ impl HoldStatus {
         self.is_held.store(true, Ordering::Release);
     }
 
-    /// The time since the latest grant.
-    pub(super) fn age(&self) -> Duration {
-        self.granted.age()
+    /// The time of the latest grant. `None` if an `Instant` cannot be that early.
+    pub(super) fn granted_at(&self) -> Option<Instant> {
+        Instant::now().checked_sub(self.granted.age())
     }
 
     pub(super) fn end(&self) {

@@ -163,7 +163,7 @@ impl LockCore {
         if self.options.hold_at_least.is_zero() {
             return None;
         }
-        self.options.least_hold_ends(Instant::now().checked_sub(self.hold.age())?)
+        self.options.least_hold_ends(self.hold.granted_at()?)
     }
 
     /// Ends the hold for the program, and keeps the lock until `end`.

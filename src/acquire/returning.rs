@@ -120,7 +120,7 @@ impl Return {
         };
         self.alarm.set(Some(now + left));
         let token = held.token.filter(|_| !core.options.fencing_clock);
-        let since = now.checked_sub(core.hold.age()).unwrap_or(now);
+        let since = core.hold.granted_at().unwrap_or(now);
         let comeback = Comeback { confirmed: core.hold.confirmed(), since, token };
         match std::mem::replace(&mut absence.progress, Progress::Trying) {
             Progress::Trying => Next::Sleep,

@@ -1,5 +1,6 @@
 //! The data of a composite.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
@@ -76,24 +77,19 @@ pub(super) struct Reporter {
     pub(super) tag: AtomicUsize,
     pub(super) closed: AtomicBool,
     /// The kinds of problems that the present acquire has reported. Each part that waits meets them.
-    pub(super) troubles: Mutex<Vec<Status>>,
+    pub(super) troubles: Mutex<HashSet<Status>>,
 }
 
 impl Reporter {
     /// Reports the events of a part that matter for the whole.
     fn pass_on(&self, kind: EventKind) {
         match &kind {
-            EventKind::Trouble(error) if self.is_new(error.status()) => self.report(kind),
+            EventKind::Trouble(error) if lock(&self.troubles).insert(error.status()) => {
+                self.report(kind)
+            }
             EventKind::Reaped(_) => self.report(kind),
             _ => {}
         }
-    }
-
-    fn is_new(&self, trouble: Status) -> bool {
-        let mut troubles = lock(&self.troubles);
-        let is_new = !troubles.contains(&trouble);
-        troubles.extend(is_new.then_some(trouble));
-        is_new
     }
 
     pub(super) fn report(&self, kind: EventKind) {

@@ -21,16 +21,16 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
     }
     // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
     match release_unless_signalled(lock, inbox, arguments.session_timeout) {
-        Some(Err(error)) if error.status() == Status::Lost => {
-            return Some(error.message().to_owned());
+        Some(Ok(())) => None,
+        Some(Err(error)) if error.status() == Status::Lost => Some(error.message().to_owned()),
+        Some(Err(_)) | None => {
+            say(&format!(
+                "the server has not confirmed the release of {}; it may stay taken until its reservation expires",
+                quote(&arguments.name)
+            ));
+            None
         }
-        Some(Ok(())) => {}
-        Some(Err(_)) | None => say(&format!(
-            "the server has not confirmed the release of {}; it may stay taken until its reservation expires",
-            quote(&arguments.name)
-        )),
     }
-    None
 }
 
 /// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.
