@@ -2,24 +2,11 @@
 
 use super::answer::Expect;
 use super::commands::Commands;
-use super::script::script;
+use super::script::lua;
 use crate::protocol::{Names, Tokens};
 
-/// Raises the counter by one, and at least to the time in microseconds. With `ARGV[1]` it expires when the clock is so
-/// many milliseconds above it. The result is a text, because the numbers of Lua have only 53 bits.
-pub(crate) const DRAW_BY_CLOCK: &str = script!(
-    r"
-local time = call('time')
-local now = time[1] .. string.format('%06d', time[2])
-if call('incr', KEYS[1]) < now + 0 then call('set', KEYS[1], now) end
-local token = call('get', KEYS[1])
-if ARGV[1] ~= '0' then call('pexpireat', KEYS[1], string.format('%.0f', token / 1000 + ARGV[1] + 1)) end
-return token"
-);
-
-/// Raises the counter to `ARGV[1]`.
-const RESTORE: &str = "\
-    if (redis.call('GET', KEYS[1]) or 0) + 0 < ARGV[1] + 0 then redis.call('SET', KEYS[1], ARGV[1]) end";
+pub(crate) const DRAW_BY_CLOCK: &str = lua!(named_errors, "draw_by_clock.lua");
+const RESTORE: &str = lua!("restore_token.lua");
 
 impl Commands {
     /// Draws a fencing token.

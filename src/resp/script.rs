@@ -1,26 +1,56 @@
-//! Scripts whose errors name the command that has failed. Redis 7.0 does not, so a user could not tell which ACL rule is
-//! missing.
+//! Loads the Lua scripts of this folder, and describes their errors.
 
 use redis::ServerError;
 
 use super::{refusal, rule};
 use crate::base::error::{Error, Status};
 
-/// Makes a script of the body of a function, which sends its commands with `call`.
-macro_rules! script {
-    ($body:literal) => {
-        concat!(
-            "local function call(name, ...) local reply = redis.pcall(name, ...) \
-             if type(reply) == 'table' and reply.err then error(reply.err .. ' @' .. name, 0) end \
-             return reply end local is_done, result = pcall(function()",
-            $body,
-            " end) return is_done and result or {err = result}"
-        )
+/// The text of a Lua file as it travels to the server: a constant of one line, without comments. Two hyphens begin a
+/// comment, also inside a string. With `named_errors`, the script has what `named_errors.lua` offers.
+macro_rules! lua {
+    ($file:literal) => {
+        lua!(@compact include_str!($file))
     };
+    (named_errors, $file:literal) => {
+        lua!(@compact concat!(
+            include_str!("named_errors.lua"),
+            "return run(function()\n",
+            include_str!($file),
+            "end)"
+        ))
+    };
+    (@compact $source:expr) => {{
+        const SOURCE: &str = $source;
+        const COMPACT: &([u8; SOURCE.len()], usize) = &$crate::resp::script::compact(SOURCE);
+        match str::from_utf8(COMPACT.0.split_at(COMPACT.1).0) {
+            Ok(text) => text,
+            Err(_) => unreachable!(),
+        }
+    }};
 }
-pub(super) use script;
+pub(super) use lua;
 
-/// Describes the error of such a script. `what` is its purpose, and `keys` are the ACL patterns for its keys.
+/// Puts one space for each run of comments and white space. Returns the text, and its length.
+pub(super) const fn compact<const ROOM: usize>(source: &str) -> ([u8; ROOM], usize) {
+    let (mut text, mut length) = ([0; ROOM], 0);
+    let (mut rest, mut in_comment, mut after_gap) = (source.as_bytes(), false, false);
+    while let [byte, behind @ ..] = rest {
+        in_comment = *byte != b'\n' && (in_comment || matches!(rest, [b'-', b'-', ..]));
+        let is_gap = in_comment || byte.is_ascii_whitespace();
+        if !is_gap {
+            if after_gap && length > 0 {
+                text[length] = b' ';
+                length += 1;
+            }
+            text[length] = *byte;
+            length += 1;
+        }
+        (rest, after_gap) = (behind, is_gap);
+    }
+    (text, length)
+}
+
+/// Describes the error of a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
 pub(super) fn failure(what: &str, error: &ServerError, keys: &str) -> Error {
     let shown = refusal::shown(error);
     let (said, command) = shown.rsplit_once(" @").unwrap_or((&shown, ""));
@@ -43,4 +73,14 @@ pub(super) fn failure(what: &str, error: &ServerError, keys: &str) -> Error {
         Status::Denied,
         format!("the server refuses {what}: {said} (missing rule: {missing})"),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn comments_and_layout_do_not_travel() {
+        const TEXT: &str =
+            lua!(@compact "-- Größe\n\nlocal a = 1 - -2 -- why\n  return a .. ' '--\n");
+        assert_eq!(TEXT, "local a = 1 - -2 return a .. ' '");
+    }
 }

@@ -1,0 +1,14 @@
+-- Publishes a reader's ping. Returns the numbers of all members and of the readers among them, as PUBSUB NUMSUB does.
+
+local channel, readers, writers, ping, response = unpack(ARGV)
+
+local counts = redis.call('PUBSUB', 'NUMSUB', channel, readers, writers)
+local all_know_the_queue = counts[2] == counts[4] + counts[6]
+if all_know_the_queue then
+  -- The other readers need not hear it. The reader's own response channel gives it the echo.
+  redis.call('PUBLISH', writers, ping)
+  redis.call('PUBLISH', response, ping)
+else
+  redis.call('PUBLISH', channel, ping)
+end
+return {unpack(counts, 1, 4)}
