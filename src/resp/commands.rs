@@ -7,6 +7,7 @@ use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
 use super::call::CALL;
 use super::hello::Product;
 use super::login::Login;
+use super::script::lua;
 use super::usual::Usual;
 use super::writer::{self, Word};
 use crate::protocol::{Call, Cause, Mode, Name, Names, Ticket, wire};
@@ -16,15 +17,10 @@ macro_rules! words {
     ($($word:expr),+ $(,)?) => { &[$(Word::from($word)),+] };
 }
 
-/// Publishes and counts in one atomic step. Without it, the number of receivers is not exact on a channel that a client
-/// also follows by a pattern.
-pub(crate) const EXACT_PING: &str = "redis.call('PUBLISH', ARGV[1], ARGV[2]) \
-                          return redis.call('PUBSUB', 'NUMSUB', ARGV[1])";
-
-/// Publishes a message, unless others have done so often enough in the last seconds.
-const SELDOM: &str = "\
-    local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[3]) end \
-    if n <= ARGV[4] + 0 then redis.call('PUBLISH', ARGV[1], ARGV[2]) end";
+pub(crate) const EXACT_PING: &str = lua!("exact_ping.lua");
+pub(crate) const WRITERS_PING: &str = lua!("writers_ping.lua");
+const OFFER_TURN: &str = lua!("offer_turn.lua");
+const NOTE: &str = lua!("note.lua");
 
 /// The least time in seconds between two turns of foreign members.
 const TURNS_EVERY: u64 = 2;
@@ -35,26 +31,6 @@ const OFFERS_PER_TURN: u64 = 4;
 const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
 /// The first ticket sets the time at which the counter expires, and then one ticket in this many.
 const TICKETS_PER_EXPIRY: u64 = 16;
-
-/// Publishes a reader's ping, and counts all members and the readers among them. If all members know the queue, the
-/// ping goes to the channel of the writers, and to the reader's own response channel. If not, it goes to the lock
-/// channel.
-pub(crate) const WRITERS_PING: &str = "\
-    local n = redis.call('PUBSUB', 'NUMSUB', ARGV[1], ARGV[2], ARGV[3]) \
-    if n[2] == n[4] + n[6] then \
-    redis.call('PUBLISH', ARGV[3], ARGV[4]) redis.call('PUBLISH', ARGV[5], ARGV[4]) \
-    else redis.call('PUBLISH', ARGV[1], ARGV[4]) end return {n[1], n[2], n[3], n[4]}";
-
-/// Notes that the subscriber of a presence channel is silent, and tells it so, in one step. Returns 1 if there is such a
-/// note already, with less than `ARGV[4]` seconds to live. `EXPIRE GT` tells that without a further ACL rule; before
-/// Redis 7 it takes `TTL`. A note that is lost, or has no expiry, is never old.
-const NOTE: &str = "\
-    if redis.call('PUBSUB', 'NUMSUB', ARGV[1])[2] == 0 then return 0 end \
-    local old = redis.pcall('EXPIRE', KEYS[1], ARGV[4], 'GT') \
-    if type(old) == 'table' then if not string.find(old.err, 'number of arg') then return old end \
-    local left = redis.call('TTL', KEYS[1]) old = left >= 0 and left < ARGV[4] + 0 and 1 or 0 end \
-    if redis.call('INCR', KEYS[1]) == 1 then \
-    redis.call('PUBLISH', ARGV[1], ARGV[2]) redis.call('EXPIRE', KEYS[1], ARGV[3]) end return old";
 
 /// The time in seconds after which the server deletes a note. A weekly job still finds it.
 const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;
@@ -330,7 +306,7 @@ impl Commands {
     /// Offers foreign members a turn, unless that has happened several times just now. If the server refuses, they get
     /// none.
     pub(crate) fn offer_turn(&mut self, key: Name<'_>, events: &str, turn: &[u8]) {
-        let script = self.script(SELDOM);
+        let script = self.script(OFFER_TURN);
         let eval = words!["EVAL", &*script, "1", key, events, turn, TURNS_EVERY, OFFERS_PER_TURN];
         self.push(Expect::BestEffort, eval);
     }
