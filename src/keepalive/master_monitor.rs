@@ -63,7 +63,7 @@ impl MasterMonitor {
         Ok(())
     }
 
-    fn begin(self: &Arc<Self>) -> Result<()> {
+    pub(super) fn begin(self: &Arc<Self>) -> Result<()> {
         let mut listening = lock(&self.listening);
         if !matches!(*listening, Listening::NotYet) {
             return Ok(());
