@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # `./dev lint`: the checks that need no build. Their settings are in .config.
 
-LINTERS=(format shellcheck rubocop clang-tidy ruff mypy)
+LINTERS=(format lock-files shellcheck rubocop clang-tidy ruff mypy)
 
 # Prints the files of the project, also those that are not committed yet.
 project_files() {
@@ -21,6 +21,18 @@ choose_files() {
 }
 
 lint_format() { (cmd_fmt --check); }
+
+# The other packages have lock files of their own, which go stale when the library gets a dependency.
+lint_lock_files() {
+    local file code=0
+    need_rust || return
+    for file in $(project_files | grep -E '(^|/)Cargo\.lock$'); do
+        cargo update -q --workspace --locked --manifest-path "${file%.lock}.toml" && continue
+        echo "dev: to bring $file up to date: cargo update --workspace --manifest-path ${file%.lock}.toml" >&2
+        code=1
+    done
+    return "$code"
+}
 
 lint_shellcheck() {
     local scripts
