@@ -30,14 +30,14 @@ sanitizer() {
     RUN=("${WATCHED[@]}" RUSTC_BOOTSTRAP=1 "RUSTFLAGS=-Zsanitizer=$1" "CARGO_TARGET_DIR=$TARGET/$2"
         PORTALOCK_CC=clang "PORTALOCK_CFLAGS=-fsanitize=$1 -fno-omit-frame-pointer"
         "PORTALOCK_LDFLAGS=-rdynamic -Wl,--whole-archive $runtime -Wl,--no-whole-archive -ldl -lm -lrt"
-        cargo test --locked --no-fail-fast --target "$(host)")
+        cargo test --locked --no-fail-fast --target "$(host)" "--config=target.$(host).runner='dev.d/process-per-test'")
 }
 
 # watched NAME: runs the tests with RUN.
 watched() {
     tests "$1: unit tests" "${RUN[@]}" --lib
     tests "$1: the C programs" "${RUN[@]}" --test programs -- c_api:: "${SKIP[@]}"
-    tests "$1: tests/redis" "${RUN[@]}" --test redis -- --test-threads 1 "${SKIP[@]}"
+    tests "$1: tests/redis" "${RUN[@]}" --test redis -- "${SKIP[@]}"
     # Many processes are killed at the end of a test, so their exit status says nothing.
     # shellcheck disable=SC2016 # for the other shell
     check "$1: nothing was reported by any process" \
@@ -73,7 +73,7 @@ sanitize_valgrind() {
 sanitize_miri() {
     local miri
     if ! miri=$(find_miri); then
-        say "miri: skipped"
+        skip miri "the toolchain lacks it"
         return
     fi
     # shellcheck disable=SC2086 # none or one word

@@ -5,6 +5,7 @@ PASSED=0
 FAILED=0
 RAN=0                # how many of them are tests
 RETRIED=()           # the tests that failed at first, and then passed
+SKIPPED=()           # the tests and steps that cannot run here, with the reasons
 LOGS=                # the output of the steps, which is shown if they fail
 declare -A RUNNING=() # the process of each step
 
@@ -24,6 +25,10 @@ sum_up() {
     if [ ${#RETRIED[@]} != 0 ]; then
         say "passed only when tried again"
         printf '%s\n' "${RETRIED[@]}"
+    fi
+    if [ ${#SKIPPED[@]} != 0 ]; then
+        say "${#SKIPPED[@]} skipped, and not counted as passed"
+        printf '%s\n' "${SKIPPED[@]}"
     fi
     [ "$RAN" != 0 ] || echo "dev: no test ran"
     if [ "$RAN" = 0 ] || [ "$code" != 0 ]; then
@@ -47,22 +52,34 @@ failed() {
     return 1
 }
 
+# skip NAME WHY: notes a step that cannot run here.
+skip() {
+    say "$1: skipped"
+    SKIPPED+=("$1: $2")
+}
+
 # begin NAME COMMAND...: starts a step beside the next ones. A step that hangs is stopped after an hour.
 begin() {
-    CARGO_TERM_COLOR=never timeout --kill-after=10 3600 "${@:2}" >"$LOGS/${1//\//:}" 2>&1 &
+    local log=$LOGS/${1//\//:}
+    # For the test harness, a test that finds that it cannot run has passed. So it writes its name to this file.
+    : >"$log.skips"
+    PORTALOCK_SKIPS=$log.skips CARGO_TERM_COLOR=never timeout --kill-after=10 3600 "${@:2}" >"$log" 2>&1 &
     RUNNING[$1]=$!
 }
 
 # finish HOW NAME: waits for a step, and fails if it has failed. With `check` the step counts as one, with `tests` all its
 # tests count.
 finish() {
-    local log=$LOGS/${2//\//:} begun=$SECONDS good=0 bad=0 code
+    local log=$LOGS/${2//\//:} begun=$SECONDS good=0 bad=0 skips=() code
     say "$2"
     wait "${RUNNING[$2]}"
     code=$?
     unset "RUNNING[$2]"
     if [ "$1" = tests ]; then
         read -r good bad < <(count "$log")
+        mapfile -t skips < <(sort -u -k 1,2 "$log.skips")
+        SKIPPED+=("${skips[@]/#/$2: }")
+        good=$((good > ${#skips[@]} ? good - ${#skips[@]} : 0))
         RAN=$((RAN + good + bad))
         mapfile -t -O ${#RETRIED[@]} RETRIED < <(retried "$log" "$2")
     elif [ "$code" = 0 ]; then
@@ -72,7 +89,7 @@ finish() {
     [ "$code" = 0 ] || [ "$bad" != 0 ] || bad=1
     PASSED=$((PASSED + good))
     [ "$bad" = 0 ] || { cat "$log" && failed "$bad" "$2"; }
-    echo "$good passed, $bad failed ($((SECONDS - begun)) s)"
+    echo "$good passed, $bad failed${skips[0]:+, ${#skips[@]} skipped} ($((SECONDS - begun)) s)"
     [ "$bad" = 0 ]
 }
 

@@ -35,6 +35,7 @@ use support::wait_until;
 
 /// The entry point of the worker processes.
 #[test]
+#[ignore = "other tests start it"]
 fn worker_entry() {
     worker::serve();
 }

@@ -21,7 +21,7 @@ pub const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn spawn(number: usize, url: &str, checker: &Path, seed: u64, reconnect: bool) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["--exact", "worker_entry", "--nocapture", "--test-threads=1"])
+        .args(crate::support::worker::ENTRY)
         .env(
             "PORTALOCK_CHAOS_WORKER",
             format!("{number}\n{url}\n{}\n{seed}\n{reconnect}", checker.display()),

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 /// The entry point of the worker processes; see [`support::worker`].
 #[test]
+#[ignore = "other tests start it"]
 fn worker_entry() {
     support::worker::serve();
 }

@@ -38,6 +38,7 @@ use support::worker::Worker;
 
 /// The entry point of the worker in Rust.
 #[test]
+#[ignore = "other tests start it"]
 fn worker_entry() {
     worker::serve();
 }

@@ -14,9 +14,7 @@ const VARIABLE: &str = "PORTALOCK_MIXED_WORKER";
 /// Passes the words of [`crate::crew::Site::job`] in the environment.
 pub fn command(words: &[String]) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command
-        .args(["--exact", "worker_entry", "--nocapture", "--test-threads=1"])
-        .env(VARIABLE, words.join("\n"));
+    command.args(crate::support::worker::ENTRY).env(VARIABLE, words.join("\n"));
     command
 }
 

@@ -106,7 +106,7 @@ fn can_compare() -> bool {
     let able = cfg!(all(target_arch = "x86_64", target_pointer_width = "64"))
         && Command::new("abidiff").arg("--version").output().is_ok();
     if !able {
-        eprintln!("not compared: this needs abidiff and x86-64");
+        crate::support::skip("the comparison needs abidiff and x86-64");
     }
     able
 }

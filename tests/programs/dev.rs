@@ -55,6 +55,32 @@ fn a_test_that_passes_at_its_second_try_is_listed() {
 }
 
 #[test]
+fn a_test_that_cannot_run_is_listed_and_not_counted() {
+    // Without tools, the first of these tests cannot run. The second needs none.
+    let program = std::env::current_exe().unwrap();
+    let (passed, said) = run(&format!(
+        "count_steps
+        tests step env PATH= {program:?} abi::incompatible_changes abi::the_symbol_list"
+    ));
+    let end = "== 1 skipped, and not counted as passed\n\
+        step: programs abi::incompatible_changes_of_the_header_are_found: the comparison needs abidiff and x86-64\n\n\
+        1 passed, 0 failed\n";
+    assert!(passed && said.ends_with(end), "{said}");
+}
+
+#[test]
+fn a_lock_file_that_lacks_a_dependency_is_found() {
+    let (passed, said) = run(r#"
+        for name in library inner needed; do cargo new -q --lib --vcs none $name; done
+        echo 'library.path = "../library"' >>inner/Cargo.toml
+        cargo generate-lockfile -q --manifest-path inner/Cargo.toml
+        ./dev lint lock-files || exit 0
+        echo 'needed.path = "../needed"' >>library/Cargo.toml
+        ./dev lint lock-files"#);
+    assert!(!passed && said.contains("to bring inner/Cargo.lock up to date"), "{said}");
+}
+
+#[test]
 fn missing_parts_of_the_toolchain_are_named_and_not_downloaded() {
     let (_, said) = run(r#"
         unset PORTALOCK_RUST_SRC

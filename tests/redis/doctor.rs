@@ -68,6 +68,7 @@ fn each_wrong_setting_is_found_alone() {
     for (setting, value, severity) in cases {
         let server = Server::start();
         if !server.has_setting(setting) {
+            crate::support::skip(&format!("this server lacks {setting}"));
             continue;
         }
         server.run::<()>(&["CONFIG", "SET", setting, value]);

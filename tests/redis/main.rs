@@ -80,6 +80,7 @@ const SOON: Duration = Duration::from_secs(1);
 
 /// Worker processes start here; see [`support::worker`].
 #[test]
+#[ignore = "other tests start it"]
 fn worker_entry() {
     support::worker::serve();
 }

@@ -28,6 +28,7 @@ const LONG: Duration = Duration::from_secs(40);
 
 /// The entry point of the worker processes; see [`support::worker`].
 #[test]
+#[ignore = "other tests start it"]
 fn worker_entry() {
     support::worker::serve();
 }

@@ -409,10 +409,18 @@ pub fn signal(pid: i32, signal: i32) {
     unsafe { libc::kill(pid, signal) };
 }
 
-/// Reports why a test does nothing. It writes to the standard error directly, because the test
-/// harness hides the output of tests that pass.
+/// Reports that this test, or a part of it, cannot run here. The test harness has no such result, so `./dev` reads it from
+/// the file `PORTALOCK_SKIPS`, and does not count the test as passed. Call it on the test's own thread, which has its name.
 pub fn skip(why: &str) {
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+    let thread = std::thread::current();
+    let test = thread.name().expect("only the thread of a test can skip it");
+    let line = format!("{} {test}: {}\n", env!("CARGO_CRATE_NAME"), why.replace('\n', " "));
+    // The harness hides what `eprint` prints in a test that passes.
+    let _ = write!(std::io::stderr(), "SKIPPED: {line}");
+    if let Some(path) = std::env::var_os("PORTALOCK_SKIPS") {
+        let mut skips = std::fs::File::options().append(true).create(true).open(path).unwrap();
+        skips.write_all(line.as_bytes()).unwrap();
+    }
 }
 
 pub fn free_port() -> u16 {

@@ -17,6 +17,10 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, State, Wait};
 use super::crowd::Crowd;
 use super::{die_with_parent, signal, stop, wait_until};
 
+/// The arguments that make a test program a worker.
+pub const ENTRY: [&str; 5] =
+    ["--exact", "worker_entry", "--ignored", "--nocapture", "--test-threads=1"];
+
 const MARK: &str = "worker> ";
 /// Longer than a worker takes for an answer on a busy machine.
 const ANSWER: Duration = Duration::from_secs(20);
@@ -50,9 +54,7 @@ impl Worker {
 
     fn command(url: &str, name: &str, options: &[&str]) -> Command {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command
-            .args(["--exact", "worker_entry", "--nocapture", "--test-threads=1"])
-            .env("PORTALOCK_WORKER", Self::job(url, name, options));
+        command.args(ENTRY).env("PORTALOCK_WORKER", Self::job(url, name, options));
         command
     }
 
@@ -68,7 +70,7 @@ impl Worker {
             Command::new(before[0])
                 .args(&before[1..])
                 .arg(std::env::current_exe().unwrap())
-                .args(["--exact", "worker_entry", "--nocapture", "--test-threads=1"])
+                .args(ENTRY)
                 .envs(environment.iter().copied())
                 .env("PORTALOCK_WORKER", Self::job(url, name, options)),
         )
