@@ -140,15 +140,14 @@ cousin_suite() {
         "${RUN[@]}" --test "$2" -- "${ALONE[@]}" "${skip[@]}"
 }
 
-# The step of `./dev test` on a server that counts too high. It is skipped on a machine that cannot get the server.
-exclusion_on_valkey() {
-    local name=valkey-9.1
-    if ! need_cousin "$name"; then
-        say "SKIPPED: exclusion on $name, which cannot be installed here"
+# on_cousin NAME FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.
+on_cousin() {
+    local step="${*:2} on $1"
+    if ! need_cousin "$1"; then
+        skip "$step" "this server cannot be installed here"
         return
     fi
-    tests "exclusion on $name" env "PORTALOCK_SERVER=$COUSINS/$name/server" \
-        "${RUN[@]}" --test redis -- "${ALONE[@]}" counts:: exclusion::
+    tests "$step" env "PORTALOCK_SERVER=$COUSINS/$1/server" "${RUN[@]}" --test redis -- "${ALONE[@]}" "${@:2}"
 }
 
 # cmd_cousins [NAME...]

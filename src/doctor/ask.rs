@@ -8,7 +8,7 @@ use super::rights::{IN_CLUSTER, Permission, RIGHTS, Right};
 use super::seen::{Map, Reading, ServerInfo, number};
 use crate::base::error::{Result, Status};
 use crate::protocol::Names;
-use crate::resp::{Commands, Dialogue, Said};
+use crate::resp::{Commands, Dialogue, Said, rule};
 
 const ROUND_TRIPS: usize = 15;
 const SECTIONS: [&str; 4] = ["server", "replication", "clients", "stats"];
@@ -44,6 +44,7 @@ pub(crate) fn ask(dialogue: &mut Dialogue, user: &str, names: &Names) -> Result<
     if !dialogue.server().is_node() && seen.hello.get("mode").is_none_or(|mode| mode == "cluster") {
         seen.is_only_node = is_only_node(dialogue)?;
     }
+    seen.role_needs = role_needs(dialogue)?;
     seen.no_writes = no_writes(dialogue, names)?;
     seen.rights = rights(dialogue, user, names, has_users(&seen.info))?;
     Ok(seen)
@@ -55,6 +56,16 @@ fn is_only_node(dialogue: &mut Dialogue) -> Result<bool> {
     let is_up = info.get("cluster_state").is_some_and(|state| state == "ok");
     Ok(dialogue.server().access.cluster_node.is_pinned()
         || is_up && number(&info, "cluster_size") == Some(1))
+}
+
+/// Asks for the role as a member does. Returns the rule that is missing for an answer.
+fn role_needs(dialogue: &mut Dialogue) -> Result<Option<&'static str>> {
+    let is_resp2 = dialogue.server().version().is_resp2();
+    let Said::Refused { code, .. } = say_hello(dialogue)? else { return Ok(None) };
+    if is_resp2 && matches!(question(dialogue, &["ROLE"])?, Said::Items(_)) {
+        return Ok(None);
+    }
+    Ok(Some(if code == "NOPERM" { rule::HELLO } else { rule::ROLE }))
 }
 
 /// Lets the server check a write that is never executed. Returns the refusal, if it concerns all writes.
@@ -88,12 +99,19 @@ pub(super) fn questions<'a>(
     (0..count).map(|_| dialogue.answer()).collect()
 }
 
+fn protocol(dialogue: &Dialogue) -> &'static str {
+    if dialogue.server().version().is_resp2() { "2" } else { "3" }
+}
+
 /// Sends `HELLO` again, because the login has read the first answer. The same protocol version changes nothing.
+fn say_hello(dialogue: &mut Dialogue) -> Result<Said> {
+    question(dialogue, &["HELLO", protocol(dialogue)])
+}
+
 fn hello(dialogue: &mut Dialogue) -> Result<Map> {
-    let protocol = if dialogue.server().version().is_resp2() { "2" } else { "3" };
-    let mut hello = map(question(dialogue, &["HELLO", protocol])?);
+    let mut hello = map(say_hello(dialogue)?);
     // A server that does not know `HELLO` speaks RESP2.
-    hello.entry("proto".to_owned()).or_insert_with(|| protocol.to_owned());
+    hello.entry("proto".to_owned()).or_insert_with(|| protocol(dialogue).to_owned());
     Ok(hello)
 }
 

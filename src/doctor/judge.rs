@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::finding::Finding;
+use super::rights::{Permission, Right};
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 use super::settings::{of_cluster, settings};
 
@@ -12,6 +13,7 @@ const MIN_FREE: u64 = 8;
 /// Judges a single server.
 pub(super) fn judge(seen: &ServerInfo) -> Vec<Finding> {
     let mut found = vec![server(seen), protocol(seen), role(seen), mode(seen)];
+    found.extend(hidden_role(seen));
     found.extend(common(seen));
     found
 }
@@ -162,6 +164,20 @@ fn role(seen: &ServerInfo) -> Finding {
             "allow +info, or read INFO replication as another user",
         ),
     }
+}
+
+fn hidden_role(seen: &ServerInfo) -> Option<Finding> {
+    let rule = seen.role_needs?;
+    let found = "the server does not tell its role to the clients of this user";
+    let fix = format!("ACL SETUSER … {rule}, and do not rename the command");
+    Some(if seen.rights.contains(&(Right::Line, Permission::Given)) {
+        let why = "clients notice a replica only by a refused write: one with replica-read-only no grants locks \
+                   beside its master";
+        Finding::warning(rule, found, why, &fix)
+    } else {
+        let why = "after a failover, the old master goes on granting locks, and its holders are never told";
+        Finding::danger(rule, found, why, &fix)
+    })
 }
 
 fn mode(seen: &ServerInfo) -> Finding {
@@ -318,6 +334,7 @@ mod tests {
             trips: vec![Duration::from_micros(90); 15],
             no_writes: None,
             is_only_node: false,
+            role_needs: None,
             rights: Vec::new(),
         }
     }

@@ -19,6 +19,8 @@ pub(super) struct ServerInfo {
     pub(super) no_writes: Option<String>,
     /// Whether all clients use this node, if it is one of a cluster: the URL says so, or there is no other master.
     pub(super) is_only_node: bool,
+    /// The ACL rule without which the server does not tell its role to the library.
+    pub(super) role_needs: Option<&'static str>,
     /// Each right, and whether the user has it.
     pub(super) rights: Vec<(Right, Permission)>,
 }
@@ -32,6 +34,7 @@ impl ServerInfo {
             trips: Vec::new(),
             no_writes: None,
             is_only_node: false,
+            role_needs: None,
             rights: Vec::new(),
         }
     }

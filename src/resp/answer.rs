@@ -20,7 +20,7 @@ pub(crate) enum Expect {
     Role(RoleQuestion),
     /// The state of the cluster, if the server is a node of one.
     ClusterInfo,
-    /// To a command that shows whether another node of a cluster has a key.
+    /// To a command that shows whether another node of a cluster has a key, or the server is a replica.
     Touched,
     /// To a command whose failure changes nothing.
     BestEffort,
@@ -105,7 +105,7 @@ impl Expect {
 /// A command whose reply has the role of the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RoleQuestion {
-    /// `HELLO 3`. Every user may send it, and the same version changes nothing.
+    /// `HELLO 3`. The same version changes nothing.
     Hello3,
     /// The same for RESP2.
     Hello2,

@@ -50,6 +50,13 @@ pub(super) fn field(hello: &Value, name: &str) -> Option<String> {
     fields(hello).find(|(key, _)| is_it(key)).and_then(|(_, value)| text_of(value))
 }
 
+/// The three numbers of the server's version.
+pub(super) fn version(hello: &Value) -> Option<[u32; 3]> {
+    let text = field(hello, "version")?;
+    let mut numbers = text.split('.').map(|number| number.parse().ok());
+    Some([numbers.next()??, numbers.next()??, numbers.next()??])
+}
+
 fn fields(hello: &Value) -> impl Iterator<Item = (&Value, &Value)> {
     hello.as_map_iter().into_iter().flatten()
 }

@@ -192,7 +192,7 @@ impl<T: Transport> RespStream<T> {
             self.expedite(&owner.names, now);
         }
         if commands.need_master {
-            let mut questions = self.role.questions(owner.map(|owner| &*owner.names), now);
+            let mut questions = self.role.questions(owner.map(|owner| &owner.names), now);
             match self.second {
                 _ if questions.asked.is_empty() => {}
                 None => self.append(&mut questions, now, None),

@@ -2,7 +2,11 @@
 //! server, while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
 //!
 //! The question goes with each join, ping, count and health check, and is answered before them.
+//!
+//! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a write goes with these commands,
+//! which a replica refuses as `READONLY`.
 
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use redis::Value;
@@ -11,13 +15,16 @@ use super::answer::{Expect, RoleQuestion, text_of};
 use super::cluster_node::NodeCheck;
 use super::commands::Commands;
 use super::server::Server;
-use super::{hello, refusal, writer};
+use super::{hello, refusal, rule, writer};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
 
 /// Commands that follow a question within this time rely on its answer. A reply takes about as long to cross a network,
 /// so a new one would not be much fresher.
 const FRESH: Duration = Duration::from_micros(250);
+
+/// From this version on, every user may send `HELLO`.
+const FREE_HELLO: [u32; 3] = [6, 2, 2];
 
 /// The questions on one connection.
 pub(super) struct RoleWatch {
@@ -26,6 +33,10 @@ pub(super) struct RoleWatch {
     pub(super) only_observes: bool,
     /// The question that the server has answered at the login, if any.
     question: Option<RoleQuestion>,
+    /// Whether the server may leave the next question unanswered.
+    may_refuse: bool,
+    /// The latest lock on this connection. The write needs a key that the user may use.
+    names: Option<Arc<Names>>,
     asked: Instant,
     /// The reply of the master to `HELLO 3`. It comes before the replies to a join, and the parser would take these too.
     usual: Option<Vec<u8>>,
@@ -39,6 +50,9 @@ impl RoleWatch {
             is_on: server.has_to_be_master(),
             only_observes: false,
             question: None,
+            // The login of RESP3 fails without an answer to `HELLO`.
+            may_refuse: server.version().is_resp2(),
+            names: None,
             asked: now,
             usual: None,
             node: server.node_check(),
@@ -56,8 +70,11 @@ impl RoleWatch {
     }
 
     /// The questions that go with commands for a master.
-    pub(super) fn questions(&mut self, names: Option<&Names>, now: Instant) -> Commands {
+    pub(super) fn questions(&mut self, names: Option<&Arc<Names>>, now: Instant) -> Commands {
         let mut commands = Commands::default();
+        if names.is_some() && (self.may_refuse || self.names.is_none()) {
+            self.names = names.cloned();
+        }
         if let Some(question) = self.question
             && now.saturating_duration_since(self.asked) >= FRESH
         {
@@ -65,8 +82,10 @@ impl RoleWatch {
             commands.ask_role(question);
             self.usual.iter().for_each(|hello| commands.usual.same_role(hello));
         }
-        if let Some(names) = names
-            && self.node.as_ref().is_some_and(NodeCheck::is_suspected)
+        let may_be_node =
+            names.is_some() && self.node.as_ref().is_some_and(NodeCheck::is_suspected);
+        if (may_be_node || self.is_on && self.may_refuse)
+            && let Some(names) = names.or(self.names.as_ref())
         {
             commands.touch_key(names);
         }
@@ -80,10 +99,14 @@ impl RoleWatch {
             (Expect::Hello, _) => {
                 let mut text = Vec::new();
                 self.usual = writer::reply(&mut text, reply).map(|()| text);
-                self.read_role(RoleQuestion::Hello3, reply)
+                self.read_role(RoleQuestion::Hello3, reply)?;
+                // This `HELLO` came before the login, and the user's rules count for the next one.
+                self.may_refuse |= hello::version(reply).is_some_and(|its| its < FREE_HELLO);
+                Ok(())
             }
             (Expect::Role(question), _) => self.read_role(question, reply),
             (Expect::ClusterInfo, Some(node)) => node.read_info(reply),
+            (Expect::Touched, _) if is_read_only(reply) => Err(not_the_master("replica", None)),
             (Expect::Touched, Some(node)) => node.read_touch(reply, self.only_observes),
             _ => Ok(()),
         }
@@ -99,12 +122,54 @@ impl RoleWatch {
             RoleQuestion::Hello2 | RoleQuestion::Hello3 => hello::field(reply, "role"),
         };
         match role.as_deref() {
-            None => {}
-            Some("master" | "primary") => self.question = self.question.or(Some(question)),
+            None => self.note_refusal(question, reply),
+            Some("master" | "primary") => {
+                self.question = self.question.or(Some(question));
+                self.may_refuse = false;
+            }
             Some(role) => return Err(not_the_master(role, mode.as_deref())),
         }
         Ok(())
     }
+
+    /// Handles a reply without a role. Warns once in a process.
+    fn note_refusal(&mut self, question: RoleQuestion, reply: &Value) {
+        static SAID: Once = Once::new();
+        // The login of RESP2 asks both ways, `ROLE` last, and one answer is enough.
+        let has_other_way =
+            self.question.map_or(question == RoleQuestion::Hello2, |its| its != question);
+        if has_other_way {
+            return;
+        }
+        self.may_refuse = true;
+        let answer = match reply {
+            // The login fails, with an error of its own. These words may repeat the password.
+            Value::ServerError(_)
+                if question == RoleQuestion::Hello3 && self.question.is_none() =>
+            {
+                return;
+            }
+            Value::ServerError(error) => {
+                match refusal::status_of(error.code(), refusal::details(error)) {
+                    Status::Denied | Status::Unsupported => refusal::shown(error),
+                    // A server that is busy refuses the commands behind the question, too.
+                    _ => return,
+                }
+            }
+            _ => "a reply without a role".to_owned(),
+        };
+        SAID.call_once(|| {
+            log::warn!(
+                target: "portalock::setup", answer = answer.as_str();
+                "the server does not tell its role, so a replica may go unnoticed (missing rule: {}, or {} without HELLO)",
+                rule::HELLO, rule::ROLE
+            );
+        });
+    }
+}
+
+fn is_read_only(reply: &Value) -> bool {
+    matches!(reply, Value::ServerError(error) if error.code() == "READONLY")
 }
 
 /// The status is one that a retry can mend: there will be another master, or the sentinels or the name service have not

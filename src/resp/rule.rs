@@ -16,6 +16,10 @@ pub(crate) const EXPIRE: &str = "+expire";
 pub(crate) const GUARD: &str = "+persist";
 pub(crate) const SLOTS: &str = "+cluster|slots";
 pub(crate) const STATE: &str = "+cluster|info";
+/// Only servers before Redis 6.2.2 need it.
+pub(crate) const HELLO: &str = "+hello";
+/// Only servers without `HELLO` need it.
+pub(crate) const ROLE: &str = "+role";
 pub(crate) const DATABASE: &str = "+select";
 /// `NAME` stands for the lock's name, or for the common beginning of several names.
 pub(crate) const CHANNELS: &str = "&NAME*";
