@@ -1,9 +1,11 @@
-//! Reads the URLs of sentinels and clusters that go-redis uses. They look like the URL of one server, with the others
-//! as parameters.
+//! Reads the URLs of go-redis: its parameters, and its URLs of sentinels and clusters. These look like the URL of one
+//! server, with the others as parameters.
 //!
 //! `redis[s]://[login]host[:port][/db]?master_name=…&addr=host:port…` names sentinels. The login before the host is
 //! that of the sentinels, and the parameters have the login of the master. Without `master_name`, the URL names nodes
 //! of a cluster.
+
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 
@@ -15,6 +17,94 @@ use crate::base::error::Result;
 
 /// The default port of a sentinel in such a URL.
 const PORT: u16 = 6379;
+
+/// The longest of these replaces the connect timeout, which also limits each answer.
+pub(super) const TIMEOUTS: [&str; 3] = ["dial_timeout", "read_timeout", "write_timeout"];
+/// These tune parts of go-redis that locks do not have. A lock always uses the master, whatever they say of replicas.
+pub(super) const IGNORED: &[&str] = &[
+    "conn_max_idle_time",
+    "conn_max_lifetime",
+    "conn_max_lifetime_jitter",
+    "context_timeout_enabled",
+    "dialer_retries",
+    "dialer_retry_timeout",
+    "disable_identity",
+    "failing_timeout_seconds",
+    "identity_suffix",
+    "idle_check_frequency",
+    "idle_timeout",
+    "max_active_conns",
+    "max_concurrent_dials",
+    "max_conn_age",
+    "max_idle_conns",
+    "max_redirects",
+    "max_retries",
+    "max_retry_backoff",
+    "min_idle_conns",
+    "min_retry_backoff",
+    "pipeline_pool_size",
+    "pipeline_read_buffer_size",
+    "pipeline_write_buffer_size",
+    "pool_fifo",
+    "pool_size",
+    "pool_timeout",
+    "read_buffer_size",
+    "read_only",
+    "replica_only",
+    "route_by_latency",
+    "route_randomly",
+    "unstable_resp3",
+    "use_disconnected_replicas",
+    "write_buffer_size",
+];
+
+/// The units of a duration in Go, in seconds.
+const UNITS: [(&str, f64); 8] = [
+    ("ns", 1e-9),
+    ("us", 1e-6),
+    ("\u{b5}s", 1e-6),
+    ("\u{3bc}s", 1e-6),
+    ("ms", 1e-3),
+    ("s", 1.0),
+    ("m", 60.0),
+    ("h", 3600.0),
+];
+
+/// Returns the longest of the [`TIMEOUTS`]. A time of 0 or less turns a timeout of go-redis off, and does not count:
+/// a lock needs one.
+pub(super) fn longest_timeout<'a>(
+    value_of: impl Fn(&str) -> Option<&'a str>,
+) -> Result<Option<Duration>> {
+    let mut longest = None;
+    for name in TIMEOUTS {
+        let Some(value) = value_of(name) else { continue };
+        let wrong = || invalid(format!("{name} in the URL is not a duration such as 3s or 500ms"));
+        let span = duration(value.strip_prefix(['-', '+']).unwrap_or(value)).ok_or_else(wrong)?;
+        if !value.starts_with('-') && !span.is_zero() {
+            longest = longest.max(Some(span));
+        }
+    }
+    Ok(longest)
+}
+
+/// Reads whole seconds, or numbers with units, such as `1m30.5s`.
+fn duration(text: &str) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
+    let (mut rest, mut seconds) = (text, 0.0);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c| !is_of_number(c))?);
+        let (unit, after) = after.split_at(after.find(is_of_number).unwrap_or(after.len()));
+        let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
+        seconds += number.parse::<f64>().ok()? * factor;
+        if after.is_empty() {
+            return Duration::try_from_secs_f64(seconds).ok();
+        }
+        rest = after;
+    }
+}
 
 /// The parameters of the URL.
 #[derive(Default)]
@@ -147,6 +237,30 @@ mod tests {
             ),
         ] {
             reads((url, shown), (user, password, db));
+        }
+    }
+
+    #[test]
+    fn the_longest_timeout_of_go_redis_replaces_the_connect_timeout() {
+        let default = ClientOptions::new().connect_timeout.as_millis();
+        for (query, ms) in [
+            ("dial_timeout=3s&read_timeout=6s&max_retries=2&pool_size=10", 6000),
+            ("dial_timeout=3&read_timeout=-1&write_timeout=", 3000),
+            ("write_timeout=1m0.5s&socket_timeout=2", 60_500),
+            ("read_timeout=250ms&socket_timeout=2", 2000),
+            ("read_timeout=+2500%C2%B5s", 2),
+            ("read_timeout=0s&dial_timeout=-2s&route_randomly=true", default),
+        ] {
+            for place in
+                ["redis://a?", "unix:///s?", "redis://a?addr=b:1&", "redis://a?master_name=m&"]
+            {
+                let url = format!("{place}{query}");
+                let (_, options) = Target::parse_with_options(&url, ClientOptions::new()).unwrap();
+                assert_eq!(options.connect_timeout.as_millis(), ms, "{url}");
+            }
+        }
+        for value in ["hunter2", "1.5", "s", "3x", "1m30", "-", "1..s", "9999999999999999999h"] {
+            refuses(&format!("redis://a?dial_timeout={value}"), Status::Invalid, "dial_timeout");
         }
     }
 

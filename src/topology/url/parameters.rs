@@ -1,4 +1,4 @@
-//! The parameters that every kind of URL can have: client options, and those of redis-py.
+//! The parameters that every kind of URL can have: client options, and those of redis-py and go-redis.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 
 use super::error::{invalid, twice, unknown};
-use super::tls;
+use super::{go_redis, tls};
 use crate::base::error::Result;
 use crate::base::options::ClientOptions;
 use crate::resp::Login;
@@ -63,11 +63,14 @@ impl Parameters {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name =
                 &*percent_decode_str(name).decode_utf8_lossy().replace(['\t', '\r', '\n'], "");
-            if OPTIONS.contains(&name) || login.contains(&name) {
+            if OPTIONS.contains(&name)
+                || go_redis::TIMEOUTS.contains(&name)
+                || login.contains(&name)
+            {
                 taken.add(name, value)?;
             } else if OF_ONE_KIND.contains(&name) || LOGIN.contains(&name) || tls::knows(name) {
                 kept.push(pair);
-            } else if !IGNORED.contains(&name) {
+            } else if !IGNORED.contains(&name) && !go_redis::IGNORED.contains(&name) {
                 return Err(unknown(if may_be_password { "" } else { pair }));
             }
             may_be_password = query.contains('@') || name == "pass" || name.ends_with("password");
@@ -114,9 +117,9 @@ impl Parameters {
         self.fill("prefix", &mut prefix)?;
         options.prefix(&prefix.unwrap_or_default())?;
         self.fill("password_file", &mut options.password_file)?;
-        if let Some(span) =
-            self.seconds("socket_timeout")?.max(self.seconds("socket_connect_timeout")?)
-        {
+        let of_redis_py =
+            self.seconds("socket_timeout")?.max(self.seconds("socket_connect_timeout")?);
+        if let Some(span) = of_redis_py.max(go_redis::longest_timeout(|name| self.get(name))?) {
             let wrong = |_| invalid("a socket timeout in the URL must be 0.001 seconds to a year");
             options.connect_timeout(span).map_err(wrong)?;
         }
