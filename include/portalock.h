@@ -92,7 +92,7 @@ typedef struct pl_election pl_election;
 typedef struct pl_error pl_error;
 
 /**
- * An event of a client's event queue.
+ * An event of a client's event queue, or of the queue for the log.
  *
  * The caller that receives an event owns it, and frees it with `pl_event_free`. Events do not change, so
  * several threads may read one at the same time.
@@ -382,6 +382,24 @@ typedef struct pl_log_handler {
 } pl_log_handler;
 
 /**
+ * A field of a log line. Its strings live until the event is freed.
+ */
+typedef struct pl_log_field {
+  /**
+   * The name, such as `channel`.
+   */
+  const char *name;
+  /**
+   * The value as UTF-8, without quotes or escapes.
+   */
+  const char *value;
+  /**
+   * Whether the value is a number that fits an `int64_t`, in decimal digits.
+   */
+  bool is_integer;
+} pl_log_field;
+
+/**
  * A lock that has a holder or a waiter. The library makes these records. Do not make or copy one: later versions may
  * add fields at the end. All pointers live until the list is freed.
  */
@@ -463,6 +481,12 @@ typedef int32_t pl_stat;
 #define PL_EVENT_OVERFLOW 5
 
 /**
+ * A line of the log, from `pl_log_next_event`. It has no lock. `pl_event_message` has its text, and the functions
+ * `pl_event_log_…` have the rest.
+ */
+#define PL_EVENT_LOG 6
+
+/**
  * No lines.
  */
 #define PL_LOG_OFF 0
@@ -473,13 +497,13 @@ typedef int32_t pl_stat;
 #define PL_LOG_ERROR 1
 
 /**
- * A problem that a person should know of: a silent member was reaped, or could not be reaped. As long as
+ * A problem that a person should know of: a waiter cannot use the server, or a silent member was reaped. As long as
  * nothing goes wrong, there are no lines of this level or above.
  */
 #define PL_LOG_WARN 2
 
 /**
- * Large steps: a lock is acquired or released, or an acquire fails or has trouble.
+ * Large steps: a lock is acquired or released, or an acquire fails.
  */
 #define PL_LOG_INFO 3
 
@@ -1513,8 +1537,8 @@ pl_status pl_lock_on_lost(struct pl_lock *lock,
 void pl_lock_free(struct pl_lock *lock);
 
 /**
- * Sets the log handler of this process, and replaces the one before. Without a call of this function the
- * library logs nothing. A forked child has to call it again. Thread-safe.
+ * Sets the log handler of this process, and replaces the one before. Without a call of this function or
+ * of `pl_log_event_fd` the library logs nothing. A forked child has to call it again. Thread-safe.
  *
  * @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
  * @param handler  the handler; its `drop` is called also if this function fails
@@ -1526,6 +1550,70 @@ void pl_lock_free(struct pl_lock *lock);
 pl_status pl_set_log_handler(pl_log_level level,
                              struct pl_log_handler handler,
                              struct pl_error **error);
+
+/**
+ * Starts the event queue for the log of this process, and returns its file descriptor. This suits programs that
+ * cannot run a handler on a thread of the library. A handler continues to work. Further calls change the level, and
+ * return the same descriptor. A forked child has to call it again, and gets a queue of its own. Thread-safe.
+ *
+ * The descriptor is readable as long as `pl_log_next_event` has an event to return. Do not read from it, and do not
+ * close it. It is close-on-exec.
+ *
+ * The queue is full at 4096 lines. Then it drops lines, and counts them in a `PL_EVENT_OVERFLOW`. The queues of
+ * clients are not affected.
+ *
+ * @param level  the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
+ * @param fd     receives the descriptor
+ * @param error  receives the error; may be `NULL`
+ * @retval PL_OK              the queue keeps the lines of this level and above
+ * @retval PL_INVALID         an argument is not valid
+ * @retval PL_TOO_MANY_FILES  this process, or the system, can open no more files
+ * @retval PL_UNSUPPORTED     the program already has a logger for Rust's `log` crate
+ */
+pl_status pl_log_event_fd(pl_log_level level,
+                          int *fd,
+                          struct pl_error **error);
+
+/**
+ * Fetches the oldest event of the queue for the log: a `PL_EVENT_LOG` or a `PL_EVENT_OVERFLOW`. Several threads may
+ * call this at the same time: each event goes to one of them.
+ *
+ * @param timeout_ms  as in `pl_client_next_event`
+ * @param event       receives the event, or `NULL` if there was none in time; free it with `pl_event_free`
+ * @param error       receives the error; may be `NULL`
+ * @retval PL_OK       also if there was no event
+ * @retval PL_INVALID  an argument is not valid, or this process has not called `pl_log_event_fd`
+ */
+pl_status pl_log_next_event(int64_t timeout_ms,
+                            struct pl_event **event,
+                            struct pl_error **error);
+
+/**
+ * Returns the level of a `PL_EVENT_LOG`; `PL_LOG_OFF` for all other events.
+ */
+pl_log_level pl_event_log_level(const struct pl_event *event);
+
+/**
+ * Returns the kind of a `PL_EVENT_LOG`; 0 for all other events. Lines that report the same thing have the same
+ * kind, whatever their lock. Use it to show a warning only once. The numbers differ between versions.
+ */
+uint64_t pl_event_log_kind(const struct pl_event *event);
+
+/**
+ * Returns a `PL_EVENT_LOG` as `pl_log_handler` gets it: the text of `pl_event_message`, followed by the fields. It is
+ * empty for all other events. The string lives until the event is freed.
+ */
+const char *pl_event_log_line(const struct pl_event *event);
+
+/**
+ * Reads a field of a `PL_EVENT_LOG`.
+ *
+ * @param event  the event
+ * @param index  the position of the field, from 0
+ * @param field  receives the field; may be `NULL`
+ * @return whether the event has a field at this position
+ */
+bool pl_event_log_field(const struct pl_event *event, size_t index, struct pl_log_field *field);
 
 /**
  * Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's

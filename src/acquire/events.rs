@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
+use crate::base::log_entry::LogEntry;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::transport::await_descriptor;
@@ -46,6 +47,9 @@ pub enum EventKind {
     /// This number of events was dropped, because the queue was full. They are `Reaped` and `Trouble`. A result or a
     /// loss gives way only to a later one of the same lock, if the program acquires again without fetching it.
     Overflow(u64),
+    /// A line of the log. Only the queue that the C interface has for the log gets these.
+    #[doc(hidden)]
+    Log(Box<LogEntry>),
 }
 
 /// The events of a client and its locks. The queue exists only after the application has asked for it.
@@ -129,7 +133,7 @@ impl Topic {
         match event.kind {
             EventKind::Acquired(_) => Self::Result(lock),
             EventKind::Lost(_) => Self::Loss(lock),
-            EventKind::Reaped(_) | EventKind::Trouble(_) => Self::Notice(lock),
+            EventKind::Reaped(_) | EventKind::Trouble(_) | EventKind::Log(_) => Self::Notice(lock),
             EventKind::Overflow(_) => Self::Overflow,
         }
     }

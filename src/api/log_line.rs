@@ -1,9 +1,12 @@
-//! The text of a log line.
+//! The text of a log line, and its copy for an event.
 
 use std::fmt::Write;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use log::Record;
 use log::kv::{Key, Value, VisitSource};
+
+use crate::base::log_entry::{LogEntry, LogField};
 
 /// Formats a log record as one line: its text, and then its fields as ` key=value`. A value with spaces,
 /// quotes, `=` or non-ASCII characters is in double quotes, and escaped as in Rust.
@@ -28,6 +31,35 @@ impl<'kvs> VisitSource<'kvs> for Line {
             true => write!(self.0, " {key}={text}"),
             false => write!(self.0, " {key}={text:?}"),
         };
+        Ok(())
+    }
+}
+
+/// Copies a record. Its kind is the place in the sources that has logged it, and the status that it reports.
+pub(crate) fn log_entry(record: &Record) -> LogEntry {
+    let mut fields = Fields(Vec::new());
+    let _ = record.key_values().visit(&mut fields);
+    let status = fields.0.iter().find(|field| field.name == "status").map(|field| &field.value);
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    LogEntry {
+        level: record.level(),
+        kind: hasher.hash_one((record.file(), record.line(), status)),
+        text: record.args().to_string(),
+        line: log_line(record),
+        fields: fields.0,
+    }
+}
+
+struct Fields(Vec<LogField>);
+
+impl<'kvs> VisitSource<'kvs> for Fields {
+    fn visit_pair(
+        &mut self,
+        key: Key<'kvs>,
+        value: Value<'kvs>,
+    ) -> std::result::Result<(), log::kv::Error> {
+        let is_integer = value.to_i64().is_some();
+        self.0.push(LogField { name: key.to_string(), value: value.to_string(), is_integer });
         Ok(())
     }
 }

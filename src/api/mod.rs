@@ -8,7 +8,7 @@ pub(crate) mod client;
 mod hold;
 pub(crate) mod holders;
 pub(crate) mod lock;
-mod log_line;
+pub(crate) mod log_line;
 
 pub use client::Client;
 pub use hold::Hold;

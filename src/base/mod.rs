@@ -7,6 +7,7 @@ pub(crate) mod descriptors;
 pub(crate) mod error;
 pub(crate) mod fork;
 pub(crate) mod glob;
+pub(crate) mod log_entry;
 pub(crate) mod loss;
 pub(crate) mod mutex;
 pub(crate) mod options;

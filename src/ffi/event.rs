@@ -2,6 +2,7 @@
 
 use std::ffi::{CString, c_char, c_int, c_void};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::boundary::{Context, check_place, guard, put, span, wait};
 use super::client::pl_client;
@@ -15,6 +16,7 @@ use super::status::{
 };
 use crate::api::{AcquiredCallback, Event, EventKind};
 use crate::base::error::Result;
+use crate::base::log_entry::LogEntry;
 use crate::protocol::Mode;
 
 /// The type of an event: one of the `PL_EVENT_…` numbers. Later versions may add some.
@@ -33,8 +35,11 @@ pub const PL_EVENT_REAPED: pl_event_type = 3;
 pub const PL_EVENT_TROUBLE: pl_event_type = 4;
 /// The event queue was full, and `pl_event_count` events were dropped. `pl_client_event_fd` says which.
 pub const PL_EVENT_OVERFLOW: pl_event_type = 5;
+/// A line of the log, from `pl_log_next_event`. It has no lock. `pl_event_message` has its text, and the functions
+/// `pl_event_log_…` have the rest.
+pub const PL_EVENT_LOG: pl_event_type = 6;
 
-/// An event of a client's event queue.
+/// An event of a client's event queue, or of the queue for the log.
 ///
 /// The caller that receives an event owns it, and frees it with `pl_event_free`. Events do not change, so
 /// several threads may read one at the same time.
@@ -51,6 +56,33 @@ pub struct EventHandle {
     reason: pl_loss_reason,
     message: CString,
     count: u64,
+    pub(super) log: Option<LogTexts>,
+}
+
+/// What a `PL_EVENT_LOG` has beside its message.
+pub(super) struct LogTexts {
+    pub(super) level: log::Level,
+    pub(super) kind: u64,
+    pub(super) line: CString,
+    pub(super) fields: Vec<FieldTexts>,
+}
+
+pub(super) struct FieldTexts {
+    pub(super) name: CString,
+    pub(super) value: CString,
+    pub(super) is_integer: bool,
+}
+
+impl LogTexts {
+    fn new(entry: &LogEntry) -> Self {
+        let fields = entry.fields.iter().map(|field| FieldTexts {
+            name: c_string(&field.name),
+            value: c_string(&field.value),
+            is_integer: field.is_integer,
+        });
+        let line = c_string(&entry.line);
+        Self { level: entry.level, kind: entry.kind, line, fields: fields.collect() }
+    }
 }
 
 opaque!(pl_event, EventHandle, 7);
@@ -65,6 +97,7 @@ impl EventHandle {
             reason: 0,
             message: CString::default(),
             count: 1,
+            log: None,
         };
         match event.kind {
             EventKind::Acquired(outcome) => {
@@ -92,6 +125,11 @@ impl EventHandle {
             EventKind::Overflow(missed) => {
                 handle.kind = PL_EVENT_OVERFLOW;
                 handle.count = missed;
+            }
+            EventKind::Log(entry) => {
+                handle.kind = PL_EVENT_LOG;
+                handle.message = c_string(&entry.text);
+                handle.log = Some(LogTexts::new(&entry));
             }
         }
         handle
@@ -148,19 +186,29 @@ pub extern "C" fn pl_client_next_event(
     event: *mut *mut pl_event,
     error: *mut *mut pl_error,
 ) -> pl_status {
-    guard(error, || {
-        check_place("event", event)?;
-        let timeout = match timeout_ms {
-            PL_WAIT_FOREVER => None,
-            _ => Some(span("the timeout", timeout_ms)?),
-        };
-        let next = get(client)?.next_event(timeout)?;
-        let handle = next.map(|next| make::<pl_event>(EventHandle::new(next)));
-        put("event", event, handle.unwrap_or(std::ptr::null_mut()))
-    })
+    guard(error, || fetch(timeout_ms, event, |timeout| get(client)?.next_event(timeout)))
 }
 
-fn look<T>(event: *const pl_event, otherwise: T, what: impl FnOnce(&EventHandle) -> T) -> T {
+/// Takes an event from a queue with `next`, and writes its handle.
+pub(super) fn fetch(
+    timeout_ms: i64,
+    event: *mut *mut pl_event,
+    next: impl FnOnce(Option<Duration>) -> Result<Option<Event>>,
+) -> Result<()> {
+    check_place("event", event)?;
+    let timeout = match timeout_ms {
+        PL_WAIT_FOREVER => None,
+        _ => Some(span("the timeout", timeout_ms)?),
+    };
+    let handle = next(timeout)?.map(|next| make::<pl_event>(EventHandle::new(next)));
+    put("event", event, handle.unwrap_or(std::ptr::null_mut()))
+}
+
+pub(super) fn look<T>(
+    event: *const pl_event,
+    otherwise: T,
+    what: impl FnOnce(&EventHandle) -> T,
+) -> T {
     shield(None, || with(event, |handle| what(handle)).ok()).unwrap_or(otherwise)
 }
 

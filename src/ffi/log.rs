@@ -1,15 +1,20 @@
 //! The log of the library, for programs that are not written in Rust.
 
-use std::ffi::{c_char, c_void};
+use std::ffi::{c_char, c_int, c_void};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
 use log::{LevelFilter, Log, Metadata, Record};
 
-use super::boundary::{Context, guard};
+use super::boundary::{Context, check_place, guard, put};
 use super::error::{c_string, pl_error};
+use super::event::{fetch, pl_event};
 use super::shield::invalid;
 use super::status::pl_status;
-use crate::api::log_line;
+use crate::acquire::Events;
+use crate::api::log_line::{log_entry, log_line};
+use crate::api::{Event, EventKind};
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
@@ -22,10 +27,10 @@ pub type pl_log_level = i32;
 pub const PL_LOG_OFF: pl_log_level = 0;
 /// A held lock is lost, or the keep-alive thread has a problem.
 pub const PL_LOG_ERROR: pl_log_level = 1;
-/// A problem that a person should know of: a silent member was reaped, or could not be reaped. As long as
+/// A problem that a person should know of: a waiter cannot use the server, or a silent member was reaped. As long as
 /// nothing goes wrong, there are no lines of this level or above.
 pub const PL_LOG_WARN: pl_log_level = 2;
-/// Large steps: a lock is acquired or released, or an acquire fails or has trouble.
+/// Large steps: a lock is acquired or released, or an acquire fails.
 pub const PL_LOG_INFO: pl_log_level = 3;
 /// Small steps: a wait begins or moves on, a health check comes back, a connection is made.
 pub const PL_LOG_DEBUG: pl_log_level = 4;
@@ -59,18 +64,60 @@ struct Handler {
     call: Call,
 }
 
-/// Connects the `log` crate with the handler. A forked child starts without a handler, because another thread
-/// of the parent may have held the mutex during the fork.
-struct Bridge {
-    handler: PerProcess<Mutex<Option<Arc<Handler>>>>,
+impl Handler {
+    fn handle(self: Arc<Self>, record: &Record) {
+        let message = c_string(&log_line(record));
+        (self.call)(self.context.pointer(), record.level() as i32, message.as_ptr());
+        // The `drop` of a handler that was replaced meanwhile must not delay this thread: it may serve held locks.
+        if let Some(replaced) = Arc::into_inner(self) {
+            dispatch(Box::new(move || drop(replaced)));
+        }
+    }
 }
 
-static BRIDGE: Bridge = Bridge { handler: PerProcess::new() };
+/// Something that takes the lines up to a level.
+struct Sink<T> {
+    level: LevelFilter,
+    taker: Arc<T>,
+}
+
+impl<T> Sink<T> {
+    fn taker_of(&self, record: &Record) -> Option<Arc<T>> {
+        (record.level() <= self.level).then(|| self.taker.clone())
+    }
+}
+
+/// Where the lines go. A binding can use the queue in a program that has a handler of its own.
+#[derive(Default)]
+struct Sinks {
+    handler: Option<Sink<Handler>>,
+    queue: Option<Sink<Events>>,
+}
+
+impl Sinks {
+    /// Lets the `log` crate skip the lines that nobody takes.
+    fn announce_level(&self) {
+        let handler = self.handler.as_ref().map(|sink| sink.level);
+        let queue = self.queue.as_ref().map(|sink| sink.level);
+        log::set_max_level(handler.max(queue).unwrap_or(LevelFilter::Off));
+    }
+}
+
+/// Connects the `log` crate with the sinks. A forked child starts without any, because another thread
+/// of the parent may have held the mutex during the fork.
+struct Bridge {
+    sinks: PerProcess<Mutex<Sinks>>,
+}
+
+static BRIDGE: Bridge = Bridge { sinks: PerProcess::new() };
+
+/// The lines belong to no lock object, so nothing closes their source.
+static NEVER_CLOSED: AtomicBool = AtomicBool::new(false);
 
 impl Bridge {
-    fn handler(&self) -> Result<MutexGuard<'static, Option<Arc<Handler>>>> {
-        let (handler, _) = self.handler.get_or_make(|_| true, || Ok(Mutex::default()))?;
-        Ok(lock(handler))
+    fn sinks(&self) -> Result<MutexGuard<'static, Sinks>> {
+        let (sinks, _) = self.sinks.get_or_make(|_| true, || Ok(Mutex::default()))?;
+        Ok(lock(sinks))
     }
 }
 
@@ -80,23 +127,24 @@ impl Log for Bridge {
     }
 
     fn log(&self, record: &Record) {
-        if !self.enabled(record.metadata()) {
-            return;
+        let Ok(sinks) = self.sinks() else { return };
+        let handler = sinks.handler.as_ref().and_then(|sink| sink.taker_of(record));
+        let queue = sinks.queue.as_ref().and_then(|sink| sink.taker_of(record));
+        drop(sinks);
+        if let Some(queue) = queue {
+            let kind = EventKind::Log(Box::new(log_entry(record)));
+            queue.push(Event { kind, name: String::new(), tag: 0 }, &NEVER_CLOSED);
         }
-        let Some(handler) = self.handler().ok().and_then(|handler| handler.clone()) else { return };
-        let message = c_string(&log_line(record));
-        (handler.call)(handler.context.pointer(), record.level() as i32, message.as_ptr());
-        // The `drop` of a handler that was replaced meanwhile must not delay this thread: it may serve held locks.
-        if let Some(replaced) = Arc::into_inner(handler) {
-            dispatch(Box::new(move || drop(replaced)));
+        if let Some(handler) = handler {
+            handler.handle(record);
         }
     }
 
     fn flush(&self) {}
 }
 
-/// Sets the log handler of this process, and replaces the one before. Without a call of this function the
-/// library logs nothing. A forked child has to call it again. Thread-safe.
+/// Sets the log handler of this process, and replaces the one before. Without a call of this function or
+/// of `pl_log_event_fd` the library logs nothing. A forked child has to call it again. Thread-safe.
 ///
 /// @param level    the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
 /// @param handler  the handler; its `drop` is called also if this function fails
@@ -114,11 +162,76 @@ pub extern "C" fn pl_set_log_handler(
         let context = Context::new(handler.context, handler.drop);
         let level = level_of(level)?;
         install()?;
-        let new = handler.call.map(|call| Arc::new(Handler { context, call }));
-        let old = std::mem::replace(&mut *BRIDGE.handler()?, new);
+        let taker = handler.call.map(|call| Arc::new(Handler { context, call }));
+        let mut sinks = BRIDGE.sinks()?;
+        let old = std::mem::replace(&mut sinks.handler, taker.map(|taker| Sink { level, taker }));
+        sinks.announce_level();
+        drop(sinks);
         drop(old);
-        log::set_max_level(level);
         Ok(())
+    })
+}
+
+/// Starts the event queue for the log of this process, and returns its file descriptor. This suits programs that
+/// cannot run a handler on a thread of the library. A handler continues to work. Further calls change the level, and
+/// return the same descriptor. A forked child has to call it again, and gets a queue of its own. Thread-safe.
+///
+/// The descriptor is readable as long as `pl_log_next_event` has an event to return. Do not read from it, and do not
+/// close it. It is close-on-exec.
+///
+/// The queue is full at 4096 lines. Then it drops lines, and counts them in a `PL_EVENT_OVERFLOW`. The queues of
+/// clients are not affected.
+///
+/// @param level  the least urgent level to log: `PL_LOG_OFF` to `PL_LOG_DEBUG`
+/// @param fd     receives the descriptor
+/// @param error  receives the error; may be `NULL`
+/// @retval PL_OK              the queue keeps the lines of this level and above
+/// @retval PL_INVALID         an argument is not valid
+/// @retval PL_TOO_MANY_FILES  this process, or the system, can open no more files
+/// @retval PL_UNSUPPORTED     the program already has a logger for Rust's `log` crate
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_log_event_fd(
+    level: pl_log_level,
+    fd: *mut c_int,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("fd", fd)?;
+        let level = level_of(level)?;
+        install()?;
+        let mut sinks = BRIDGE.sinks()?;
+        let taker = match &sinks.queue {
+            Some(sink) => sink.taker.clone(),
+            None => Arc::new(Events::new()?),
+        };
+        let descriptor = taker.descriptor();
+        sinks.queue = Some(Sink { level, taker });
+        sinks.announce_level();
+        put("fd", fd, descriptor)
+    })
+}
+
+/// Fetches the oldest event of the queue for the log: a `PL_EVENT_LOG` or a `PL_EVENT_OVERFLOW`. Several threads may
+/// call this at the same time: each event goes to one of them.
+///
+/// @param timeout_ms  as in `pl_client_next_event`
+/// @param event       receives the event, or `NULL` if there was none in time; free it with `pl_event_free`
+/// @param error       receives the error; may be `NULL`
+/// @retval PL_OK       also if there was no event
+/// @retval PL_INVALID  an argument is not valid, or this process has not called `pl_log_event_fd`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_log_next_event(
+    timeout_ms: i64,
+    event: *mut *mut pl_event,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        fetch(timeout_ms, event, |timeout| {
+            let queue = BRIDGE.sinks()?.queue.as_ref().map(|sink| sink.taker.clone());
+            let queue =
+                queue.ok_or_else(|| invalid("the log has no queue: call pl_log_event_fd"))?;
+            queue.next(timeout.map(|timeout| Instant::now() + timeout))
+        })
     })
 }
 

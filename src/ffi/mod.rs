@@ -16,6 +16,7 @@ mod hold;
 mod holders;
 mod lock;
 mod log;
+mod log_event;
 mod operator;
 mod options;
 mod recipes;

@@ -212,6 +212,19 @@ static void fetch(uint64_t *dice)
     pl_event_free(event);
 }
 
+static void fetch_log(uint64_t *dice)
+{
+    int fd = -1;
+    pl_event *event = NULL;
+    pl_log_field field;
+    ANSWERS(PL_OK, pl_log_event_fd((pl_log_level)below(dice, PL_LOG_DEBUG + 1), &fd, &error));
+    ANSWERS(PL_OK, pl_log_next_event(0, &event, &error));
+    bool is_line = pl_event_type_of(event) == PL_EVENT_LOG;
+    CHECK(is_line == (pl_event_log_level(event) != PL_LOG_OFF) && is_line == (*pl_event_log_line(event) != '\0'));
+    CHECK(is_line || (pl_event_log_kind(event) == 0 && !pl_event_log_field(event, 0, &field)));
+    pl_event_free(event);
+}
+
 static void check(uint64_t *dice)
 {
     ONE_OF(RELEASE | MAY(PL_TIMEOUT), pl_lock_check(any_lock(dice), &error));
@@ -457,6 +470,7 @@ static const struct action {
     {4, "begin one", begin_here},
     {1, "open an event queue", open_queue},
     {6, "fetch an event", fetch},
+    {2, "fetch a line of the log", fetch_log},
     {5, "verify", verify},
     {5, "check", check},
     {5, "use a hold", use_hold},

@@ -305,3 +305,8 @@ fn static_cpp_objects_can_outlive_main() {
     assert!(process.wait().unwrap().success());
     assert!(wait_until(AT_ONCE, || server.members("leaving") == 0));
 }
+
+#[test]
+fn the_log_of_the_process_has_an_event_queue() {
+    Program::compile("tests/c/log_events.c", &["-lportalock"]).run(&Server::start(), &[]);
+}
