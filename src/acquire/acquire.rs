@@ -281,7 +281,7 @@ impl Acquire {
             self.trouble = status;
             let channel = self.core.names.channel();
             let holder = Or(self.core.id());
-            log::info!(channel, holder:%, state = "waiting", status:? = error.status(); "going on after: {error}");
+            log::warn!(channel, holder:%, state = "waiting", status:? = error.status(); "the server cannot be used, and the acquire keeps trying: {error}");
             self.core.report(EventKind::Trouble(error.clone()));
         }
     }
