@@ -2,8 +2,8 @@
 # `./dev sanitize`: runs tests with sanitizers, valgrind and miri.
 
 # Sanitizers and valgrind make everything slower. So the schedules run longer, and have more time before they count as
-# stuck.
-WATCHED=(env "PORTALOCK_SCHEDULES_SECONDS=${PORTALOCK_SCHEDULES_SECONDS:-20}"
+# stuck. Crowds get longer timeouts.
+WATCHED=(env PORTALOCK_SLOWDOWN=10 "PORTALOCK_SCHEDULES_SECONDS=${PORTALOCK_SCHEDULES_SECONDS:-20}"
     "PORTALOCK_SCHEDULES_STUCK=${PORTALOCK_SCHEDULES_STUCK:-120}")
 
 # An instrumented program is too slow for the times that these tests measure.

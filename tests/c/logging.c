@@ -71,6 +71,8 @@ static void work(pl_client *client, pl_lock **held)
 
     ANSWERS(PL_OK, pl_lock_options_new(&options, &error));
     ANSWERS(PL_OK, pl_lock_options_set_health_check_interval(options, 100, &error));
+    /* Otherwise each check has to be back within its interval. Valgrind needs longer for code that runs for the first time. */
+    ANSWERS(PL_OK, pl_lock_options_set_session_timeout(options, 30000, &error));
     ANSWERS(PL_OK, pl_lock_new(client, "all is well", options, &first, &error));
     ANSWERS(PL_OK, pl_lock_acquire(first, 5000, &error));
     ANSWERS(PL_OK, pl_lock_release(first, &error));
@@ -94,8 +96,9 @@ static void lose(pl_lock *lock)
     snprintf(order, sizeof order, "kill %s", name);
     snprintf(holder, sizeof holder, " holder=%s ", id);
     check_ask(order);
-    for (int i = 0; i < 2000 && pl_lock_is_held(lock); i++)
+    for (int i = 0; i < 10000 && logged_up_to(PL_LOG_ERROR) == 0; i++)
         check_sleep(1);
+    CHECK(!pl_lock_is_held(lock));
     check_sleep(50);
     CHECK(logged_up_to(PL_LOG_ERROR) == 1 && logged_up_to(PL_LOG_WARN) == 1);
     CHECK(logged("the lock is lost: ") && logged(" state=lost reason=Disconnected"));

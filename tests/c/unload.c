@@ -25,7 +25,7 @@ int main(int argc, char **argv)
         pl_lock *lock = NULL;
         CHECK(new_client(argv[1], NULL, &client, NULL) == PL_OK);
         CHECK(new_lock(client, "unloaded", NULL, &lock, NULL) == PL_OK);
-        CHECK(acquire(lock, 1000, NULL) == PL_OK);
+        CHECK(acquire(lock, 10000, NULL) == PL_OK);
         free_lock(lock);
         free_client(client);
         CHECK(dlclose(library) == 0);

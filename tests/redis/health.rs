@@ -43,13 +43,14 @@ fn checks_every_1500_ms_report_a_partition() {
 #[test]
 fn health_checks_keep_their_interval() {
     let server = Server::start();
-    let lock = checked_lock(&server.url(), "health", 100);
+    // Each check also has to be back within this time.
+    let lock = checked_lock(&server.url(), "health", 400);
     lock.acquire(Wait::Default).unwrap();
     let published = |server: &Server| *server.command_counts().get("publish").unwrap_or(&0);
     let before = published(&server);
-    std::thread::sleep(ms(2_000));
+    std::thread::sleep(ms(4_000));
     let checks = published(&server) - before;
-    assert!((10..=21).contains(&checks), "{checks} checks in 2 s");
+    assert!((5..=11).contains(&checks), "{checks} checks in 4 s");
     assert!(lock.is_held());
     let never = checked_lock(&server.url(), "health", 0);
     lock.release().unwrap();

@@ -242,12 +242,12 @@ fn pings_and_observers_count_their_connections() {
 fn each_message_of_a_health_check_is_counted() {
     with_each_kind_of_client(|server, client| {
         let mut options = LockOptions::new();
-        options.health_check_interval(ms(100)).unwrap();
+        options.health_check_interval(ms(100)).unwrap().session_timeout(LONG).unwrap();
         let lock = client.lock("checked", options).unwrap();
         let published = || server.command_counts().get("publish").copied().unwrap_or(0) as i64;
         let (begun, before) = (published(), numbers(&client));
         lock.acquire(Wait::Default).unwrap();
-        std::thread::sleep(ms(450));
+        assert!(wait_until(LONG, || published() - begun >= 3));
         lock.verify(SOON).unwrap();
         lock.release_wait(LONG).unwrap();
         // One of the messages is the `left` event.

@@ -31,7 +31,7 @@ fn a_verification_resets_the_age() {
 #[test]
 fn health_checks_keep_the_age_low() {
     let server = Server::start();
-    let lock = checked_lock(&server.url(), "jobs", 100);
+    let lock = checked_lock(&server.url(), "jobs", 400);
     lock.acquire(Wait::Default).unwrap();
     std::thread::sleep(ms(1500));
     assert!(lock.verified_age().unwrap() < ms(1000), "{:?}", lock.verified_age());

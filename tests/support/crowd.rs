@@ -8,6 +8,22 @@ use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Resul
 /// A time limit that is longer than any acquire waits.
 const STUCK: Duration = Duration::from_secs(120);
 
+/// Returns by which factor a sanitizer slows this process down, as `./dev sanitize` says. Otherwise that is 1.
+pub fn slowdown() -> u32 {
+    std::env::var("PORTALOCK_SLOWDOWN").map_or(1, |factor| factor.parse().unwrap())
+}
+
+/// Returns the default options, with times that are longer by the [`slowdown`]. One thread checks all connections of a process.
+/// Under a sanitizer it cannot serve a thousand of them in the default session timeout.
+pub fn options() -> LockOptions {
+    let mut options = LockOptions::new();
+    if slowdown() > 1 {
+        options.session_timeout(Duration::from_secs(4) * slowdown()).unwrap();
+        options.unavailable_timeout(Duration::from_secs(1) * slowdown()).unwrap();
+    }
+    options
+}
+
 /// Several acquires of one client.
 pub struct Crowd {
     pub client: Client,
@@ -28,7 +44,7 @@ impl Crowd {
     pub fn of(client: Client, name: &str, count: usize) -> Self {
         client.event_descriptor().unwrap();
         let lock = |number| {
-            let lock = client.lock(name, LockOptions::new()).unwrap();
+            let lock = client.lock(name, options()).unwrap();
             lock.set_tag(number);
             lock
         };

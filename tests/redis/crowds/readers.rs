@@ -3,7 +3,7 @@
 use portalock::{Mode, Wait};
 
 use super::{NAME, meter, start};
-use crate::support::crowd::Crowd;
+use crate::support::crowd::{Crowd, slowdown};
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
@@ -25,7 +25,7 @@ fn a_thousand_readers_hold_together_and_a_writer_follows() {
     println!("all hold after {took:?}, with {:.1} commands each", each.commands);
     // Where a count is wrong, a reader has to ask all others.
     if !server.run::<String>(&["INFO", "server"]).contains("valkey_version:9.") {
-        assert!(took < ms(15_000), "{took:?}");
+        assert!(took < ms(15_000) * slowdown(), "{took:?}");
         assert!(each.commands <= 60.0, "{each:?}");
     }
 
@@ -34,11 +34,13 @@ fn a_thousand_readers_hold_together_and_a_writer_follows() {
     std::thread::sleep(ms(200));
     let later = start_readers(&server, 100);
     assert!(wait_until(LONG, || server.members(NAME) == 1101));
-    assert!(later.client.next_event(Some(ms(200))).unwrap().is_none(), "a reader overtakes");
+    let event = later.client.next_event(Some(ms(200))).unwrap();
+    assert!(event.is_none(), "a reader overtakes: {event:?}");
     readers.locks.iter().for_each(|lock| assert!(lock.is_held()));
     readers.locks.iter().for_each(|lock| lock.release().unwrap());
     assert_eq!(writer.granted(1), 1);
-    assert!(later.client.next_event(Some(ms(200))).unwrap().is_none(), "a reader beside a writer");
+    let event = later.client.next_event(Some(ms(200))).unwrap();
+    assert!(event.is_none(), "a reader beside a writer: {event:?}");
     writer.locks[0].release().unwrap();
     assert_eq!(later.granted(100), 100);
 }
