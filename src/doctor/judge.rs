@@ -55,7 +55,8 @@ fn no_writes(words: &str) -> Finding {
     Finding::warning(
         "writes",
         format!("refused: {words}"),
-        "there are no fencing tokens, and large crowds are slower; a full Redis 8.8 grants no locks at all",
+        "there are no fencing tokens, no locks with reconnect can be acquired, and large crowds are slower; a server that \
+         cannot save also ends the holds with reconnect, and a full Redis 8.8 grants no locks at all",
         "let the server save its data, or give it more memory",
     )
 }

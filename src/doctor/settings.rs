@@ -141,7 +141,8 @@ fn copies(config: &Map, info: Option<&Map>) -> Option<Finding> {
         Some(good) if good < least => Finding::warning(
             NAME,
             format!("{least}, but only {good} replicas follow the master"),
-            "until there are enough replicas, clients cannot draw fencing tokens, and crowds of writers are slower",
+            "until there are enough replicas, there are no fencing tokens, locks with reconnect are lost and cannot be \
+             acquired, and crowds of writers are slower",
             "start the replicas, or CONFIG SET min-replicas-to-write 0 if you need none",
         ),
         _ => Finding::fine(NAME, least.to_string()),
@@ -156,8 +157,11 @@ fn keys(config: &Map) -> Option<Finding> {
             NAME,
             policy,
             "the server may evict a fencing counter, which then starts again at 1",
-            "CONFIG SET maxmemory-policy noeviction, or volatile-lru",
+            "CONFIG SET maxmemory-policy noeviction",
         ),
+        false if policy != "noeviction" && limit > 0 => {
+            Finding::fine(NAME, format!("{policy}; locks with reconnect need noeviction"))
+        }
         false => Finding::fine(NAME, policy),
     })
 }
