@@ -90,7 +90,7 @@ cmd_soak() {
     case ${1:-all} in
     sim) "${CORE[@]}" --test sim soak -- --ignored --nocapture ;;
     chaos)
-        cargo test "${FEATURES[@]}" --test chaos -- --ignored --nocapture || return
+        cargo test "${FEATURES[@]}" --test chaos failovers:: -- --ignored --nocapture || return
         PORTALOCK_CHAOS_SECONDS=${PORTALOCK_CHAOS_SECONDS:-1800} \
             PORTALOCK_CHAOS_PROCESSES=${PORTALOCK_CHAOS_PROCESSES:-40} \
             cargo test "${FEATURES[@]}" --test chaos -- --nocapture

@@ -5,7 +5,7 @@ mod servers;
 use std::process::Child;
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
@@ -13,7 +13,7 @@ use crate::checker::Checker;
 use crate::support::cluster::Cluster;
 use crate::support::cut_off::SESSION_TIMEOUT;
 use crate::support::dice::Dice;
-use crate::support::sentinel::Estate;
+use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, wait_until};
 use crate::{number, worker};
 use servers::Servers;
@@ -21,8 +21,15 @@ use servers::Servers;
 const CONTENDERS: usize = 20;
 /// How many sections there are at least after a fault, and again before the next one.
 const SECTIONS: u64 = 20;
-/// Longer than a failover and the wait of the new master take on a busy machine.
-const LONG: Duration = Duration::from_secs(90);
+/// Longer than a failover and the wait of the new master take. Sentinels that split their vote try again after six minutes.
+const LONG: Duration = Duration::from_secs(600);
+/// The defaults of Redis for the settings that other tests shorten.
+const OF_REPLICAS: [(&str, &str); 2] =
+    [("repl-diskless-sync-delay", "5"), ("repl-ping-replica-period", "10")];
+const OF_NODES: [(&str, &str); 2] =
+    [("cluster-node-timeout", "15000"), ("cluster-replica-validity-factor", "10")];
+const OF_SENTINELS: [(&str, &str); 2] =
+    [("down-after-milliseconds", "30000"), ("failover-timeout", "180000")];
 
 #[test]
 #[ignore = "takes twelve minutes: ./dev soak chaos"]
@@ -30,17 +37,48 @@ fn holders_with_reconnect_never_overlap_in_restarts_and_failovers() {
     let each = number("PORTALOCK_CHAOS_FAILOVERS", 102).div_ceil(3);
     let mut dice = Dice::new();
     let [first, second, third] = [1, 2, 3].map(|number| dice.child(number));
+    // The session timeouts are those that the library chooses for these servers.
+    let [with_sentinels, in_cluster] = [6_667, 6_000].map(Duration::from_millis);
     thread::scope(|scope| {
-        scope.spawn(|| run("one server", Server::with(&[]), each, first));
-        scope.spawn(|| run("sentinels", Estate::start().with_one_candidate(), each, second));
-        scope.spawn(|| run("a cluster", Cluster::start(), each, third));
+        scope.spawn(|| run("one server", Server::with(&[]), SESSION_TIMEOUT, each, first));
+        scope.spawn(|| {
+            run("sentinels", Estate::start().with_one_candidate(), with_sentinels, each, second)
+        });
+        scope.spawn(|| run("a cluster", Cluster::start(), in_cluster, each, third));
     });
 }
 
-fn run(title: &str, mut servers: impl Servers, faults: u64, mut dice: Dice) {
+#[test]
+#[ignore = "takes twenty minutes: ./dev soak chaos"]
+fn holds_with_reconnect_outlive_failovers_with_default_settings() {
+    let each = number("PORTALOCK_CHAOS_SLOW_FAILOVERS", 12).div_ceil(2);
+    let mut dice = Dice::new();
+    let [first, second] = [1, 2].map(|number| dice.child(number));
+    let [with_sentinels, in_cluster] = [44, 34].map(Duration::from_secs);
+    let lines = OF_SENTINELS.map(|(name, value)| format!("sentinel {name} {MASTER} {value}\n"));
+    let needless_losses = thread::scope(|scope| {
+        let sentinels = scope.spawn(|| {
+            let estate = Estate::with(&OF_REPLICAS, &lines.concat());
+            run("sentinels with default settings", estate, with_sentinels, each, first)
+        });
+        let cluster = Cluster::with(&[OF_REPLICAS, OF_NODES].concat());
+        let of_cluster = run("a cluster with default settings", cluster, in_cluster, each, second);
+        [sentinels.join().unwrap(), of_cluster]
+    });
+    assert_eq!(needless_losses, [0, 0], "holds are lost in failovers within their session");
+}
+
+/// Returns how many holds were lost although there was a new master before their deadline.
+fn run(
+    title: &str,
+    mut servers: impl Servers,
+    session: Duration,
+    faults: u64,
+    mut dice: Dice,
+) -> u64 {
     let contenders = Contenders::start(&servers.url(), &mut dice);
     let checker = &contenders.checker;
-    let (mut kept, mut lost, mut released) = (0, 0, 0);
+    let (mut kept, mut lost, mut needless, mut released) = (0, 0, 0, 0);
     for _ in 0..faults {
         contenders.await_sections(title);
         let fault = servers.prepare(&mut dice);
@@ -50,7 +88,7 @@ fn run(title: &str, mut servers: impl Servers, faults: u64, mut dice: Dice) {
         contenders.expect(title, "no holder stays", || checker.staying_holder().is_some());
         let token = checker.staying_holder();
         // The fault meets any moment between two renewals.
-        thread::sleep(Duration::from_millis(dice.below(SESSION_TIMEOUT.as_millis() as u64 / 4)));
+        thread::sleep(Duration::from_millis(dice.below(session.as_millis() as u64 / 4)));
         checker.count(fault.words());
         if dice.one_in(4) {
             let after = Duration::from_millis(dice.below(300));
@@ -63,10 +101,15 @@ fn run(title: &str, mut servers: impl Servers, faults: u64, mut dice: Dice) {
             });
             released += 1;
         } else {
+            let begun = Instant::now();
             servers.inject(fault, &mut dice);
+            // The last renewal may have been a quarter of the session before the fault.
+            let is_in_time = begun.elapsed() < session * 3 / 4;
             // By then the holder has returned or given up. In the longer stays the new master begins to grant.
-            thread::sleep(SESSION_TIMEOUT * dice.pick(&[1, 1, 3]));
-            *if checker.staying_holder() == token { &mut kept } else { &mut lost } += 1;
+            thread::sleep(session * dice.pick(&[1, 1, 3]));
+            let is_kept = checker.staying_holder() == token;
+            *if is_kept { &mut kept } else { &mut lost } += 1;
+            needless += u64::from(!is_kept && is_in_time);
             contenders.set_staying(false);
         }
     }
@@ -76,11 +119,12 @@ fn run(title: &str, mut servers: impl Servers, faults: u64, mut dice: Dice) {
     let report = checker.report();
     println!(
         "{title}, {CONTENDERS} processes\n{report}\
-         holds that met a fault        {kept} kept, {lost} lost, {released} released meanwhile\n"
+         holds that met a fault        {kept} kept, {lost} lost ({needless} in time), {released} released meanwhile\n"
     );
     assert!(report.unexcused == 0 && report.excused.is_empty(), "{title}: two holders");
     assert_eq!(report.low_tokens, 0, "{title}: tokens do not rise");
     assert!(kept >= lost, "{title}: most holds are lost");
+    needless
 }
 
 struct Contenders {

@@ -23,6 +23,9 @@ pub enum Fault {
 
 const FAILOVERS: [Fault; 4] = [Fault::Manual, Fault::Kill, Fault::KillWithLag, Fault::Stop];
 
+/// A replica in a cluster gives up a manual failover after five seconds.
+const MANUAL_FAILOVER: Duration = Duration::from_secs(6);
+
 impl Fault {
     pub fn words(self) -> &'static str {
         match self {
@@ -83,6 +86,7 @@ impl Servers for Estate {
             let begins = || self.sentinels[2].ask::<()>(&["SENTINEL", "FAILOVER", MASTER]).is_ok();
             assert!(wait_until(LONG, begins), "the sentinel begins no failover");
         }
+        await_promotion(&self.servers[new]);
         self.await_master(&self.servers[new]);
         revive(&mut self.servers[old], fault);
     }
@@ -105,10 +109,11 @@ impl Servers for Cluster {
             // The replica gives up if the masters have voted too recently.
             let begins = |_| {
                 self.nodes[new].run::<()>(&["CLUSTER", "FAILOVER"]);
-                wait_until(LONG / 15, || is_master(&self.nodes[new]))
+                wait_until(MANUAL_FAILOVER, || is_master(&self.nodes[new]))
             };
             assert!((0..15).any(begins), "the replica does not take over");
         }
+        await_promotion(&self.nodes[new]);
         self.await_master(new, &Vec::from_iter((0..6).filter(|at| *at != old)));
         revive(&mut self.nodes[old], fault);
     }
@@ -126,6 +131,10 @@ fn replication(server: &Server) -> String {
 
 fn is_master(server: &Server) -> bool {
     replication(server).contains("role:master")
+}
+
+fn await_promotion(replica: &Server) {
+    assert!(wait_until(LONG, || is_master(replica)), "the replica is not promoted");
 }
 
 fn master_first(servers: &[Server], [one, other]: [usize; 2]) -> [usize; 2] {
