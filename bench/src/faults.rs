@@ -1,5 +1,6 @@
 //! Injects one fault into a held lock, and finds out whether two processes then believe that they hold it.
 pub mod etcd;
+pub mod failover;
 pub mod member;
 
 use std::thread::sleep;
@@ -114,15 +115,22 @@ impl Fault {
             Self::Crash => Some(begun),
             _ => time_of(Event::Told, &mut *holder, begun + WATCH),
         };
+        Outcome::of(begun, told, granted)
+    }
+}
+
+impl Outcome {
+    /// The times are those of the fault, of the holder's loss, and of the next grant.
+    fn of(begun: u64, told: Option<u64>, granted: Option<u64>) -> Self {
         match (told, granted) {
-            (None, None) => Outcome::Kept,
-            (Some(_), None) => Outcome::Lost,
-            (None, Some(_)) => Outcome::NeverTold,
+            (None, None) => Self::Kept,
+            (Some(_), None) => Self::Lost,
+            (None, Some(_)) => Self::NeverTold,
             (Some(told), Some(granted)) if granted < told => {
-                Outcome::TwoHolders { span: told - granted }
+                Self::TwoHolders { span: told - granted }
             }
             (Some(told), Some(granted)) => {
-                Outcome::HandedOver { next: granted.saturating_sub(begun), margin: granted - told }
+                Self::HandedOver { next: granted.saturating_sub(begun), margin: granted - told }
             }
         }
     }

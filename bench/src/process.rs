@@ -32,6 +32,10 @@ pub fn die_with_parent(command: &mut Command) {
     }
 }
 
+pub fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
 pub fn url_of(port: u16) -> String {
     format!("redis://127.0.0.1:{port}")
 }
@@ -57,7 +61,7 @@ impl Server {
     pub fn of(launch: Launch) -> Self {
         // Another program can take the port before the server has it.
         let attempt = |_| {
-            let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            let port = free_port();
             let dir = TempDir::new().unwrap();
             let child = launch(port, dir.path())?;
             Some(Self { child, url: url_of(port), port, dir, launch })
@@ -66,16 +70,21 @@ impl Server {
     }
 
     fn launch(port: u16, dir: &Path) -> Option<Child> {
+        Self::launch_with(&[], "Ready to accept connections", port, dir)
+    }
+
+    /// Starts a redis-server with these first arguments, and waits for the words `ready` in its log.
+    pub fn launch_with(first: &[&str], ready: &str, port: u16, dir: &Path) -> Option<Child> {
         let mut command = Command::new("redis-server");
         command
+            .current_dir(dir)
+            .args(first)
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""])
-            .args(["--appendonly", "no", "--dir"])
-            .arg(dir)
             .stdout(Stdio::piped());
         die_with_parent(&mut command);
         let mut child = command.spawn().expect("cannot run redis-server");
         let mut log = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-        if log.any(|line| line.contains("Ready to accept connections")) {
+        if log.any(|line| line.contains(ready)) {
             return Some(child);
         }
         child.wait().unwrap();

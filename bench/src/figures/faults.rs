@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use super::{Bench, OURS, side_by_side, time};
 use crate::faults::etcd::ETCD;
+use crate::faults::failover::Topology;
 use crate::faults::member::{KEY, RENEWAL};
 use crate::faults::{Fault, Outcome};
 use crate::work::RECONNECT;
 
 const SHORT: Duration = Duration::from_millis(2500);
+/// The time between two renewals of a reservation under sentinels with default settings.
+const LONGEST_RENEWAL: Duration = Duration::from_secs(11);
 const FAULTS: [Fault; 11] = [
     Fault::Crash,
     Fault::Pause(SHORT),
@@ -41,9 +44,33 @@ impl Bench {
         });
         self.report.table("fault");
         for ((fault, who), outcomes) in cases.into_iter().zip(outcomes.chunks(runs as usize)) {
-            self.report.cell(&fault.words(), who, summary(fault, outcomes));
+            self.report.cell(&fault.words(), who, summary(outcomes, fault == Fault::Crash));
             if [OURS, RECONNECT].contains(&who) {
                 outcomes.iter().for_each(|outcome| self.judge(who, fault, *outcome));
+            }
+        }
+        // With default settings a failover takes minutes, however few the runs are.
+        if !self.quick {
+            self.failovers(runs);
+        }
+    }
+
+    fn failovers(&mut self, runs: u32) {
+        let columns = |topology| [OURS, RECONNECT].map(|who| (topology, who));
+        let cases = [Topology::Sentinel, Topology::Cluster].map(columns).concat();
+        let outcomes = side_by_side(0..cases.len() as u32 * runs, |number| {
+            let (topology, who) = cases[(number / runs) as usize];
+            sleep(Duration::from_secs(1) * number);
+            topology.trial(who, Duration::from_secs(1) + LONGEST_RENEWAL * (number % runs) / runs)
+        });
+        for ((topology, who), outcomes) in cases.into_iter().zip(outcomes.chunks(runs as usize)) {
+            self.report.cell(topology.words(), who, summary(outcomes, false));
+            for other in [KEY, ETCD] {
+                self.report.cell(topology.words(), other, "not measured".to_owned());
+            }
+            if who == RECONNECT {
+                let target = "with `reconnect`, a failover with default settings loses nothing";
+                self.report.target(target, outcomes.iter().all(|one| *one == Outcome::Kept));
             }
         }
     }
@@ -73,7 +100,7 @@ impl Bench {
 }
 
 /// Names each kind of outcome with its worst times, and with its count if the runs differ.
-fn summary(fault: Fault, outcomes: &[Outcome]) -> String {
+fn summary(outcomes: &[Outcome], is_crash: bool) -> String {
     let (mut overlaps, mut nexts, mut margins) = (Vec::new(), Vec::new(), Vec::new());
     for outcome in outcomes {
         match *outcome {
@@ -87,9 +114,10 @@ fn summary(fault: Fault, outcomes: &[Outcome]) -> String {
     }
     let [overlap, next, margin] = [overlaps.iter().max(), nexts.iter().max(), margins.iter().min()]
         .map(|worst| time(*worst.unwrap_or(&0) as f64));
-    let handed_over = match fault {
-        Fault::Crash => format!("next holder within {next}"),
-        _ => format!("told {margin} ahead, next holder within {next}"),
+    let handed_over = if is_crash {
+        format!("next holder within {next}")
+    } else {
+        format!("told {margin} ahead, next holder within {next}")
     };
     let count = |kind| outcomes.iter().filter(|outcome| **outcome == kind).count();
     let kinds = [
