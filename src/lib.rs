@@ -28,6 +28,7 @@ mod doctor;
 #[doc(hidden)]
 pub mod ffi;
 mod keepalive;
+mod machine;
 mod memory;
 #[doc(hidden)]
 pub mod protocol;

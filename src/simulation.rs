@@ -1,31 +1,32 @@
 //! Access to the inside of the library for the simulator (`tests/sim`). The simulator runs the production
-//! code, from the retries of an acquire down to the bytes, with its own transports and clocks. This is not a
+//! code, from the machine of a lock object down to the bytes, with its own transports and clocks. This is not a
 //! part of the public API.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-pub use crate::acquire::{ExpectedLine, Next, RetryPolicy, worth_another};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
+pub use crate::machine::{
+    Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
+};
 pub use crate::memory::call::{ScriptHost, run_call};
 pub use crate::memory::{Master, MemoryConnection, Reservations};
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{Contender, Entry, Names, Phase, SharedConnectionId, Stop, Terms, Tokens};
-use crate::session::{self, Ask, AttemptId, Membership, RequestObserver};
-pub use crate::session::{Comeback, RequestEvent, Stopped, Usage};
+use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
+use crate::session::{self, Ask, RequestObserver};
+pub use crate::session::{AttemptId, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
 
 /// Keeps the events of all attempts until the simulator takes them.
 #[derive(Default)]
-struct Recorder(Mutex<Vec<(u64, RequestEvent)>>);
+struct Recorder(Mutex<Vec<(AttemptId, RequestEvent)>>);
 
 impl RequestObserver for Recorder {
-    fn notify(&self, AttemptId(attempt): AttemptId, event: RequestEvent) {
+    fn notify(&self, attempt: AttemptId, event: RequestEvent) {
         lock(&self.0).push((attempt, event));
     }
 
@@ -36,13 +37,10 @@ impl RequestObserver for Recorder {
     }
 }
 
-/// The session of one connection, and the attempts on it by number.
+/// The session of one connection.
 pub struct Session<P> {
     inner: session::Session<P>,
     recorder: Arc<Recorder>,
-    /// The names of the lock of each attempt.
-    names: HashMap<u64, Arc<Names>>,
-    next_entry: Option<(Entry, Option<Comeback>)>,
 }
 
 impl<P: Transport> Session<P> {
@@ -60,7 +58,7 @@ impl<P: Transport> Session<P> {
         let server = Target::parse(url, &ClientOptions::new())?.single();
         let server = server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
         let inner = session::Session::new(pipes, &Arc::new(server), answer_timeout, now);
-        Ok(Self { inner, recorder: Arc::default(), names: HashMap::new(), next_entry: None })
+        Ok(Self { inner, recorder: Arc::default() })
     }
 
     /// Turns this into a shared connection.
@@ -75,26 +73,9 @@ impl<P: Transport> Session<P> {
         Self { inner: self.inner.checked_at(phase), ..self }
     }
 
-    /// Gives the next attempt a reservation. With `comeback` it is that of a holder that returns.
-    pub fn reserve_next(&mut self, entry: Entry, comeback: Option<Comeback>) {
-        self.next_entry = Some((entry, comeback));
-    }
-
     /// Sets the clock of the deadlines, which all sessions of a machine share.
     pub fn note_uptime(&mut self, now: Instant, uptime: Duration) {
         self.inner.note_uptime(now, uptime);
-    }
-
-    /// Ends a hold that is lost, or a return that is not wanted any more.
-    pub fn desert(&mut self, attempt: u64, now: Instant) {
-        if let Some(names) = self.names.get(&attempt) {
-            self.inner.desert(names, AttemptId(attempt), now);
-        }
-    }
-
-    /// Closes the sockets of a connection that has ended.
-    pub fn stop_lingering(&mut self) {
-        self.inner.stop_lingering();
     }
 
     /// Ends the connection, as the client does when the sentinels do not vouch for its server.
@@ -102,30 +83,60 @@ impl<P: Transport> Session<P> {
         self.inner.abort(LossReason::Demoted, &Error::new(Status::Disconnected, "another master"));
     }
 
-    /// Adds an attempt, which joins the lock channel. Returns after how much silence the system may close the
-    /// connection.
+    /// Lets a membership join the lock channel. Returns after how much silence the system may close the connection.
     ///
     /// # Errors
     /// Fails if the connection has ended.
     pub fn add(
         &mut self,
-        contender: Contender,
-        terms: Terms,
-        names: Arc<Names>,
-        fencing: bool,
-        attempt: u64,
+        join: &Join,
+        settings: &Settings,
+        entry: impl FnOnce(HolderId, Mode) -> Entry,
+        clock: Arrival,
         now: Instant,
     ) -> Result<Duration> {
-        self.names.insert(attempt, names.clone());
-        let (attempt, observer) = (AttemptId(attempt), self.recorder.clone());
-        let membership = Membership::new(contender, terms, names, observer, attempt, now);
+        let membership = join.membership(settings, self.recorder.clone(), entry, clock, now);
         let limit = membership.silence_limit();
-        let membership = if fencing { membership.fenced(Tokens::Counted) } else { membership };
-        let membership = Box::new(match self.next_entry.take() {
-            Some((entry, comeback)) => membership.reserving(entry, comeback),
-            None => membership,
-        });
         self.inner.add(membership, now, || now).map(|()| limit)
+    }
+
+    /// Makes a call of a lock's machine, and returns the answer. Without a session, the connection has ended.
+    pub fn call(
+        this: Option<&mut Self>,
+        names: &Names,
+        attempt: AttemptId,
+        call: Call,
+        now: Instant,
+    ) -> Input {
+        let session = this.map(|this| &mut this.inner);
+        let release = |session: Option<&mut session::Session<P>>, ask| {
+            session.map_or(Stopped::Ended, |its| its.release(names, attempt, ask, || now))
+        };
+        match (call, session) {
+            (Call::Progress, session) => {
+                return Input::Progressed(
+                    session.and_then(|its| its.progressed_at(names, attempt)),
+                );
+            }
+            (Call::Stop(stop), session) => {
+                let stopped =
+                    session.map_or(Stopped::Ended, |its| its.stop(names, attempt, stop, || now));
+                let silence = Error::new(Status::Unresponsive, "no answer");
+                return Input::Stopped { stopped, silence, holder: "another client" };
+            }
+            (Call::Release(ask), session) => return Input::Released(release(session, ask)),
+            (Call::CatchUp, session) => {
+                if let Some(session) = session {
+                    session.catch_up(Duration::MAX, || now);
+                }
+                return Input::CaughtUp;
+            }
+            (Call::Leave, session) => _ = release(session, Ask::Never),
+            (Call::Desert, Some(session)) => session.desert(names, attempt, now),
+            (Call::StopLingering, Some(session)) => session.stop_lingering(),
+            (Call::Desert | Call::StopLingering, None) => {}
+        }
+        Input::Woken
     }
 
     /// Does what the keep-alive thread does when the socket or a timer wakes it.
@@ -134,24 +145,13 @@ impl<P: Transport> Session<P> {
         drop(self.inner.take_ended());
     }
 
-    /// Makes an attempt leave the lock channel.
-    pub fn stop(&mut self, attempt: u64, stop: Stop, now: Instant) -> Stopped {
-        let Some(names) = self.names.get(&attempt) else {
-            return Stopped::Ended;
-        };
-        match stop {
-            Stop::Release => self.inner.release(names, AttemptId(attempt), Ask::Never, || now),
-            _ => self.inner.stop(names, AttemptId(attempt), stop, || now),
-        }
-    }
-
     /// Closes a connection that no lock uses.
     pub fn close(&mut self) {
         self.inner.close();
     }
 
-    /// Returns the events since the last call, each with the number of its attempt.
-    pub fn take_events(&mut self) -> Vec<(u64, RequestEvent)> {
+    /// Returns the events since the last call, each with its attempt.
+    pub fn take_events(&mut self) -> Vec<(AttemptId, RequestEvent)> {
         std::mem::take(&mut lock(&self.recorder.0))
     }
 
@@ -187,7 +187,7 @@ impl<P: Transport> Session<P> {
     }
 
     /// Returns the phase of an attempt.
-    pub fn phase_of(&self, attempt: u64) -> Option<Phase> {
-        self.inner.phase_of(self.names.get(&attempt)?, AttemptId(attempt))
+    pub fn phase_of(&self, names: &Names, attempt: AttemptId) -> Option<Phase> {
+        self.inner.phase_of(names, attempt)
     }
 }

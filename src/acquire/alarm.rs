@@ -12,7 +12,11 @@ use crate::keepalive::{KeepAlive, Task, Timer};
 pub(super) struct Alarm(Mutex<Option<Timer>>);
 
 impl Alarm {
+    /// Does nothing if it runs already.
     pub(super) fn start(&self, task: Arc<dyn Task>) -> Result<()> {
+        if lock(&self.0).is_some() {
+            return Ok(());
+        }
         let keep_alive = KeepAlive::get()?;
         let key = keep_alive.new_key();
         keep_alive.register(key, task)?;

@@ -4,13 +4,11 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
-use super::acquire::cancelled_error;
-use super::hold_id::HoldId;
-use super::lockable::{CancelNow, Lockable};
+use super::lockable::Lockable;
 use crate::base::error::Result;
-use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
+use crate::machine::{HoldId, cancelled_error};
 use crate::protocol::Mode;
 
 /// Starts an acquire, and returns the future of its end. Dropping the future ends it at once, but does not release a
@@ -20,12 +18,12 @@ pub(crate) fn start_async(
     mode: Mode,
     wait: Wait,
 ) -> Result<(HoldId, impl Future<Output = Result<()>>)> {
-    let generation = core.generation();
+    let generation = core.handle().generation;
     let state = Arc::new(Mutex::new(State::Waiting(Waker::noop().clone())));
     let sender = Sender(state.clone());
-    let (hold, cancel) =
-        core.start(mode, wait, Some(Box::new(move |outcome| sender.send(outcome.clone()))))?;
-    let cancel = CancelOnDrop { cancel, generation };
+    let done = Box::new(move |outcome: &Result<()>| sender.send(outcome.clone()));
+    let hold = core.clone().start(mode, wait, Some(done))?;
+    let cancel = CancelOnDrop { core, hold };
     let end = poll_fn(move |context| {
         let _lives_as_long = &cancel;
         generation.check()?;
@@ -67,14 +65,14 @@ impl Drop for Sender {
 }
 
 struct CancelOnDrop {
-    cancel: CancelNow,
-    generation: Generation,
+    core: Arc<dyn Lockable>,
+    hold: HoldId,
 }
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        if self.generation.is_ours() {
-            (self.cancel)();
+        if self.core.handle().generation.is_ours() {
+            self.core.cancel(Some(self.hold));
         }
     }
 }

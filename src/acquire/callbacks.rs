@@ -33,7 +33,8 @@ impl<A> Callback<A> {
         self.retired.store(true, Ordering::Release);
     }
 
-    fn run(&self, argument: &A) {
+    /// Calls it, unless it is retired.
+    pub(crate) fn run(&self, argument: &A) {
         let mut call = lock(&self.call);
         if !self.retired.load(Ordering::Acquire) {
             call(argument);
@@ -70,7 +71,7 @@ impl<A: Send + 'static> CallbackSlot<A> {
         Retired(old)
     }
 
-    /// Adds a callback that [`fire_once`](Self::fire_once) will call.
+    /// Adds a callback for one call.
     pub(crate) fn add(&self, call: Call<A>) -> Arc<Callback<A>> {
         let new = Callback::new(call);
         lock(&self.current).push(new.clone());
@@ -105,20 +106,4 @@ impl<A> Retired<A> {
             drop(lock(&callback.call));
         }
     }
-}
-
-/// Calls an added callback on the dispatch thread, and then removes it. `slot` returns the slot to which it was added.
-pub(crate) fn fire_once<A, S>(
-    owner: Arc<S>,
-    slot: fn(&S) -> &CallbackSlot<A>,
-    callback: Arc<Callback<A>>,
-    argument: A,
-) where
-    A: Send + 'static,
-    S: Send + Sync + 'static,
-{
-    dispatch(Box::new(move || {
-        callback.run(&argument);
-        slot(&owner).remove(&callback);
-    }));
 }

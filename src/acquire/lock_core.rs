@@ -1,79 +1,54 @@
-//! The shared part of a lock object: its handle, its acquires and its connection use it. It has the state of the lock
-//! under a mutex, and wakes threads when the state changes.
+//! The machine of one lock under its mutex. This file feeds it with the events of connections, and passes its notices on:
+//! to the program, the log and the counters.
 
-use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::fmt::Display;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use super::callbacks::CallbackSlot;
-use super::events::{Event, EventKind, EventQueue};
-use super::expected_line::ExpectedLine;
-use super::hold_id::{HoldId, LostHolds};
+use super::alarm::Alarm;
+use super::events::EventKind;
+use super::handle::Handle;
 use super::hold_status::HoldStatus;
 use super::holder_info;
-use super::late_leave::LateLeaves;
-use super::lock_state::{Acquiring, Attempt, Held, LockState};
 use super::process_holds::ProcessHold;
-use crate::base::error::{Result, Status};
-use crate::base::fork::Generation;
-use crate::base::loss::Loss;
+use crate::base::error::Status;
 use crate::base::mutex::lock;
-use crate::base::options::LockOptions;
-use crate::keepalive::{Connection, Pool};
+use crate::keepalive::{Connection, LoginRetry, Pool, uptime};
+use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings};
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{HolderId, Names};
+use crate::protocol::{HolderId, Names, Terms};
 use crate::session::{AttemptId, Eviction, RequestEvent, RequestObserver};
+use crate::transport::Address;
 
-/// The shared part of one lock object.
+/// One lock. Its program, its driver and its connections share it.
 pub(crate) struct LockCore {
-    pub(crate) pool: Arc<Pool>,
-    pub(crate) events: Arc<EventQueue>,
-    pub(crate) names: Arc<Names>,
-    pub(crate) options: LockOptions,
-    /// Called when the lock is lost.
-    pub(crate) lost: CallbackSlot<Loss>,
-    /// Called at the end of a started acquire.
-    pub(super) acquired: CallbackSlot<Result<()>>,
-    /// Takes the events in place of the queue, if the lock is a part of a composite.
-    pub(super) whole: Option<Box<dyn Fn(EventKind) + Send + Sync>>,
-    pub(super) tag: AtomicUsize,
-    pub(super) closed: AtomicBool,
-    /// Whether the state is `Held`.
-    pub(super) hold: HoldStatus,
-    /// The number of the latest acquire. It changes only under the mutex.
-    pub(super) latest_hold: AtomicU64,
+    pub(super) own: Weak<Self>,
+    pub(super) pool: Arc<Pool>,
+    pub(super) names: Arc<Names>,
+    pub(crate) handle: Arc<Handle>,
+    pub(super) status: HoldStatus,
+    /// It runs while the keep-alive thread has a job to drive.
+    pub(super) alarm: Alarm,
+    /// The started acquire, which that thread drives. Its driver keeps this locked, before the mutex of any connection.
+    pub(super) started: Mutex<Option<HoldId>>,
+    /// Locked after the mutex of a connection.
     inner: Mutex<Inner>,
     changed: Condvar,
 }
 
 /// The data under the mutex.
-#[derive(Default)]
 pub(super) struct Inner {
-    pub(super) state: LockState,
-    /// The latest attempt. Events of earlier ones are ignored.
-    pub(super) latest: AttemptId,
-    /// Until when the next acquire leaves the lock to a foreign member whose turn it is.
-    pub(super) back_off_until: Option<Instant>,
-    /// The end of the latest turn of foreign members that an acquire has met.
-    pub(super) met_turn: Option<Instant>,
-    /// What the next acquire expects.
-    pub(super) line: ExpectedLine,
-    /// Counts the changes that an acquire may have to act on. A flag would not be enough, because the next acquire can
-    /// begin before the previous one has looked.
-    pub(super) changes: u64,
-    /// How many threads sleep until a change.
+    pub(super) machine: Machine<Arc<Connection>>,
+    /// The address that the latest look-up has put first.
+    pub(super) server: Option<Address>,
+    /// What the present acquire knows of logins: how many facts about the server, and its refusals.
+    pub(super) login: (u8, LoginRetry),
+    /// Called at each change, in addition to the threads that sleep.
+    pub(super) watcher: Option<Weak<dyn Watcher>>,
     sleepers: usize,
-    /// Called at each change, in addition to those threads.
-    pub(super) watcher: Option<Arc<dyn Watcher>>,
-    /// How many started acquires have not reported their end yet.
-    unreported: u32,
-    /// Losses whose reports wait for that of the grant.
-    delayed_losses: Vec<Loss>,
-    pub(super) lost_holds: LostHolds,
-    pub(super) late_leaves: LateLeaves,
+    listed: Option<ProcessHold>,
     /// Alive while a witness of an eviction is open.
-    pub(super) witness: Weak<()>,
+    witness: Weak<()>,
 }
 
 /// Learns of changes of a lock's state.
@@ -82,125 +57,51 @@ pub(super) trait Watcher: Send + Sync {
     fn wake(&self);
 }
 
-impl Inner {
-    /// Begins an attempt with this member id. Events of earlier attempts are ignored from now on.
-    pub(super) fn begin_attempt(&mut self, attempt: AttemptId, holder: HolderId) {
-        self.latest = attempt;
-        if let LockState::Acquiring(acquiring) = &mut self.state {
-            acquiring.next_attempt(attempt, holder);
-        }
-    }
-
-    /// The acquire to which this attempt belongs. `None` if the attempt was granted, even if the lock has been released
-    /// since and another acquire has begun.
-    pub(super) fn acquiring(&mut self, attempt: AttemptId) -> Option<&mut Acquiring> {
-        match &mut self.state {
-            LockState::Acquiring(acquiring) if acquiring.latest == attempt => Some(acquiring),
-            _ => None,
-        }
-    }
-
-    /// Whether the current acquire was cancelled.
-    pub(super) fn is_cancelled(&self) -> bool {
-        matches!(&self.state, LockState::Acquiring(acquiring) if acquiring.cancelled)
-    }
-}
-
 impl LockCore {
-    pub(crate) fn new(
-        pool: Arc<Pool>,
-        events: Arc<EventQueue>,
-        names: Arc<Names>,
-        options: LockOptions,
-    ) -> Self {
-        let names = match options.fencing_expiry {
-            Duration::ZERO => names,
-            _ => Arc::new(Arc::unwrap_or_clone(names).with_expiring_counter()),
+    pub(crate) fn new(pool: Arc<Pool>, handle: Handle, names: Names) -> Arc<Self> {
+        let expires = !handle.options.fencing_expiry.is_zero();
+        let names = Arc::new(if expires { names.with_expiring_counter() } else { names });
+        let mut settings = Settings::new(names.clone(), &handle.options, pool.connect_timeout());
+        (settings.hops, settings.steps_to_resolve) =
+            (pool.hops(), pool.target().steps_to_addresses());
+        let inner = Inner {
+            machine: Machine::new(settings),
+            server: None,
+            login: (0, pool.credentials().begin()),
+            watcher: None,
+            sleepers: 0,
+            listed: None,
+            witness: Weak::new(),
         };
-        Self {
-            hold: HoldStatus::new(options.terms()),
+        Arc::new_cyclic(|own| Self {
+            own: own.clone(),
             pool,
-            events,
             names,
-            options,
-            lost: CallbackSlot::default(),
-            acquired: CallbackSlot::default(),
-            whole: None,
-            tag: AtomicUsize::new(0),
-            closed: AtomicBool::new(false),
-            latest_hold: AtomicU64::new(0),
-            inner: Mutex::default(),
+            handle: Arc::new(handle),
+            status: HoldStatus::default(),
+            alarm: Alarm::default(),
+            started: Mutex::default(),
+            inner: Mutex::new(inner),
             changed: Condvar::new(),
-        }
-    }
-
-    pub(crate) fn generation(&self) -> Generation {
-        self.pool.generation()
-    }
-
-    pub(crate) fn set_tag(&self, tag: usize) {
-        self.tag.store(tag, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn latest_hold(&self) -> HoldId {
-        HoldId(self.latest_hold.load(Ordering::Acquire))
-    }
-
-    /// Whether the lock is held, and its deadline has not passed.
-    pub(crate) fn is_held(&self) -> bool {
-        self.hold.is_held()
-    }
-
-    /// The time since the server last confirmed the lock. `None` if it is not held.
-    pub(crate) fn verified_age(&self) -> Option<Duration> {
-        self.hold.verified_age()
+        })
     }
 
     /// The member id of the current acquire or hold.
     pub(crate) fn id(&self) -> Option<HolderId> {
-        match &self.inner().state {
-            LockState::Acquiring(acquiring) => acquiring.holder,
-            LockState::Held(held) => Some(held.holder),
-            _ => None,
-        }
+        self.inner().machine.id()
+    }
+
+    pub(super) fn connection(&self) -> Option<Arc<Connection>> {
+        self.inner().machine.connection().cloned()
     }
 
     /// The name of the connection of the current acquire or hold.
     pub(crate) fn client_name(&self) -> Option<String> {
-        let (id, connection) = match &self.inner().state {
-            LockState::Acquiring(Acquiring { holder, attempt, .. }) => {
-                ((*holder)?, attempt.as_ref().map(|attempt| attempt.connection.clone()))
-            }
-            LockState::Held(held) => (held.holder, Some(held.connection.clone())),
-            _ => return None,
-        };
-        match connection.and_then(|connection| connection.shared_id()) {
+        let id = self.id()?;
+        match self.connection().and_then(|connection| connection.shared_id()) {
             Some(shared_id) => Some(Names::library_connection_name(shared_id).to_string()),
             None if self.pool.is_shared() => None,
             None => Some(self.names.client_name(id).to_string()),
-        }
-    }
-
-    pub(crate) fn fencing_token(&self) -> Option<u64> {
-        match &self.inner().state {
-            LockState::Held(held) => held.token,
-            _ => None,
-        }
-    }
-
-    /// Notes the connection on which the current attempt joins.
-    pub(super) fn joins_on(&self, connection: &Arc<Connection>) {
-        match self.options.reconnect {
-            // Only its reservation confirms such a hold, on whichever connection.
-            true => self.hold.joins_on(&Arc::default()),
-            false => self.hold.joins_on(connection.confirmed()),
-        }
-        if let LockState::Acquiring(acquiring) = &mut self.inner().state {
-            acquiring.attempt = Some(Attempt::new(connection));
         }
     }
 
@@ -208,161 +109,144 @@ impl LockCore {
         lock(&self.inner)
     }
 
-    /// Sleeps until `done` returns `true`, or until the given time. The result is `false` if the time was over first.
-    pub(super) fn wait<'a>(
+    /// Gives the machine an input that is no answer of a driver.
+    pub(super) fn change<R>(
+        &self,
+        inner: &mut Inner,
+        change: impl FnOnce(&mut Machine<Arc<Connection>>, Now) -> R,
+    ) -> R {
+        let result = change(&mut inner.machine, now());
+        self.schedule_upkeep(inner);
+        self.pass_on(inner);
+        result
+    }
+
+    /// Like [`change`](Self::change), and wakes all who wait if the machine asks for that.
+    pub(super) fn tell(
+        &self,
+        inner: &mut Inner,
+        tell: impl FnOnce(&mut Machine<Arc<Connection>>, Now) -> bool,
+    ) {
+        if self.change(inner, tell) {
+            self.wake(inner);
+        }
+    }
+
+    /// Asks the machine for the next action of a job.
+    pub(super) fn step(
+        &self,
+        inner: &mut Inner,
+        job: Job,
+        input: Input,
+    ) -> Action<Arc<Connection>> {
+        inner.machine.renew_terms(|| self.terms());
+        let action = inner.machine.step(job, input, now());
+        if job != Job::Upkeep {
+            self.schedule_upkeep(inner);
+        }
+        self.pass_on(inner);
+        action
+    }
+
+    fn terms(&self) -> Terms {
+        self.handle.options.terms()
+    }
+
+    fn schedule_upkeep(&self, inner: &mut Inner) {
+        let Some(own) = inner.machine.needs_upkeep().then(|| self.own.upgrade()).flatten() else {
+            return;
+        };
+        match self.alarm.start(own) {
+            Ok(()) => self.alarm.by(Some(Instant::now())),
+            Err(error) => inner.machine.abort(Job::Upkeep, error.message(), Instant::now()),
+        }
+    }
+
+    /// Sleeps until a change, or until this time. Can return early.
+    pub(super) fn sleep<'a>(
         &self,
         mut inner: MutexGuard<'a, Inner>,
         until: Option<Instant>,
-        done: impl Fn(&Inner) -> bool,
-    ) -> (MutexGuard<'a, Inner>, bool) {
-        while !done(&inner) {
-            let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-            if left == Some(Duration::ZERO) {
-                return (inner, false);
-            }
-            inner.sleepers += 1;
-            inner = self.sleep(inner, left);
-            inner.sleepers -= 1;
-        }
-        (inner, true)
-    }
-
-    fn sleep<'a>(
-        &self,
-        inner: MutexGuard<'a, Inner>,
-        left: Option<Duration>,
     ) -> MutexGuard<'a, Inner> {
-        match left {
+        inner.sleepers += 1;
+        inner = match until.map(|until| until.saturating_duration_since(Instant::now())) {
             None => self.changed.wait(inner).unwrap_or_else(PoisonError::into_inner),
             Some(left) => {
-                let woken = self.changed.wait_timeout(inner, left);
-                woken.unwrap_or_else(PoisonError::into_inner).0
+                self.changed.wait_timeout(inner, left).unwrap_or_else(PoisonError::into_inner).0
             }
-        }
+        };
+        inner.sleepers -= 1;
+        inner
     }
 
-    /// Removes this watcher. If another acquire has set its own watcher, that one stays.
-    pub(super) fn unwatch<W: Watcher>(&self, who: *const W) {
-        let own = |watcher: &mut Arc<dyn Watcher>| std::ptr::addr_eq(Arc::as_ptr(watcher), who);
-        let watcher = self.inner().watcher.take_if(own);
-        drop(watcher);
-    }
-
-    /// Wakes all threads that wait for a change, and the watcher.
-    pub(super) fn wake(&self, inner: &mut Inner) {
-        inner.changes += 1;
+    fn wake(&self, inner: &Inner) {
         self.wake_sleepers(inner);
-        if let Some(watcher) = &inner.watcher {
+        self.alarm.wake();
+        if let Some(watcher) = inner.watcher.as_ref().and_then(Weak::upgrade) {
             watcher.wake();
         }
     }
 
-    /// Wakes the sleeping threads. This costs a system call, so it is skipped if there are none.
-    pub(super) fn wake_sleepers(&self, inner: &Inner) {
+    /// This costs a system call, so it is skipped if no thread sleeps.
+    fn wake_sleepers(&self, inner: &Inner) {
         if inner.sleepers > 0 {
             self.changed.notify_all();
         }
     }
 
-    /// The name that the program has given: without the prefix of the client.
-    pub(crate) fn name(&self) -> &str {
-        &self.names.channel()[self.pool.prefix().len()..]
-    }
-
-    /// Adds an event to the client's queue, if the application uses it.
-    pub(super) fn report(&self, kind: EventKind) {
-        if let Some(whole) = &self.whole {
-            whole(kind);
-        } else if let Some(events) = self.events.get() {
-            let name = self.name().to_owned();
-            let tag = self.tag.load(Ordering::Relaxed);
-            events.push(Event { kind, name, tag }, &self.closed);
+    fn pass_on(&self, inner: &mut Inner) {
+        for notice in inner.machine.take_notices() {
+            log(&notice, self.names.channel(), inner.machine.latest_id());
+            self.act_on(inner, notice);
         }
     }
 
-    /// Handles the loss of the lock.
-    pub(super) fn lose(&self, inner: &mut Inner, loss: Loss) {
-        let counters = self.pool.counters();
-        self.hold.end();
-        counters.lost();
-        log::error!(
-            channel = self.names.channel(), holder:% = Or(inner.state.holder()), state = "lost",
-            reason:? = loss.reason;
-            "the lock is lost: {}", loss.message
-        );
-        if let LockState::Held(_) = inner.state {
-            counters.holds_no_more();
-        }
-        inner.state = LockState::Lost(loss.clone());
-        inner.lost_holds.add(self.latest_hold(), loss.clone());
-        match inner.unreported {
-            0 => self.report_loss(loss),
-            _ => inner.delayed_losses.push(loss),
-        }
-        self.wake(inner);
-    }
-
-    fn report_loss(&self, loss: Loss) {
-        self.report(EventKind::Lost(loss.clone()));
-        self.lost.fire(loss);
-    }
-
-    fn grant(&self, inner: &mut Inner, id: HolderId, token: Option<u64>) {
-        let LockState::Acquiring(acquiring) = &mut inner.state else {
-            return;
-        };
-        let Some(attempt) = acquiring.attempt.take() else {
-            return;
-        };
-        let waited = acquiring.wait();
-        let connection = attempt.connection;
-        let listed =
-            ProcessHold::new(self.names.channel(), self.latest_hold(), connection.address());
-        inner.state = LockState::Held(Held {
-            holder: id,
-            token,
-            connection,
-            verified: None,
-            absence: None,
-            _listed: listed,
-        });
-        self.hold.begin();
-        self.pool.counters().ends(Status::Ok, waited);
-        self.pool.counters().holds(attempt.freed);
-        let waited_ms = waited.map_or(0, |wait| wait.as_millis());
-        log::info!(
-            channel = self.names.channel(), holder:% = id, state = "held", waited_ms;
-            "acquired"
-        );
-        self.wake(inner);
-    }
-
-    /// Handles the events that matter in one state only.
-    fn note(&self, inner: &mut Inner, event: RequestEvent) {
-        let channel = self.names.channel();
-        match (&mut inner.state, event) {
-            (LockState::Acquiring(acquiring), event) => {
-                if let RequestEvent::Queued(ahead) = event {
-                    let holder = Or(acquiring.holder);
-                    log::debug!(channel, holder:%, state = "waiting", ahead; "others come first");
-                }
-                if acquiring.apply(event) {
-                    self.wake(inner);
-                }
+    fn act_on(&self, inner: &mut Inner, notice: Notice) {
+        let (counters, handle) = (self.pool.counters(), &self.handle);
+        match notice {
+            Notice::Trouble(error) => handle.report(EventKind::Trouble(error)),
+            Notice::Reaped(whom) => handle.report(EventKind::Reaped(whom.map(|id| id.to_string()))),
+            Notice::Failed(error, waited) => {
+                counters.ends(error.status(), waited);
+                handle.acquired(Err(error));
             }
-            (LockState::Held(held), RequestEvent::Verified(sent)) => {
-                held.verified = Some(sent);
-                log::debug!(channel, holder:% = held.holder, state = "held"; "a check has come back");
-                self.wake(inner);
+            Notice::Granted { waited, is_hand_over } => {
+                let list = |on: &Arc<Connection>| {
+                    ProcessHold::new(self.names.channel(), handle.latest_hold(), on.address())
+                };
+                inner.listed = inner.machine.connection().map(list);
+                self.status.begin();
+                counters.ends(Status::Ok, waited);
+                counters.holds(is_hand_over);
+                handle.acquired(Ok(()));
             }
-            (LockState::Releasing(releasing), RequestEvent::Departed) => {
-                releasing.confirmed = true;
+            Notice::Renewed(at) => self.status.confirm(at),
+            Notice::Resumed(_) => counters.returned(),
+            Notice::Unheld => {
+                self.status.end();
+                inner.listed = None;
+                counters.holds_no_more();
+                // Threads that wait for a verification can return now.
                 self.wake_sleepers(inner);
             }
-            (LockState::Held(_) | LockState::Releasing(_), RequestEvent::Lost(loss))
-            // In other states, the release has already returned its result.
-            | (LockState::Releasing(_), RequestEvent::Unconfirmed(loss)) => self.lose(inner, loss),
-            _ => {}
+            Notice::Lost(loss) => {
+                counters.lost();
+                handle.lose(loss);
+                self.wake(inner);
+            }
+            Notice::Orphaned(attempt, entry) => {
+                let own = self.own.clone();
+                self.pool.orphans().add(self.names.clone(), entry, move || {
+                    if let Some(core) = own.upgrade() {
+                        core.notify(attempt, RequestEvent::Departed);
+                    }
+                });
+            }
+            Notice::Stalled(_)
+            | Notice::Queued(_)
+            | Notice::Verified
+            | Notice::Suspended(_)
+            | Notice::Released => {}
         }
     }
 }
@@ -372,76 +256,75 @@ impl RequestObserver for LockCore {
         if let RequestEvent::Reaped(_) = event {
             self.pool.counters().reaped(1);
         }
-        let mut guard = self.inner();
-        let inner = &mut *guard;
-        if inner.latest != attempt {
-            return;
-        }
-        match event {
-            RequestEvent::Granted { id, token } => self.grant(inner, id, token),
-            RequestEvent::BackOff(until) => {
-                (inner.back_off_until, inner.met_turn) = (Some(until), Some(until));
-            }
-            RequestEvent::MetLine(line) => inner.line.exists = line,
-            RequestEvent::Reaped(whom) => {
-                self.report(EventKind::Reaped(whom.map(|id| id.to_string())));
-            }
-            event => self.note(inner, event),
-        }
+        self.tell(&mut self.inner(), |machine, now| machine.notify(attempt, event, now));
     }
 
     fn confirm(&self, at: Duration) {
-        self.hold.confirm(at);
+        self.status.confirm(at);
     }
 
     fn holder_info(&self) -> Option<HolderInfo> {
-        holder_info::of(&self.options)
+        holder_info::of(&self.handle.options)
     }
 
+    /// Opens a witness, unless one is open. If an operator ends it, the holds of the eviction end.
     fn asked_to_evict(&self, eviction: Eviction) {
-        self.open_witness(eviction);
+        let mut inner = self.inner();
+        if inner.witness.strong_count() == 0 {
+            let is_open = Arc::new(());
+            inner.witness = Arc::downgrade(&is_open);
+            self.pool.witness(self.names.clone(), eviction, is_open);
+        }
     }
 
     fn evict(&self, attempt: AttemptId) -> bool {
-        self.end_by_eviction(attempt)
+        self.change(&mut self.inner(), |machine, now| machine.evict(attempt, now.instant))
     }
 }
 
-/// Delays the report of a loss until a started acquire has reported its end. A program that learned of the loss first
-/// would believe that it holds the lock. `None` after the delay.
-pub(super) struct LossDelay(Option<Arc<LockCore>>);
-
-impl LossDelay {
-    pub(super) fn new(core: &Arc<LockCore>) -> Self {
-        core.inner().unreported += 1;
-        Self(Some(core.clone()))
-    }
-
-    /// Reports the end of the acquire, and then the losses. The mutex keeps the next acquire from coming in between.
-    pub(super) fn end(&mut self, report_end: impl FnOnce()) {
-        let Some(core) = self.0.take() else { return };
-        let mut inner = core.inner();
-        inner.unreported -= 1;
-        report_end();
-        // Another started acquire may wait for long. So the losses do not wait for it.
-        inner.delayed_losses.drain(..).for_each(|loss| core.report_loss(loss));
+impl Watcher for Alarm {
+    fn wake(&self) {
+        self.by(Some(Instant::now()));
     }
 }
 
-impl Drop for LossDelay {
-    fn drop(&mut self) {
-        self.end(|| {});
-    }
+pub(super) fn now() -> Now {
+    Now { uptime: uptime(), instant: Instant::now() }
 }
 
-/// A member id for the log. `-` if there is none.
-pub(super) struct Or(pub(super) Option<HolderId>);
-
-impl fmt::Display for Or {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Some(id) => write!(f, "{id}"),
-            None => f.write_str("-"),
+fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
+    let holder = id.as_ref().map_or(&"-" as &dyn Display, |id| id);
+    match notice {
+        Notice::Trouble(error) => {
+            log::info!(channel, holder:%, state = "waiting", status:? = error.status(); "going on after: {error}");
         }
+        Notice::Stalled(error) => log::warn!(
+            channel, holder:%, state = "waiting", status:? = error.status();
+            "the server cannot be used, and the acquire keeps trying: {error}"
+        ),
+        Notice::Queued(ahead) => {
+            log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
+        }
+        Notice::Failed(error, _) => {
+            log::info!(channel, holder:%, state = "failed", status:? = error.status(); "{error}");
+        }
+        Notice::Granted { waited, .. } => {
+            let waited_ms = waited.map_or(0, |wait| wait.as_millis());
+            log::info!(channel, holder:%, state = "held", waited_ms; "acquired");
+        }
+        Notice::Verified => log::debug!(channel, holder:%, state = "held"; "a check has come back"),
+        Notice::Suspended(cause) => log::warn!(
+            channel, holder:%, state = "away", reason:? = cause.reason;
+            "the lock needs another connection: {}", cause.message
+        ),
+        Notice::Resumed(away) => {
+            log::warn!(channel, holder:%, state = "held", away_ms = away.as_millis(); "returned");
+        }
+        Notice::Released => log::info!(channel, holder:%, state = "released"; "released"),
+        Notice::Lost(loss) => log::error!(
+            channel, holder:%, state = "lost", reason:? = loss.reason;
+            "the lock is lost: {}", loss.message
+        ),
+        Notice::Reaped(_) | Notice::Renewed(_) | Notice::Unheld | Notice::Orphaned(..) => {}
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Mutex, MutexGuard};
 
-use super::hold_id::HoldId;
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
+use crate::machine::HoldId;
 use crate::transport::Address;
 
 /// The hash of the lock channel saves a copy of it at each grant. A collision changes only a message.

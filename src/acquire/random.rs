@@ -1,17 +1,34 @@
-//! Random numbers for the ids of members.
+//! The time and the random numbers for the ids of members.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use uuid::Uuid;
 
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
+use crate::machine::Arrival;
 
 /// How many numbers to get from the system at once.
 const BLOCK: usize = 64;
 
 /// Numbers that no id has used yet. A forked child gets its own.
 static UNUSED: PerProcess<Mutex<Vec<u64>>> = PerProcess::new();
+
+/// The time of day.
+pub(super) fn clock() -> Arrival {
+    Arrival::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// The time of day. Always later than all earlier results in this process, even if the clock was set back.
+pub(super) fn arrival() -> Arrival {
+    static LATEST: AtomicU64 = AtomicU64::new(0);
+    let now = clock().0;
+    let next = |latest| now.max(latest + 1);
+    let latest = LATEST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(next(it)));
+    Arrival(latest.map_or(now, next))
+}
 
 /// A random number. Each acquire needs one, and a system call for each would take too long.
 pub(super) fn random() -> u64 {
@@ -37,6 +54,12 @@ fn refill(unused: &mut Vec<u64>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn later_arrivals_have_higher_ids() {
+        let ids: Vec<_> = (0..20_000).map(|_| arrival().first_id()).collect();
+        assert!(ids.is_sorted_by(|one, next| one < next));
+    }
 
     #[test]
     fn no_number_comes_twice() {

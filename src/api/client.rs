@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use super::holders::{self, Holder, Member, Reaped, UnknownSubscribers};
 use super::lock::Lock;
-use crate::acquire::{Event, EventQueue, Events, LockCore, worth_another};
+use crate::acquire::{Event, EventQueue, Events, Handle, LockCore};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN};
 use crate::base::stats::Stats;
 use crate::keepalive::Pool;
+use crate::machine::worth_another;
 use crate::protocol::Names;
 use crate::resp::{Dialogue, Login};
 use crate::topology::Target;
@@ -78,8 +79,9 @@ impl Client {
     pub fn lock(&self, name: &str, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
         options.check()?;
-        let names = Arc::new(self.names_of(name)?);
-        Ok(Lock::new(LockCore::new(self.pool.clone(), self.events.clone(), names, options)))
+        let names = self.names_of(name)?;
+        let handle = Handle::new(name, options, self.pool.generation(), self.events.clone());
+        Ok(Lock::new(LockCore::new(self.pool.clone(), handle, names)))
     }
 
     /// Connects, logs in and waits for an answer, all within `timeout`. Returns the round-trip time of that

@@ -4,9 +4,10 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use super::lock::Lock;
-use crate::acquire::{HoldId, start_async};
+use crate::acquire::start_async;
 use crate::base::error::Result;
 use crate::base::options::{MAX_SPAN, Wait};
+use crate::machine::{HoldId, Release};
 use crate::protocol::Mode;
 
 /// A guard for exactly one grant of a [`Lock`]. After a loss it neither sees nor ends a later hold of the same
@@ -24,7 +25,7 @@ pub struct Hold<'a> {
 impl Lock {
     /// Like [`acquire`](Self::acquire), with the same errors, but returns a guard.
     pub fn hold(&self, wait: Wait) -> Result<Hold<'_>> {
-        self.hold_mode(self.core.options().mode, wait)
+        self.hold_mode(self.handle().options.mode, wait)
     }
 
     /// Like [`hold`](Self::hold), in the given mode.
@@ -40,7 +41,7 @@ impl Lock {
     ///
     /// The callback thread wakes the task. So a slow callback delays it, and a callback must not block on it.
     pub async fn hold_async(&self, wait: Wait) -> Result<Hold<'_>> {
-        self.hold_mode_async(self.core.options().mode, wait).await
+        self.hold_mode_async(self.handle().options.mode, wait).await
     }
 
     /// Like [`hold_async`](Self::hold_async), in the given mode.
@@ -55,7 +56,7 @@ impl Lock {
 
     /// The number of the latest acquire, for C. 0 if there was none.
     pub(crate) fn latest_hold(&self) -> u64 {
-        self.core.latest_hold().0
+        self.handle().latest_hold().0
     }
 }
 
@@ -93,39 +94,35 @@ impl<'a> Hold<'a> {
     /// Like [`Lock::check`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn check(&self) -> Result<()> {
         self.lock.check_process()?;
-        self.lock.core.check_hold(self.id, &|| self.lock.check())
+        self.lock.handle().check_hold(self.id, || self.lock.check())
     }
 
     /// Like [`Lock::verify`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
         self.lock.check_process()?;
-        self.lock.core.check_hold(self.id, &|| self.lock.verify(timeout))
+        self.lock.handle().check_hold(self.id, || self.lock.verify(timeout))
     }
 
     /// Like [`Lock::release`], for this hold. So it blocks if the server has been silent for a while.
     pub fn release(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
-        hold.lock.check_process()?;
-        hold.lock.core.release(Some(hold.id))
+        hold.lock.end(Some(hold.id), Release::Plain)
     }
 
     /// Like [`Lock::release_wait`], for this hold.
     pub fn release_wait(self, timeout: Duration) -> Result<()> {
         let hold = ManuallyDrop::new(self);
-        hold.lock.check_process()?;
-        hold.lock.core.release_wait(Some(hold.id), Instant::now() + timeout.min(MAX_SPAN))
+        hold.lock.end(Some(hold.id), Release::Confirmed(Instant::now() + timeout.min(MAX_SPAN)))
     }
 
     /// Asked after a look at the lock object, it shows that the look was at this hold.
     fn is_latest(&self) -> bool {
-        self.lock.core.latest_hold() == self.id
+        self.lock.handle().latest_hold() == self.id
     }
 }
 
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
-        if self.lock.core.generation().is_ours() {
-            self.lock.core.abandon(Some(self.id));
-        }
+        let _ = self.lock.end(Some(self.id), Release::Abandon);
     }
 }

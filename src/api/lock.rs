@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::acquire::{AcquiredCallback, Lockable, LostCallback};
+use crate::acquire::{AcquiredCallback, Handle, Lockable, LostCallback};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
+use crate::machine::{HoldId, Release};
 use crate::protocol::Mode;
 
 /// A named lock of a client. All threads can use the same lock. Dropping it releases the lock.
@@ -29,22 +30,35 @@ impl fmt::Debug for Lock {
 }
 
 impl Lock {
-    pub(crate) fn new(core: impl Lockable + 'static) -> Self {
-        let channel = core.name();
+    pub(crate) fn new(core: Arc<dyn Lockable>) -> Self {
+        let channel = &*core.handle().name;
         if channel.ends_with('\r') {
             log::warn!(
                 target: "portalock::setup", channel;
                 "the name ends in a carriage return, so it is another lock than the name without it: check for Windows line ends"
             );
         }
-        let terms = core.options().terms();
+        let terms = core.handle().options.terms();
         if terms.believed_for().is_none_or(|believed| believed > terms.reap_after()) {
             static IS_SAID: AtomicBool = AtomicBool::new(false);
             if !IS_SAID.swap(true, Ordering::Relaxed) {
                 log::warn!(channel; "with these options a holder that is cut off may learn it after the next grant: set session_timeout");
             }
         }
-        Self { core: Arc::new(core) }
+        Self { core }
+    }
+
+    pub(super) fn handle(&self) -> &Handle {
+        self.core.handle()
+    }
+
+    /// Ends the hold, if it is `only` or that is `None`.
+    pub(super) fn end(&self, only: Option<HoldId>, how: Release) -> Result<()> {
+        self.check_process()?;
+        match (self.core.release(only, how), only) {
+            (Err(error), Some(hold)) => Err(self.handle().explain(hold, error)),
+            (outcome, _) => outcome,
+        }
     }
 
     /// Acquires the lock in the mode of its options. Waiters get the lock in the order in which they began to
@@ -58,12 +72,12 @@ impl Lock {
     /// * `Cancelled`: [`cancel`](Self::cancel) or [`close`](Self::close) ended the acquire.
     /// * Any other status says why the server could not be used.
     pub fn acquire(&self, wait: Wait) -> Result<()> {
-        self.acquire_mode(self.core.options().mode, wait)
+        self.acquire_mode(self.handle().options.mode, wait)
     }
 
     /// Acquires the lock in the given mode. Otherwise like [`acquire`](Self::acquire).
     pub fn acquire_mode(&self, mode: Mode, wait: Wait) -> Result<()> {
-        self.core.generation().check()?;
+        self.handle().generation.check()?;
         self.core.clone().acquire(mode, wait).map(drop)
     }
 
@@ -109,12 +123,12 @@ impl Lock {
 
     /// Checks that an acquire can report its end, and returns its mode.
     fn check_start(&self, mode: Option<Mode>, called_back: bool) -> Result<Mode> {
-        self.core.generation().check()?;
-        if !called_back && self.core.events().get().is_none() {
+        self.handle().generation.check()?;
+        if !called_back && self.handle().events.get().is_none() {
             let text = "there is neither a callback nor an event queue for the result";
             return Err(Error::new(Status::Invalid, text));
         }
-        Ok(mode.unwrap_or(self.core.options().mode))
+        Ok(mode.unwrap_or(self.handle().options.mode))
     }
 
     /// Closes the lock. Releases it if it is held, cancels an acquire that is running, and refuses further
@@ -123,8 +137,11 @@ impl Lock {
     /// After this call there are no callbacks and no events of this lock. If a callback is running, the call
     /// waits until it returns, unless the call comes from within a callback.
     pub fn close(&self) {
-        if self.core.generation().is_ours() {
-            self.core.close();
+        if self.handle().generation.is_ours() {
+            // The callbacks go first, so that none reports the cancelled acquire.
+            let acquired = self.core.begin_close();
+            let _ = self.core.release(None, Release::Abandon);
+            self.handle().end_close(acquired);
         }
     }
 
@@ -145,8 +162,7 @@ impl Lock {
     /// * `Lost`: the lock was lost while it was held. This is returned once; after that the lock can be
     ///   acquired again.
     pub fn release(&self) -> Result<()> {
-        self.core.generation().check()?;
-        self.core.release(None)
+        self.end(None, Release::Plain)
     }
 
     /// Releases the lock, and waits until the server has confirmed that it was held until then.
@@ -156,14 +172,13 @@ impl Lock {
     /// * `Timeout`: there was no confirmation within `timeout`. The release continues. It is unknown whether
     ///   the lock was held until then.
     pub fn release_wait(&self, timeout: Duration) -> Result<()> {
-        self.core.generation().check()?;
-        self.core.release_wait(None, Instant::now() + timeout.min(MAX_SPAN))
+        self.end(None, Release::Confirmed(Instant::now() + timeout.min(MAX_SPAN)))
     }
 
     /// Cancels an acquire of this lock that is running in another thread. The acquire returns `Cancelled`,
     /// unless it gets the lock first. Does nothing if no acquire is running.
     pub fn cancel(&self) {
-        if self.core.generation().is_ours() {
+        if self.handle().generation.is_ours() {
             self.core.cancel(None);
         }
     }
@@ -177,7 +192,7 @@ impl Lock {
     /// A lock without a session timeout may be lost while this is `true`. [`check`](Self::check) does not have
     /// this gap.
     pub fn is_held(&self) -> bool {
-        self.core.is_held() && self.core.generation().is_ours()
+        self.certain_for().is_some()
     }
 
     /// Checks that the lock is still held, in the same way as [`release`](Self::release). Reads what the
@@ -188,8 +203,8 @@ impl Lock {
     /// * As [`verify`](Self::verify).
     /// * `Timeout`: the server did not answer within the unavailable timeout, or within 1 s if that is more.
     pub fn check(&self) -> Result<()> {
-        self.core.generation().check()?;
-        self.core.check()
+        self.handle().generation.check()?;
+        self.core.check(None)
     }
 
     /// Asks the server whether the lock is still held. Sends a message that has to come back within
@@ -201,15 +216,15 @@ impl Lock {
     /// * `Lost`: the lock was lost. Every call returns this until the next release or acquire.
     /// * `NotHeld`: the lock is not held.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
-        self.core.generation().check()?;
-        self.core.verify(Instant::now() + timeout.min(MAX_SPAN))
+        self.handle().generation.check()?;
+        self.core.check(Some(Instant::now() + timeout.min(MAX_SPAN)))
     }
 
     /// Returns how long ago the lock was last known to be held; `None` if it is not held. The time counts
     /// from the sending of the latest command that the server has answered on the lock's connection. Does not
     /// block, and makes no system call.
     pub fn verified_age(&self) -> Option<Duration> {
-        self.core.verified_age().filter(|_| self.core.generation().is_ours())
+        Some(self.core.certainty()?.age).filter(|_| self.handle().generation.is_ours())
     }
 
     /// Returns how long the hold is still certain if the server falls silent now; `None` if the lock is not held.
@@ -217,27 +232,27 @@ impl Lock {
     ///
     /// A connection that is reset, or a server that restarts, ends the hold earlier.
     pub fn certain_for(&self) -> Option<Duration> {
-        let age = self.verified_age().filter(|_| self.is_held())?;
-        Some(self.core.options().terms().certain_for().saturating_sub(age))
+        self.core.certainty()?.left.filter(|_| self.handle().generation.is_ours())
     }
 
     /// Sets a number that the events of this lock contain. The library does not use it. It is 0 at first.
     pub fn set_tag(&self, tag: usize) {
-        self.core.set_tag(tag);
+        self.handle().set_tag(tag);
     }
 
     /// Returns the fencing token of the exclusive grant that is held. It is higher than the token of every
     /// grant before. Returns `None` if the option `fencing` is not set.
     pub fn fencing_token(&self) -> Option<u64> {
-        self.core.generation().check().ok()?;
-        self.core.fencing_token(None)
+        self.handle().generation.check().ok()?;
+        self.core.fencing_token()
     }
 
     /// Returns the fencing token for one name of a [lock set](crate::Client::lock_set), which has none as a whole.
     /// `None` if that name is not held exclusively, or if the option `fencing` is not set.
     pub fn fencing_token_of(&self, name: &str) -> Option<u64> {
-        self.core.generation().check().ok()?;
-        self.core.fencing_token(Some(name))
+        self.handle().generation.check().ok()?;
+        self.core.certainty()?;
+        self.core.clone().parts().iter().find(|part| *part.handle.name == *name)?.fencing_token()
     }
 
     /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than its permits. No
@@ -248,7 +263,7 @@ impl Lock {
 
     /// Returns the name of the lock.
     pub fn name(&self) -> &str {
-        self.core.name()
+        &self.handle().name
     }
 
     /// Checks that this process made the lock.
@@ -256,19 +271,19 @@ impl Lock {
     /// # Errors
     /// `Forked`: a parent of this process made the lock.
     pub fn check_process(&self) -> Result<()> {
-        self.core.generation().check()
+        self.handle().generation.check()
     }
 
     /// Returns the holder id of the acquire that is running or that got the lock: 32 hex digits.
     pub fn holder_id(&self) -> Option<String> {
-        self.core.generation().check().ok()?;
-        self.core.id().map(|id| id.to_string())
+        self.handle().generation.check().ok()?;
+        self.core.clone().parts().iter().rev().find_map(|part| part.id()).map(|id| id.to_string())
     }
 
     /// Returns the name of the lock's connection, as `CLIENT LIST` shows it.
     pub fn client_name(&self) -> Option<String> {
-        self.core.generation().check().ok()?;
-        self.core.client_name()
+        self.handle().generation.check().ok()?;
+        self.core.clone().parts().iter().rev().find_map(|part| part.client_name())
     }
 
     /// Sets the callback for the loss of this lock, and replaces the one before. The callback is called once
@@ -277,12 +292,8 @@ impl Lock {
     /// After this call returns, the old callback does not run any more. The exception is a call from within
     /// the old callback.
     pub fn on_lost(&self, callback: Option<LostCallback>) {
-        if self.core.generation().is_ours() {
-            self.core.lost().set(callback);
-            // Otherwise the last owner of a closed lock would drop it, and that can be the keep-alive thread.
-            if self.core.is_closed() {
-                self.core.lost().set(None);
-            }
+        if self.handle().generation.is_ours() {
+            self.handle().on_lost(callback);
         }
     }
 }

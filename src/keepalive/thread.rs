@@ -252,11 +252,6 @@ impl Timer {
         }
     }
 
-    /// Whether the timer is set.
-    pub(crate) fn is_set(&self) -> bool {
-        self.at.is_some()
-    }
-
     /// Unsets the timer and stops serving the task.
     pub(crate) fn end(&mut self) {
         self.set(None);

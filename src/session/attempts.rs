@@ -18,7 +18,7 @@ const SLOW_LEAVE: Duration = Duration::from_secs(1);
 
 /// When a release asks the server whether the lock was held until now.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ask {
+pub enum Ask {
     /// Never. The caller does not need to know.
     Never,
     /// Only if the latest answer of the server is older than this.

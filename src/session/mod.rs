@@ -24,10 +24,10 @@ mod session;
 mod side_requests;
 mod timers;
 
-pub(crate) use attempts::Ask;
+pub use attempts::Ask;
 pub use channel::Stopped;
 pub(crate) use membership::Membership;
-pub use request::RequestEvent;
-pub(crate) use request::{AttemptId, Eviction, Request, RequestObserver};
+pub use request::{AttemptId, RequestEvent};
+pub(crate) use request::{Eviction, Request, RequestObserver};
 pub use reserved::{Comeback, Usage};
 pub(crate) use session::{Counted, Session};

@@ -8,13 +8,18 @@ use super::reserved::Reserved;
 use crate::base::error::Error;
 use crate::base::loss::{Loss, LossReason};
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{HolderId, Mode, Mutant, Mutation, Names, Time, Tokens};
+use crate::protocol::{Entry, HolderId, Mode, Mutant, Mutation, Names, Time, Tokens};
 use crate::resp::Commands;
 
-/// The number of one attempt to acquire a lock. It is unique in the process, because attempts for different locks can
-/// share a connection.
+/// One attempt to acquire a lock. It is unique in the process, because attempts of different lock objects can share a
+/// connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AttemptId(pub(crate) u64);
+pub struct AttemptId {
+    /// The number of its acquire.
+    pub hold: u64,
+    /// Its number within that.
+    pub number: u32,
+}
 
 /// An event in the life of a request.
 #[derive(Debug)]
@@ -57,12 +62,14 @@ pub enum RequestEvent {
     Deferred(Instant),
     /// The reservation was confirmed at this time, by the clock of the deadline.
     Renewed(Time),
+    /// The server has refused to renew the reservation. The request goes on trying.
+    Refused(Error),
     /// The connection does not carry the hold any more. Its reservation stays.
-    Away(Loss),
+    Away(Loss, Entry),
     /// The holder has returned, as the member with this id.
     Back(HolderId),
     /// The request has ended without a hold, or after its release, and the server may still have its reservation.
-    Orphaned,
+    Orphaned(Entry),
 }
 
 /// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into
@@ -208,6 +215,12 @@ impl Request {
         self.observer.notify(self.attempt, event);
     }
 
+    fn notify_with_entry(&self, event: impl FnOnce(Entry) -> RequestEvent) {
+        if let Some(reserved) = &self.reserved {
+            self.notify(event(reserved.entry.clone()));
+        }
+    }
+
     /// Notes that the member joins. A token that is drawn together with the join costs no round trip.
     pub(super) fn joins(&mut self, commands: &mut Commands, names: &Names) {
         if self.state == State::Waiting(Fencing::WithGrant) {
@@ -325,7 +338,7 @@ impl Request {
     pub(super) fn stays_reserved(&self, id: HolderId) {
         let is_own = self.reserved.as_ref().is_some_and(|reserved| reserved.entry.id == id);
         if is_own && matches!(self.state, State::Releasing | State::GivingUp) {
-            self.notify(RequestEvent::Orphaned);
+            self.notify_with_entry(RequestEvent::Orphaned);
         }
     }
 
@@ -432,13 +445,15 @@ impl Request {
         match self.state {
             State::Held | State::Returning if self.reserved.is_some() => {
                 self.state = State::Ended;
-                self.notify(RequestEvent::Away(Loss::of(reason, error)));
+                self.notify_with_entry(|entry| RequestEvent::Away(Loss::of(reason, error), entry));
             }
             State::Releasing if self.has_entry() => {
                 self.state = State::Ended;
-                self.notify(RequestEvent::Orphaned);
+                self.notify_with_entry(RequestEvent::Orphaned);
             }
-            _ if self.has_entry() && !self.has_ended() => self.notify(RequestEvent::Orphaned),
+            _ if self.has_entry() && !self.has_ended() => {
+                self.notify_with_entry(RequestEvent::Orphaned)
+            }
             _ => {}
         }
         self.lose(reason, error);

@@ -9,7 +9,7 @@ use std::path::Path;
 use sources::{Arrow, arrows};
 
 /// Each layer, by its modules at the top of `src`, and those that it may use. What is not in here may use everything.
-const LAYERS: [(&str, &str); 12] = [
+const LAYERS: [(&str, &str); 13] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
@@ -18,9 +18,10 @@ const LAYERS: [(&str, &str); 12] = [
     ("topology", "memory resp transport protocol base"),
     ("session", "resp transport protocol base"),
     ("keepalive", "session topology resp transport protocol base"),
-    ("acquire", "keepalive session transport protocol base"),
-    ("api", "acquire keepalive topology resp protocol base"),
-    ("recipes", "api acquire keepalive topology resp protocol base"),
+    ("machine", "session protocol base"),
+    ("acquire", "machine keepalive session transport protocol base"),
+    ("api", "acquire machine keepalive topology resp protocol base"),
+    ("recipes", "api acquire machine keepalive topology resp protocol base"),
     ("doctor", "api topology resp transport protocol base"),
 ];
 
@@ -89,6 +90,18 @@ fn no_files_use_each_other_in_a_circle() {
     arrows.extend(of_src("src/bin/portalock/main.rs"));
     let circular = circular(&arrows);
     assert!(circular.is_empty(), "these files use each other in a circle:{}", shown(&circular));
+}
+
+#[test]
+fn the_machine_has_no_clock_no_mutex_and_no_log() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/machine");
+    for file in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        let text = std::fs::read_to_string(&file).unwrap();
+        let code = text.split("#[cfg(test)]").next().unwrap();
+        for word in ["::now(", ".elapsed()", "Mutex", "Atomic", "thread::", "log::"] {
+            assert!(!code.contains(word), "{} has {word}", file.display());
+        }
+    }
 }
 
 /// A crate of these files.

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use portalock::simulation::Now;
+
 use crate::agenda::Moment;
 use crate::dice::Dice;
 
@@ -32,6 +34,10 @@ impl Clock {
 
     pub fn instant(self, now: Moment) -> Instant {
         self.base + self.elapsed(now)
+    }
+
+    pub fn at(self, now: Moment) -> Now {
+        Now { instant: self.instant(now), uptime: self.elapsed(now) }
     }
 
     /// Returns how long `span` really is, rounded up. A timer must not be handled too early.

@@ -273,7 +273,8 @@ impl World {
     /// Returns the lock channel, the events channel, or the response channel of an actor.
     fn some_channel(&mut self, lock: usize) -> String {
         let (actor, number) = (self.dice.index(self.actors.len()), self.dice.below(3));
-        let asker = ReplyTo::Token(self.actors[actor].id.0.wrapping_add(number.into()));
+        let asker = self.actors[actor].machine.latest_id().map_or(0, |id| id.0);
+        let asker = ReplyTo::Token(asker.wrapping_add(number.into()));
         let names = &self.names[self.setup.actors[actor].lock];
         match self.dice.below(4) {
             0 => self.names[lock].events().to_owned(),

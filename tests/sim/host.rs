@@ -3,9 +3,8 @@
 use std::ops::Range;
 use std::time::Instant;
 
-use portalock::Error;
-use portalock::protocol::{HolderId, Mode, Terms};
-use portalock::simulation::{ExpectedLine, RetryPolicy, Session};
+use portalock::protocol::Terms;
+use portalock::simulation::{AttemptId, Job, Machine, Session};
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
@@ -67,54 +66,38 @@ pub struct Line {
 /// One thread and its lock.
 pub struct Actor {
     pub doing: Doing,
-    pub plan: Option<RetryPolicy>,
+    pub machine: Machine<usize>,
     /// The number of the latest acquire.
     pub serial: u64,
-    pub mode: Mode,
-    /// The time in the ids of its acquires.
-    pub begun_ms: u64,
-    pub id: HolderId,
-    pub ticket: u64,
-    pub line: usize,
-    pub granted: bool,
-    /// Whether the library has reported that the lock is lost.
-    pub lost: bool,
-    pub failure: Option<Error>,
-    pub ahead: Option<usize>,
-    /// What the next acquire expects.
-    pub expected: ExpectedLine,
+    pub deadline: Option<Instant>,
     pub cancelled: bool,
+    /// The latest attempt, and its connection.
+    pub attempt: AttemptId,
+    pub line: usize,
+    /// The next time for which the thread has set a timer.
+    pub timer: Moment,
 }
 
+#[derive(Clone, Copy)]
 pub enum Doing {
     /// The thread does nothing until this time.
     Idle(Moment),
-    /// An attempt is under way. `stale` says that its connection was in use before, and may have
-    /// ended since.
-    Trying {
-        stale: bool,
-    },
-    Resting(Moment),
+    Acquiring(Job),
     Holding(Moment),
+    Releasing(Job),
 }
 
 impl Actor {
-    pub fn new(start: Moment) -> Self {
+    pub fn new(machine: Machine<usize>, serial: u64) -> Self {
         Self {
-            doing: Doing::Idle(start),
-            plan: None,
-            serial: 0,
-            mode: Mode::Exclusive,
-            begun_ms: 0,
-            id: HolderId(0),
-            ticket: 0,
-            line: usize::MAX,
-            granted: false,
-            lost: false,
-            failure: None,
-            ahead: None,
-            expected: ExpectedLine::default(),
+            doing: Doing::Idle(0),
+            machine,
+            serial,
+            deadline: None,
             cancelled: false,
+            attempt: AttemptId::default(),
+            line: usize::MAX,
+            timer: 0,
         }
     }
 }

@@ -1,12 +1,12 @@
-//! A simulator of the whole system. It runs the connections, sessions, contenders and retry
-//! policies of the library. The processes, the networks and the Redis node are simulated. Time is
+//! A simulator of the whole system. It runs the lock objects, sessions and
+//! contenders of the library. The processes, the networks and the Redis node are simulated. Time is
 //! virtual, and all failures come from one seed.
 //!
 //! * [`setup`], [`scenarios`]: what is simulated. [`dice`]: the random numbers.
 //! * [`agenda`]: the next events. [`clock`]: the time of one machine.
 //! * [`node`], [`keys`], [`resp`]: the Redis node, which reads and writes bytes.
 //! * [`net`], [`traffic`]: the packets.
-//! * [`host`], [`acts`]: processes, and threads that acquire as `src/acquire/acquire.rs` does.
+//! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
 //! * [`world`]: one run. [`runs`], [`flow`]: many runs.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
@@ -16,6 +16,7 @@ mod agenda;
 mod clock;
 #[path = "../support/dice.rs"]
 mod dice;
+mod driver;
 mod faults;
 mod flow;
 mod host;

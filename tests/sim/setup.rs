@@ -1,20 +1,19 @@
 //! The setup of a run. It is drawn from the seed before the run starts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use portalock::protocol::{Mutant, Terms, drift_in};
-use portalock::simulation::RetryPolicy;
-use portalock::{Status, Wait};
+use portalock::protocol::{Mutant, Names, Terms, drift_in};
+use portalock::simulation::{Machine, Settings};
+use portalock::{LockOptions, Status, Wait};
 
 use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
 
-/// The time between two counts of the first waiter, as in `src/acquire/acquire.rs`.
-pub const COUNT_EVERY: Moment = 22 * MS;
-/// The time that the first ping waits for its answers, as in `src/acquire/acquire.rs`.
+/// The time that the first ping waits for its answers, as in `src/machine/settings.rs`.
 pub const ASK_AGAIN: Moment = 50 * MS;
-/// The longest pause between two attempts, as in `src/acquire/retry.rs`.
+/// The longest pause between two attempts, as in `src/machine/retry.rs`.
 pub const BACKOFF: Moment = 250 * MS;
 /// The longest time that a thread takes to wake up.
 pub const WAKE: Moment = 2 * MS;
@@ -190,6 +189,21 @@ impl Setup {
         role.session.unwrap_or(Terms::Checks { every, unavailable })
     }
 
+    /// Makes the lock object of an actor.
+    pub fn machine(&self, actor: usize, names: &[Arc<Names>]) -> Machine<usize> {
+        let (role, mut options) = (&self.actors[actor], LockOptions::new());
+        options
+            .fencing(role.fencing)
+            .unavailable_timeout(span(self.unavailable[role.lock]))
+            .unwrap();
+        let mut settings =
+            Settings::new(names[role.lock].clone(), &options, span(self.answer_timeout));
+        (settings.terms, settings.step, settings.mutant) =
+            (self.terms(actor), span(self.step), self.mutant);
+        settings.timing.channel_waiters = self.channel_waiters;
+        Machine::new(settings)
+    }
+
     /// Returns the longest time for which the waiters of a lock let a member be silent.
     pub fn allowed_silence(&self, lock: usize) -> Moment {
         let actors = (0..self.actors.len()).filter(|actor| self.actors[*actor].lock == lock);
@@ -286,13 +300,6 @@ fn draw_wait(dice: &mut Dice) -> Wait {
         2 => Wait::For(Duration::from_millis(dice.between(300, 3_000))),
         _ => Wait::Forever,
     }
-}
-
-/// Returns the retry policy of an acquire. The limit of one attempt is that of
-/// `src/acquire/acquire.rs`.
-pub fn plan(wait: Wait, setup: &Setup, lock: usize, now: std::time::Instant) -> RetryPolicy {
-    let patience = setup.answer_timeout + 2 * setup.unavailable[lock];
-    RetryPolicy::new(wait, false, Duration::from_micros(patience), span(setup.step), now)
 }
 
 /// Tells whether an acquire may end with this status without any failure.

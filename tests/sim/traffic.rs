@@ -288,8 +288,8 @@ impl World {
             self.pump_socket(conn, watched);
         }
         self.may_have_decided(host, line);
-        for (ticket, what) in told {
-            self.heard(host, ticket, what);
+        for (attempt, what) in told {
+            self.heard(host, attempt, what);
         }
         self.renew_beliefs(host, line);
         self.set_timer(host, line);

@@ -26,8 +26,7 @@ impl World {
         let soon = self.now + 3 * (2 * self.setup.slowest_step() + WAKE) + WAKE;
         let gone = self.judge.waits.iter().filter(|(other, its)| {
             let (other, host) = (&self.actors[**other], &self.hosts[self.conns[its.conn].host]);
-            let deadline = other.plan.as_ref().and_then(|plan| plan.deadline());
-            let is_late = deadline.is_some_and(|at| host.clock.moment(at) <= soon);
+            let is_late = other.deadline.is_some_and(|at| host.clock.moment(at) <= soon);
             is_late || other.cancelled || self.conns[its.conn].severed
         });
         let gone: Vec<_> = gone.map(|(_, its)| its.id).collect();
@@ -79,13 +78,13 @@ impl World {
     pub fn may_have_decided(&mut self, host: usize, line: usize) {
         let lives_here = |actor: &&usize| {
             let me = &self.actors[**actor];
-            me.line == line && matches!(me.doing, Doing::Trying { .. })
+            me.line == line
+                && me.machine.connection().is_some()
+                && matches!(me.doing, Doing::Acquiring(_))
         };
         let here: Vec<_> = self.hosts[host].actors.iter().filter(lives_here).copied().collect();
         for actor in here {
-            let ticket = self.actors[actor].ticket;
-            let phase = self.line(host, line).and_then(|place| place.session.phase_of(ticket));
-            match phase {
+            match self.phase_of(actor) {
                 Some(Phase::Held) if self.judge.decided(actor) => self.must_be_next(actor),
                 Some(Phase::BackingOff | Phase::BackedOff) => self.judge.stepped_aside(actor),
                 // The line has its own order, and a waiter that comes from it may take a later id.
@@ -257,7 +256,7 @@ impl World {
 
     pub fn must_have_ended(&mut self, actor: usize, serial: u64, paused: Moment) {
         let me = &self.actors[actor];
-        let under_way = matches!(me.doing, Doing::Trying { .. } | Doing::Resting(_));
+        let under_way = matches!(me.doing, Doing::Acquiring(_));
         if me.serial != serial || !under_way {
             return;
         }

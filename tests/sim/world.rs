@@ -51,7 +51,8 @@ pub struct World {
     pub conns: Vec<Conn>,
     pub hosts: Vec<Host>,
     pub actors: Vec<Actor>,
-    pub next_ticket: u64,
+    /// The number of the latest acquire of all.
+    pub holds: u64,
     pub judge: Judge,
     pub beliefs: Vec<Belief>,
     pub stats: Stats,
@@ -83,6 +84,7 @@ impl World {
             ..Host::default()
         };
         let hosts = (0..setup.hosts).map(host).collect();
+        let names: Vec<_> = (0..setup.locks).map(names).collect();
         let mut node = Node::default();
         node.reply_first = setup.reply_first;
         node.miscounts.clone_from(&setup.miscounts);
@@ -94,12 +96,14 @@ impl World {
             stalled: None,
             stalled_since: 0,
             down: false,
-            names: (0..setup.locks).map(names).collect(),
             // The number of a connection is its id on the server. Ids begin at 1.
             conns: vec![Conn::none()],
             hosts,
-            actors: setup.actors.iter().map(|_| Actor::new(0)).collect(),
-            next_ticket: 0,
+            actors: (0..setup.actors.len())
+                .map(|n| Actor::new(setup.machine(n, &names), 0))
+                .collect(),
+            names,
+            holds: 0,
             judge: Judge::new(&setup),
             beliefs: Vec::new(),
             stats: Stats::default(),

@@ -1,52 +1,42 @@
 //! The acquire of a composite, and its loss. The keep-alive thread looks at it after each change of a part.
 
-use std::mem::replace;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use super::part::Part;
 use super::recipe::{Granted, Limit};
-use super::state::{Composite, Grant, Inner, Outlet, State};
-use crate::acquire::callbacks::fire_once;
-use crate::acquire::events::EventKind;
-use crate::acquire::hold_id::HoldId;
-use crate::acquire::lock_state::{closed_error, in_use_error};
+use super::state::{Composite, Grant, Inner, State};
+use crate::acquire::lockable::Lockable;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::keepalive::Task;
+use crate::machine::{HoldId, Release, in_use_error};
 use crate::protocol::Mode;
 
-/// The holds of single locks count from 1.
-static NEXT_HOLD: AtomicU64 = AtomicU64::new(1 << 62);
-
 impl Composite {
-    /// Begins an acquire. `outlet` is called only if that succeeds.
+    /// Begins an acquire. If that succeeds, `report` tells the handle where its result goes.
     pub(super) fn begin(
         self: &Arc<Self>,
         mode: Mode,
         wait: Wait,
-        outlet: impl FnOnce() -> Outlet,
+        report: impl FnOnce(),
     ) -> Result<HoldId> {
         if mode == Mode::Shared {
             let text = "a semaphore has no shared mode, and a lock set has a mode for each name";
             return Err(Error::new(Status::Invalid, text));
         }
         let mut inner = lock(&self.inner);
-        if self.reporter.closed.load(Ordering::Acquire) {
-            return Err(closed_error());
-        }
-        if !matches!(inner.state, State::Idle | State::Lost(_)) {
-            return Err(in_use_error());
-        }
-        self.alarm.start(self.clone())?;
-        lock(&self.reporter.troubles).clear();
-        let hold = HoldId(NEXT_HOLD.fetch_add(1, Ordering::Relaxed));
-        self.latest_hold.store(hold.0, Ordering::Release);
-        let limit = Limit::of(if wait == Wait::Default { self.options.wait } else { wait });
-        inner.state = State::Acquiring(limit, outlet());
+        let hold = self.handle.begin(wait, |_, wait| {
+            if !matches!(inner.state, State::Idle | State::Lost(_)) {
+                return Err(in_use_error());
+            }
+            self.alarm.start(self.clone())?;
+            inner.state = State::Acquiring(Limit::of(wait));
+            Ok(())
+        })?;
+        report();
         inner.restart();
         self.look(&mut inner);
         Ok(hold)
@@ -57,7 +47,7 @@ impl Composite {
         // Unset first: every later change sets the timer again.
         self.alarm.set(None);
         match inner.state {
-            State::Acquiring(limit, _) => match inner.advance(limit) {
+            State::Acquiring(limit) => match inner.advance(limit) {
                 Ok(None) => {}
                 Ok(Some(granted)) => self.grant(inner, granted),
                 Err(error) => self.fail(inner, error),
@@ -76,23 +66,16 @@ impl Composite {
         let held = inner.parts.iter().filter(|part| part.is_granted() || part.loss().is_some());
         let cores = held.map(|part| part.core.clone()).collect();
         *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slot, since: Instant::now() }));
-        self.report_end(replace(&mut inner.state, State::Held), Ok(()));
+        inner.state = State::Held;
+        self.handle.acquired(Ok(()));
     }
 
     /// Ends the acquire without any part.
     pub(super) fn fail(&self, inner: &mut Inner, error: Error) {
         self.alarm.end();
         inner.restart();
-        self.report_end(replace(&mut inner.state, State::Idle), Err(error));
-    }
-
-    fn report_end(&self, state: State, outcome: Result<()>) {
-        let State::Acquiring(_, outlet) = state else { return };
-        match outlet {
-            Outlet::Thread(sender) => drop(sender.send(outcome)),
-            Outlet::Callback(done) => fire_once(self.acquired.clone(), |slot| slot, done, outcome),
-            Outlet::Queue => self.reporter.report(EventKind::Acquired(outcome)),
-        }
+        inner.state = State::Idle;
+        self.handle.acquired(Err(error));
     }
 
     /// The loss of one part is that of the whole. The others keep their locks during the grace.
@@ -100,11 +83,11 @@ impl Composite {
         self.alarm.end();
         let grant = lock(&self.grant).take();
         inner.state = State::Lost(loss.clone());
-        inner.lost_holds.add(HoldId(self.latest_hold.load(Ordering::Acquire)), loss.clone());
-        self.reporter.report(EventKind::Lost(loss.clone()));
-        self.lost.fire(loss);
-        let end = Instant::now() + self.options.grace_period();
-        grant.iter().flat_map(|grant| &grant.cores).for_each(|core| drop(core.leave_at(None, end)));
+        self.handle.lose(loss);
+        let end = Instant::now() + self.handle.options.grace_period();
+        for core in grant.iter().flat_map(|grant| &grant.cores) {
+            let _ = core.release(None, Release::At(end));
+        }
     }
 }
 

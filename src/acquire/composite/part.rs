@@ -3,20 +3,15 @@
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use crate::acquire::acquire::{Acquire, Caller, Progress};
 use crate::acquire::alarm::Alarm;
+use crate::acquire::driver::{Caller, Progress, drive};
 use crate::acquire::lock_core::{LockCore, Watcher};
-use crate::acquire::lock_state::LockState;
+use crate::acquire::lockable::Lockable;
 use crate::base::error::Result;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
-
-impl Watcher for Alarm {
-    fn wake(&self) {
-        self.by(Some(Instant::now()));
-    }
-}
+use crate::machine::{Job, Release};
 
 /// The answer to [`Part::count`], as soon as it is there.
 pub(crate) type Count = Arc<Mutex<Option<Vec<bool>>>>;
@@ -25,25 +20,25 @@ pub(crate) type Count = Arc<Mutex<Option<Vec<bool>>>>;
 pub(crate) struct Part {
     pub(super) core: Arc<LockCore>,
     alarm: Arc<Alarm>,
-    acquire: Option<Box<Acquire>>,
+    acquire: Option<Job>,
 }
 
 impl Part {
-    pub(super) fn new(core: LockCore, alarm: &Arc<Alarm>) -> Self {
-        core.inner().watcher = Some(alarm.clone());
-        Self { core: Arc::new(core), alarm: alarm.clone(), acquire: None }
+    pub(super) fn new(core: Arc<LockCore>, alarm: &Arc<Alarm>) -> Self {
+        core.inner().watcher = Some(Arc::<Alarm>::downgrade(alarm));
+        Self { core, alarm: alarm.clone(), acquire: None }
     }
 
     /// Begins or continues to acquire the lock, in the mode of its options. Returns whether it is held.
     pub(crate) fn acquire(&mut self, wait: Wait) -> Result<bool> {
-        let mut acquire = match self.acquire.take() {
+        let acquire = match self.acquire.take() {
             Some(acquire) => acquire,
             None if self.is_granted() => return Ok(true),
             // The composite learns of the loss next.
             None if self.loss().is_some() => return Ok(false),
-            None => Box::new(Acquire::begin(&self.core, self.core.options.mode, wait)?),
+            None => Job::Acquire(self.core.begin(self.core.handle.options.mode, wait)?),
         };
-        match acquire.poll(Caller::KeepAlive) {
+        match drive(&self.core, acquire, Caller::Polling) {
             Progress::Ended(outcome) => outcome.map(|()| true),
             Progress::Pending(until) => {
                 self.wake_at(until);
@@ -55,12 +50,12 @@ impl Part {
 
     /// Ends its acquire or its hold, and forgets a loss.
     pub(crate) fn give_up(&mut self) {
-        if let Some(mut acquire) = self.acquire.take() {
+        if let Some(acquire) = self.acquire.take() {
             self.core.cancel(None);
-            // A cancelled acquire ends at its next poll.
-            drop(acquire.poll(Caller::KeepAlive));
+            // A cancelled acquire does not wait for anything.
+            drive(&self.core, acquire, Caller::Polling);
         }
-        self.core.abandon(None);
+        let _ = self.core.release(None, Release::Abandon);
     }
 
     /// Asks, on the connection of this lock, which of these channels have subscribers. In a cluster they have to
@@ -68,14 +63,7 @@ impl Part {
     pub(crate) fn count(&self, channels: &[String]) -> Count {
         let count = Count::default();
         let (answer, alarm) = (count.clone(), self.alarm.clone());
-        let connection = match &self.core.inner().state {
-            LockState::Held(held) => Some(held.connection.clone()),
-            LockState::Acquiring(acquiring) => {
-                acquiring.attempt.as_ref().map(|attempt| attempt.connection.clone())
-            }
-            _ => None,
-        };
-        if let Some(connection) = connection {
+        if let Some(connection) = self.core.connection() {
             let then = move |followed| {
                 *lock(&answer) = Some(followed);
                 alarm.wake();
@@ -91,18 +79,15 @@ impl Part {
     }
 
     pub(super) fn is_granted(&self) -> bool {
-        matches!(self.core.inner().state, LockState::Held(_))
+        self.core.inner().machine.is_held()
     }
 
     pub(super) fn loss(&self) -> Option<Loss> {
-        match &self.core.inner().state {
-            LockState::Lost(loss) => Some(loss_of_whole(&self.core, loss)),
-            _ => None,
-        }
+        self.core.inner().machine.loss().map(|loss| loss_of_whole(&self.core, loss))
     }
 }
 
 /// The loss of a part as that of the whole. Its message names the part.
 pub(super) fn loss_of_whole(part: &LockCore, loss: &Loss) -> Loss {
-    Loss { reason: loss.reason, message: format!("{} (lock {:?})", loss.message, part.name()) }
+    Loss { reason: loss.reason, message: format!("{} (lock {:?})", loss.message, part.handle.name) }
 }

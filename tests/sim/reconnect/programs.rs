@@ -1,26 +1,29 @@
-//! The processes. Their sessions are the library's. The loops around them are copies of `src/acquire/acquire.rs`,
-//! `src/acquire/returning.rs` and `src/keepalive/orphans.rs`.
+//! The processes. Their lock objects and their sessions are the library's.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portalock::protocol::{
-    Contender, Entry, HolderId, Mode, Names, Stop, Timing, reservation_life,
+use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
+use portalock::simulation::{
+    Arrival, HoldId, Input, Job, Join, Machine, Notice, Now, Release, RequestEvent, Session,
+    Settings, Usage,
 };
-use portalock::simulation::{Comeback, RequestEvent, Session, Stopped, Usage};
+use portalock::{LockOptions, Wait};
 
 use super::plan::{END, Plan, Setting, Slip, TIMEOUT};
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
+use crate::driver::{Driver, Progress};
 use crate::net::{Plug, Socket};
-use crate::setup::{ASK_AGAIN, COUNT_EVERY};
 
 const LOCK: &str = "lock";
-/// The time between two tries.
+/// The time after a failed acquire, and between two removals of reservations.
 const PAUSE: Moment = 50 * MS;
+/// No process has more threads. The number of an actor says its host and its thread.
+const THREADS: usize = 8;
 
 pub struct Process {
     setting: Setting,
@@ -36,42 +39,34 @@ pub struct Process {
 }
 
 struct Line {
-    number: u64,
+    number: usize,
     session: Session<Plug>,
     sockets: Vec<Rc<RefCell<Socket>>>,
     usage: Usage,
     master: usize,
-    /// The entries of its attempts.
-    entries: Vec<(u64, Entry)>,
 }
 
-enum Thread {
+struct Thread {
+    machine: Machine<usize>,
+    doing: Doing,
+    /// The number and the mode of its latest acquire.
+    hold: u64,
+    mode: Mode,
+    /// When `is_held` turns false.
+    deadline: Moment,
+}
+
+#[derive(Clone, Copy)]
+enum Doing {
     Idle { until: Moment },
-    Trying { attempt: Attempt, until: Moment },
-    Holding { attempt: Attempt, until: Moment, token: Option<u64>, place: Place },
-}
-
-#[derive(Clone)]
-struct Attempt {
-    number: u64,
-    line: u64,
-    entry: Entry,
-    confirmed: Duration,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
-    There,
-    /// The connection `old` has ended. Without a time for the next try, one is under way.
-    Away {
-        old: u64,
-        next_try: Option<Moment>,
-    },
+    Acquiring,
+    Holding { until: Moment },
+    Releasing(Job),
 }
 
 impl Process {
-    pub fn new(setting: Setting, clock: Clock) -> Self {
-        let threads = (0..setting.threads).map(|_| Thread::Idle { until: 0 }).collect();
+    pub fn new(plan: &Plan, setting: Setting, clock: Clock) -> Self {
+        let threads = (0..setting.threads).map(|_| Thread::new(plan, setting, 0)).collect();
         let (lines, orphans) = Default::default();
         Self {
             setting,
@@ -86,32 +81,32 @@ impl Process {
     }
 
     pub fn is_busy(&self) -> bool {
-        self.threads.iter().any(|thread| !matches!(thread, Thread::Idle { .. }))
+        self.threads.iter().any(|thread| !matches!(thread.doing, Doing::Idle { .. }))
     }
 
     pub fn holds(&self) -> bool {
-        self.threads.iter().any(|thread| matches!(thread, Thread::Holding { .. }))
+        self.threads.iter().any(|thread| thread.machine.is_held())
     }
 
-    fn session(&mut self, line: u64) -> Option<&mut Session<Plug>> {
-        self.lines.iter_mut().find(|its| its.number == line).map(|its| &mut its.session)
-    }
-
-    /// When `is_held` turns false.
-    fn deadline(&self, attempt: &Attempt) -> Moment {
-        match self.setting.reconnects {
-            true => self.clock.true_span(attempt.confirmed + span(TIMEOUT)),
-            false => Moment::MAX / 2,
-        }
+    fn line(&mut self, number: usize) -> Option<&mut Line> {
+        self.lines.iter_mut().find(|its| its.number == number)
     }
 }
 
 impl Thread {
-    fn attempt(&mut self) -> Option<&mut Attempt> {
-        match self {
-            Self::Idle { .. } => None,
-            Self::Trying { attempt, .. } | Self::Holding { attempt, .. } => Some(attempt),
-        }
+    fn new(plan: &Plan, setting: Setting, until: Moment) -> Self {
+        let mut options = LockOptions::new();
+        options
+            .fencing(true)
+            .reconnect(setting.reconnects)
+            .unavailable_timeout(span(TIMEOUT / 2))
+            .unwrap();
+        let mut settings =
+            Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
+        (settings.terms, settings.mutant, settings.timing.channel_waiters) =
+            (Plan::terms(), plan.mutant(), 2);
+        let (machine, doing) = (Machine::new(settings), Doing::Idle { until });
+        Self { machine, doing, hold: 0, mode: Mode::Exclusive, deadline: 0 }
     }
 }
 
@@ -143,8 +138,7 @@ impl World {
         }
         self.hear(host);
         for thread in 0..self.processes[host].threads.len() {
-            self.act(host, thread);
-            self.hear(host);
+            self.act(host * THREADS + thread);
         }
         self.remove_orphans(host);
         let Process { lines, setting, .. } = &mut self.processes[host];
@@ -158,13 +152,16 @@ impl World {
     pub fn crash(&mut self, host: usize) {
         let process = &mut self.processes[host];
         for thread in &mut process.threads {
-            thread.attempt().into_iter().for_each(|attempt| self.judge.ended(attempt.number));
-            *thread = Thread::Idle { until: self.now + SECOND };
+            if thread.machine.is_held() {
+                self.judge.ended(thread.hold);
+            }
+            *thread = Thread::new(&self.plan, process.setting, self.now + SECOND);
         }
         process.lines.clear();
         process.orphans.clear();
     }
 
+    /// Stands in for the thread that removes reservations over a connection of its own.
     fn remove_orphans(&mut self, host: usize) {
         if self.is_cut(host) || !self.now.is_multiple_of(PAUSE) {
             return;
@@ -181,196 +178,100 @@ impl World {
         }
     }
 
+    /// Passes the events of the connections to the lock objects.
     fn hear(&mut self, host: usize) {
         for at in 0..self.processes[host].lines.len() {
-            for (number, event) in self.processes[host].lines[at].session.take_events() {
-                self.trace(|| {
-                    format!(
-                        "host {host}, line {}, attempt {number}: {event:?}",
-                        self.processes[host].lines[at].number
-                    )
-                });
-                self.heard(host, at, number, event);
+            for (attempt, event) in self.processes[host].lines[at].session.take_events() {
+                let line = self.processes[host].lines[at].number;
+                self.trace(|| format!("host {host}, line {line}, {attempt:?}: {event:?}"));
+                let owner =
+                    self.processes[host].threads.iter().position(|its| its.hold == attempt.hold);
+                // Any lock object can pass on the reservation of an earlier acquire.
+                let owner = owner.or(matches!(event, RequestEvent::Orphaned(_)).then_some(0));
+                if let Some(thread) = owner {
+                    self.change(host * THREADS + thread, |machine, now| {
+                        machine.notify(attempt, event, now)
+                    });
+                }
             }
         }
     }
 
-    fn heard(&mut self, host: usize, line: usize, number: u64, event: RequestEvent) {
-        let (now, process) = (self.now, &mut self.processes[host]);
-        let (master, entries) = (process.lines[line].master, &process.lines[line].entries);
-        let entry = entries.iter().find(|(its, _)| *its == number).map(|(_, entry)| entry.clone());
-        if let RequestEvent::Orphaned = event {
-            return process.orphans.extend(entry);
-        }
-        let is_own = |thread: &mut Thread| thread.attempt().is_some_and(|its| its.number == number);
-        let Some(at) = process.threads.iter_mut().position(is_own) else { return };
-        let mut attempt = process.threads[at].attempt().unwrap().clone();
-        let deadline = process.deadline(&attempt);
-        match (event, &mut process.threads[at]) {
-            (RequestEvent::Renewed(_), Thread::Holding { .. }) if deadline <= now => {}
-            (RequestEvent::Renewed(time), thread) => {
-                attempt.confirmed = time;
-                thread.attempt().unwrap().confirmed = time;
-                self.judge.confirmed(number, process.deadline(&attempt));
-            }
-            (RequestEvent::Granted { token, .. }, thread) => {
-                self.judge.granted(number, attempt.entry.mode, deadline, now);
-                match (token, attempt.entry.mode) {
-                    (Some(token), _) => self.judge.token(master, token, true),
-                    (None, Mode::Exclusive) => {
-                        self.judge.violates(format!("{number} has no token"))
-                    }
-                    (None, Mode::Shared) => {}
-                }
-                let until = now + self.dice.skewed(MS, self.plan.longest_section);
-                *thread = Thread::Holding { attempt, until, token, place: Place::There };
-            }
-            (RequestEvent::Failed(_), thread) => *thread = Thread::Idle { until: now + PAUSE },
-            (RequestEvent::Away(_), Thread::Holding { place, .. }) => {
-                *place = match *place {
-                    Place::There => Place::Away { old: attempt.line, next_try: Some(now) },
-                    Place::Away { old, .. } => Place::Away { old, next_try: Some(now + PAUSE) },
-                };
-            }
-            (RequestEvent::Back(_), Thread::Holding { place, token, .. }) => {
-                self.judge.returns += 1;
-                token.iter().for_each(|token| self.judge.token(master, *token, false));
-                if let Place::Away { old, .. } = std::mem::replace(place, Place::There) {
-                    process.session(old).into_iter().for_each(Session::stop_lingering);
-                }
-            }
-            (RequestEvent::Lost(_), thread) => {
-                self.judge.lost(number, now);
-                *thread = Thread::Idle { until: now + PAUSE };
-            }
-            _ => {}
-        }
+    fn thread(&mut self, actor: usize) -> &mut Thread {
+        &mut self.processes[actor / THREADS].threads[actor % THREADS]
     }
 
-    fn act(&mut self, host: usize, at: usize) {
-        let (now, process) = (self.now, &mut self.processes[host]);
-        let instant = process.clock.instant(now);
-        let (attempt, until, token, place) = match &process.threads[at] {
-            Thread::Idle { until } if (*until..END).contains(&now) => return self.begin(host, at),
-            Thread::Idle { .. } => return,
-            Thread::Trying { attempt, until } if *until <= now => {
-                let (line, number) = (attempt.line, attempt.number);
-                if process.session(line).map(|its| its.stop(number, Stop::Timeout, instant))
-                    != Some(Stopped::Held)
+    fn act(&mut self, actor: usize) {
+        if self.machine(actor).needs_upkeep() {
+            self.drive(actor, Job::Upkeep);
+        }
+        let (now, Thread { doing, hold, .. }) = (self.now, self.thread(actor));
+        let (doing, hold) = (*doing, *hold);
+        self.thread(actor).doing = match doing {
+            Doing::Idle { until } if (until..END).contains(&now) => self.begin(actor),
+            Doing::Acquiring => match self.drive(actor, Job::Acquire(HoldId(hold))) {
+                Progress::Pending(_) => return,
+                Progress::Ended(Ok(())) => {
+                    Doing::Holding { until: now + self.dice.skewed(MS, self.plan.longest_section) }
+                }
+                Progress::Ended(Err(_)) => Doing::Idle { until: now + PAUSE },
+            },
+            Doing::Holding { until } if until <= now || !self.machine(actor).is_held() => {
+                self.trace(|| format!("actor {actor} releases hold {hold}"));
+                match self.change(actor, |machine, now| machine.release(None, Release::Plain, now))
                 {
-                    process.threads[at] = Thread::Idle { until: now + PAUSE };
+                    Ok(Some(job)) => {
+                        self.judge.ended(hold);
+                        self.thread(actor).doing = Doing::Releasing(job);
+                        return self.act(actor);
+                    }
+                    _ => Doing::Idle { until: now + PAUSE },
                 }
-                return;
             }
-            Thread::Trying { .. } => return,
-            Thread::Holding { attempt, until, token, place } => {
-                (attempt.clone(), *until, *token, *place)
-            }
-        };
-        let is_lost = process.deadline(&attempt) <= now;
-        match place {
-            _ if is_lost => self.judge.lost(attempt.number, now),
-            _ if until <= now => self.judge.ended(attempt.number),
-            Place::Away { old, next_try: Some(next) } if next <= now => {
-                let comeback = Comeback { confirmed: attempt.confirmed, since: instant, token };
-                let line = self.join(host, attempt.number, attempt.entry.clone(), Some(comeback));
-                let place = Place::Away { old, next_try: line.is_none().then_some(now + PAUSE) };
-                let attempt = Attempt { line: line.unwrap_or(attempt.line), ..attempt };
-                self.processes[host].threads[at] = Thread::Holding { attempt, until, token, place };
-                return;
+            Doing::Releasing(job) if matches!(self.drive(actor, job), Progress::Ended(_)) => {
+                Doing::Idle { until: now + self.dice.skewed(0, 300 * MS) }
             }
             _ => return,
-        }
-        let stopped = process.session(attempt.line).map(|session| match place {
-            Place::There if !is_lost => session.stop(attempt.number, Stop::Release, instant),
-            _ => {
-                session.desert(attempt.number, instant);
-                Stopped::Ended
-            }
-        });
-        if !is_lost && stopped != Some(Stopped::Held) {
-            process.orphans.push(attempt.entry);
-            if let Place::Away { old, .. } = place {
-                process.session(old).into_iter().for_each(Session::stop_lingering);
-            }
-        }
-        process.threads[at] = Thread::Idle { until: now + self.dice.skewed(0, 300 * MS) };
-        self.trace(|| {
-            format!(
-                "host {host}, attempt {}: {}",
-                attempt.number,
-                if is_lost { "deadline" } else { "release" }
-            )
-        });
+        };
     }
 
-    fn new_id(&mut self) -> HolderId {
-        let id = u128::from(self.now / MS) << 80 | 7 << 76 | u128::from(self.dice.word()) << 8;
-        HolderId(Plan::terms().announce_in(id))
+    fn arrival(&self) -> Arrival {
+        Arrival::of(Duration::from_micros(self.now))
     }
 
-    fn begin(&mut self, host: usize, at: usize) {
-        let reads = self.dice.below(8) < self.plan.hosts[host].reads;
-        let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
-        let entry = Entry {
-            id: self.new_id(),
-            mode: if reads { Mode::Shared } else { Mode::Exclusive },
-            life: reservation_life(Plan::terms(), span(overlap)),
-            master_key: Names::master_key(None),
+    fn begin(&mut self, actor: usize) -> Doing {
+        let setting = self.plan.hosts[actor / THREADS];
+        let mode = if self.dice.below(8) < setting.reads { Mode::Shared } else { Mode::Exclusive };
+        let wait = match self.dice.below(8) {
+            0 => Wait::Once,
+            1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),
+            _ => Wait::Forever,
         };
         self.latest += 1;
-        let number = self.latest;
-        let until =
-            if self.dice.one_in(4) { self.now + self.dice.skewed(MS, SECOND) } else { Moment::MAX };
-        self.processes[host].threads[at] = match self.join(host, number, entry.clone(), None) {
-            Some(line) => Thread::Trying {
-                attempt: Attempt { number, line, entry, confirmed: Duration::ZERO },
-                until,
-            },
-            None => Thread::Idle { until: self.now + PAUSE },
-        };
+        let (hold, arrival, random) = (self.latest, self.arrival(), self.dice.word());
+        self.change(actor, |machine, now| {
+            machine.acquire(HoldId(hold), mode, wait, arrival, random, now.instant)
+        })
+        .expect("the lock object is not in use");
+        let thread = self.thread(actor);
+        // Without the option, a program believes in its lock until it is told of the loss.
+        (thread.hold, thread.mode, thread.deadline) =
+            (hold, mode, if setting.reconnects { 0 } else { Moment::MAX / 2 });
+        Doing::Acquiring
     }
 
-    /// Adds a membership to a connection, and returns the number of that.
-    fn join(
-        &mut self,
-        host: usize,
-        attempt: u64,
-        entry: Entry,
-        comeback: Option<Comeback>,
-    ) -> Option<u64> {
-        let setting = self.plan.hosts[host];
-        let (usage, id) = match comeback {
-            Some(_) => (Usage::Returning, self.new_id()),
-            None => (if setting.reconnects { Usage::Reserving } else { Usage::Plain }, entry.id),
-        };
-        let is_usable =
-            |line: &Line| setting.shares && line.usage == usage && line.session.is_open();
-        let at = self.processes[host]
-            .lines
-            .iter()
-            .position(is_usable)
-            .unwrap_or_else(|| self.open(host, usage));
-        let timing = Timing {
-            count_every: span(COUNT_EVERY),
-            ask_again: span(ASK_AGAIN),
-            unavailable: span(TIMEOUT / 2),
-            check_interval: span(250 * MS),
-            channel_waiters: 2,
-            non_blocking: false,
-        };
-        let contender = Contender::new(id, entry.mode, timing).with_mutant(self.plan.mutant());
-        let process = &mut self.processes[host];
-        let (line, names) = (&mut process.lines[at], Arc::new(Names::new(LOCK).unwrap()));
-        if setting.reconnects {
-            line.entries.push((attempt, entry.clone()));
-            line.session.reserve_next(entry, comeback);
+    /// Checks the fencing token of a hold against those of the master that has just confirmed it.
+    fn judge_token(&mut self, actor: usize, is_new: bool) {
+        let Thread { machine, hold, mode, .. } = self.thread(actor);
+        let (token, line, hold, mode) =
+            (machine.token(), *machine.connection().unwrap(), *hold, *mode);
+        let master =
+            self.processes[actor / THREADS].line(line).expect("a holder has a connection").master;
+        match (token, mode) {
+            (Some(token), _) => self.judge.token(master, token, is_new),
+            (None, Mode::Exclusive) => self.judge.violates(format!("{hold} has no token")),
+            (None, Mode::Shared) => {}
         }
-        let now = process.clock.instant(self.now);
-        line.session
-            .add(contender, Plan::terms(), names, comeback.is_none(), attempt, now)
-            .ok()
-            .map(|_| line.number)
     }
 
     fn open(&mut self, host: usize, usage: Usage) -> usize {
@@ -387,17 +288,76 @@ impl World {
         let mut session = Session::new(plugs, url, span(2 * TIMEOUT), now).unwrap();
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
-            session = session.shared(portalock::protocol::SharedConnectionId(self.new_id().0), now);
+            let id = Plan::terms().announce_in(7 << 76 | u128::from(self.dice.word()));
+            session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
-        lines.push(Line {
-            number: self.latest,
-            session,
-            sockets,
-            usage,
-            master,
-            entries: Vec::new(),
-        });
+        lines.push(Line { number: self.latest as usize, session, sockets, usage, master });
         lines.len() - 1
+    }
+}
+
+impl Driver for World {
+    fn machine(&mut self, actor: usize) -> &mut Machine<usize> {
+        &mut self.thread(actor).machine
+    }
+
+    fn time(&self, actor: usize) -> Now {
+        self.processes[actor / THREADS].clock.at(self.now)
+    }
+
+    fn notice(&mut self, actor: usize, notice: Notice) {
+        let (now, clock) = (self.now, self.processes[actor / THREADS].clock);
+        let Thread { hold, mode, deadline, .. } = *self.thread(actor);
+        match notice {
+            Notice::Renewed(at) => {
+                let deadline = clock.true_span(at + span(TIMEOUT));
+                self.thread(actor).deadline = deadline;
+                self.judge.confirmed(hold, deadline);
+            }
+            Notice::Granted { .. } => {
+                self.judge.granted(hold, mode, deadline, now);
+                self.judge_token(actor, true);
+            }
+            Notice::Resumed(_) => {
+                self.judge.returns += 1;
+                self.judge_token(actor, false);
+            }
+            Notice::Lost(_) => self.judge.lost(hold, now),
+            Notice::Orphaned(_, entry) => self.processes[actor / THREADS].orphans.push(entry),
+            _ => {}
+        }
+    }
+
+    fn join(&mut self, actor: usize, join: &Join) -> Input {
+        let (host, (terms, usage)) = (actor / THREADS, join.kind);
+        let shares = self.plan.hosts[host].shares;
+        let is_usable = |line: &Line| shares && line.usage == usage && line.session.is_open();
+        let open = self.processes[host].lines.iter().position(is_usable);
+        if open.is_none() && join.connect_within.is_none() {
+            return Input::NoConnection;
+        }
+        let at = open.unwrap_or_else(|| self.open(host, usage));
+        let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
+        let life = reservation_life(terms, span(overlap));
+        let entry = |id, mode| Entry { id, mode, life, master_key: Names::master_key(None) };
+        let (clock, now) = (self.arrival(), self.time(actor).instant);
+        let Process { lines, threads, .. } = &mut self.processes[host];
+        let (line, machine) = (&mut lines[at], &mut threads[actor % THREADS].machine);
+        machine.joins_on(join, line.number);
+        let added = line.session.add(join, machine.settings(), entry, clock, now);
+        self.hear(host);
+        added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: open.is_none() })
+    }
+
+    fn on_line(
+        &mut self,
+        actor: usize,
+        line: usize,
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
+    ) -> Input {
+        let answer = call(self.processes[actor / THREADS].line(line).map(|its| &mut its.session));
+        self.hear(actor / THREADS);
+        answer
     }
 }

@@ -52,7 +52,7 @@ impl World {
             processes: plan
                 .hosts
                 .iter()
-                .map(|its| Process::new(*its, Clock::draw(&mut dice, true)))
+                .map(|its| Process::new(&plan, *its, Clock::draw(&mut dice, true)))
                 .collect(),
             judge: Judge::new(&plan),
             latest: 0,

@@ -14,7 +14,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from
 const DEFER_SLACK: Duration = Duration::from_millis(100);
 
 /// The retries of one acquire.
-pub struct RetryPolicy {
+pub(super) struct RetryPolicy {
     once: bool,
     /// The acquire ends as soon as another member is known to come first.
     non_blocking: bool,
@@ -51,7 +51,7 @@ impl First {
 
 /// What follows a failed attempt.
 #[derive(Debug)]
-pub enum Next {
+pub(super) enum Next {
     /// Another attempt, which begins at this time.
     Retry(Instant),
     /// The acquire ends with this error.
@@ -105,13 +105,18 @@ impl RetryPolicy {
         !self.non_blocking && at > self.started && self.deadline.is_none_or(enough)
     }
 
+    /// The time since the acquire began.
+    pub fn elapsed(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.started)
+    }
+
     /// The deadline of the acquire. `None` without a timeout.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
 
     /// The deadline of an attempt that the server has not answered yet.
-    fn limit(&self) -> Option<Instant> {
+    pub fn limit(&self) -> Option<Instant> {
         self.limit_of(1)
     }
 
@@ -135,13 +140,8 @@ impl RetryPolicy {
         self.deadline.filter(|deadline| now < *deadline).or(self.limit())
     }
 
-    /// `at`, or the deadline of an unanswered attempt, whichever is earlier.
-    pub fn bounded(&self, at: Instant) -> Instant {
-        self.bounded_by(1, at)
-    }
-
-    /// Like [`bounded`](Self::bounded), for several steps that the acquire cannot see one by one.
-    pub fn bounded_by(&self, steps: u32, at: Instant) -> Instant {
+    /// `at`, or the deadline of an attempt that has these steps to take unseen, whichever is earlier.
+    pub fn bounded(&self, steps: u32, at: Instant) -> Instant {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
 
@@ -167,8 +167,7 @@ impl RetryPolicy {
         // If the deadline has cut an attempt short, its silence says nothing about the server. The error of the
         // previous attempt does.
         let silent = matches!(error.status(), Status::Unresponsive | Status::Unreachable);
-        let brief = now.saturating_duration_since(self.begun) * 2
-            < now.saturating_duration_since(self.started);
+        let brief = now.saturating_duration_since(self.begun) * 2 < self.elapsed(now);
         if silent && brief && over {
             return Next::End(self.before.take().unwrap_or(error));
         }
@@ -223,7 +222,7 @@ impl RetryPolicy {
         ahead: std::result::Result<usize, Option<Arc<str>>>,
         now: Instant,
     ) -> Error {
-        let waited = now.saturating_duration_since(self.started).as_millis();
+        let waited = self.elapsed(now).as_millis();
         if queued {
             return Error::new(Status::Locked, format!("{holder} holds lock {name:?}"));
         }

@@ -1,0 +1,287 @@
+//! Carries out the actions of a lock's machine, outside its mutex: on a thread of the program, or on the keep-alive thread.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::lock_core::{LockCore, Watcher};
+use super::process_holds::describe_holder;
+use super::random::clock;
+use crate::base::error::{Error, Result};
+use crate::base::mutex::lock;
+use crate::keepalive::{Connection, Service, Task, Waiter, Waker};
+use crate::machine::{Action, Call, HoldId, Input, Job, Join, Remedy};
+use crate::protocol::{Entry, Names, reservation_life};
+use crate::session::{Ask, AttemptId, Membership, Stopped, Usage};
+use crate::transport::Address;
+
+/// How long the calling thread serves its own connection, if the keep-alive thread takes over after that.
+const DRIVE: Duration = Duration::from_millis(3);
+/// How long a waiting thread polls for the reply to its join before it sets up a waker. A limit below the tick of the
+/// system would set a hardware timer for each join.
+const JOIN_WAIT: Duration = Duration::from_millis(12);
+
+/// How long the thread that drives a job can stay.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// It never waits.
+    Polling,
+    /// It waits only for a quick first answer.
+    Brief,
+    /// It waits for the end.
+    Waiting,
+}
+
+/// The result of driving a job.
+pub(super) enum Progress {
+    /// The job goes on when the state of the lock changes, or at this time.
+    Pending(Option<Instant>),
+    Ended(Result<()>),
+}
+
+/// Drives a job until it ends, or until it has to wait and the caller cannot.
+pub(super) fn drive(core: &LockCore, job: Job, caller: Caller) -> Progress {
+    let (mut inner, mut input) = (core.inner(), Input::Woken);
+    loop {
+        match core.step(&mut inner, job, input) {
+            Action::Wait(until) if caller == Caller::Waiting => {
+                (inner, input) = (core.sleep(inner, until), Input::Woken)
+            }
+            Action::Wait(until) => return Progress::Pending(until),
+            Action::End(outcome, spare) => {
+                drop(inner);
+                if let Some(connection) = spare {
+                    core.pool.give_back(connection);
+                }
+                return Progress::Ended(outcome);
+            }
+            action => {
+                drop(inner);
+                input = perform(core, action, caller);
+                inner = core.inner();
+            }
+        }
+    }
+}
+
+/// Drives a job to its end.
+pub(super) fn finish(core: &LockCore, job: Job) -> Result<()> {
+    loop {
+        if let Progress::Ended(outcome) = drive(core, job, Caller::Waiting) {
+            return outcome;
+        }
+    }
+}
+
+fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: Caller) -> Input {
+    let pool = &core.pool;
+    match action {
+        Action::Join(plan) => return join(core, &plan, caller),
+        Action::Call(connection, attempt, what) => return call(core, connection, attempt, what),
+        Action::Diagnose { error, connection, is_waiter } => {
+            if let Some(connection) = connection.filter(|its| !its.has_logged_in()) {
+                pool.missed(connection.address(), &error);
+            }
+            let remedy = remedy(core, &error, is_waiter);
+            return Input::Diagnosed(error, remedy);
+        }
+        Action::Resolve => resolve(core),
+        Action::StopResolving => resolved(core, Err(pool.target().not_found_in_time())),
+        Action::Distrust(connection) => {
+            if let Some(connection) = connection.filter(|its| !its.has_logged_in()) {
+                pool.target().missed(connection.address());
+            }
+            pool.distrust();
+        }
+        Action::Discard(connection) => pool.discard(&connection),
+        Action::Wait(_) | Action::End(..) => {}
+    }
+    Input::Woken
+}
+
+fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: Call) -> Input {
+    let names = &core.names;
+    match call {
+        Call::Progress => return Input::Progressed(connection.progressed_at(names, attempt)),
+        Call::Stop(stop) => {
+            // The connection may end together with the attempt. After that it cannot describe the problem.
+            let silence = connection.no_answer();
+            let stopped = connection.stop(names, attempt, stop);
+            let holder = describe_holder(names.channel(), connection.address());
+            if let Stopped::Joining | Stopped::Waiting = stopped {
+                core.pool.give_back(connection);
+            }
+            return Input::Stopped { stopped, silence, holder };
+        }
+        Call::Release(ask) => return Input::Released(connection.release(names, attempt, ask)),
+        Call::Leave => {
+            if connection.release(names, attempt, Ask::Never) == Stopped::Held {
+                core.pool.give_back(connection);
+            }
+        }
+        Call::CatchUp => {
+            connection.catch_up(Duration::MAX);
+            return Input::CaughtUp;
+        }
+        Call::Desert => connection.desert(names, attempt),
+        Call::StopLingering => connection.stop_lingering(),
+    }
+    Input::Woken
+}
+
+fn remedy(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Remedy> {
+    let (pool, learned) = (&core.pool, core.pool.target().learned());
+    if std::mem::replace(&mut core.inner().login.0, learned) != learned {
+        return Some(Remedy::OtherLogin);
+    }
+    pool.distrust();
+    pool.credentials()
+        .retry_after(&mut core.inner().login.1, error, is_waiter)
+        .map(Remedy::NewCredentials)
+}
+
+/// Whether the client knows all that a join needs, beside an address.
+fn is_prepared(core: &LockCore) -> bool {
+    !core.handle.options.reconnect || core.pool.target().knows_overlap()
+}
+
+fn resolve(core: &LockCore) {
+    let (slot, is_prepared) = (core.names.slot(), is_prepared(core));
+    if is_prepared && let Some(found) = core.pool.target().ready_addresses(slot) {
+        return resolved(core, found);
+    }
+    let Some(own) = core.own.upgrade() else { return };
+    let asked = core.pool.look_up(slot, move |found| {
+        let prepare = |found: Vec<Address>| own.pool.target().learn_overlap(&found).map(|()| found);
+        resolved(&own, if is_prepared { found } else { found.and_then(prepare) });
+    });
+    if let Err(error) = asked {
+        resolved(core, Err(error));
+    }
+}
+
+fn resolved(core: &LockCore, mut found: Result<Vec<Address>>) {
+    let mut inner = core.inner();
+    if let Ok(addresses) = &mut found {
+        core.pool.target().sort(addresses);
+        inner.server = addresses.first().cloned();
+    }
+    core.tell(&mut inner, |machine, now| machine.resolved(found.map(|all| all.len()), now.instant));
+}
+
+fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
+    let Some(own) = core.own.upgrade() else { return Input::NoConnection };
+    let (pool, membership) = (&core.pool, |connection: &_| membership(&own, plan, connection));
+    // A holder never returns on an open connection: what has ended the old one may have ended them, too.
+    let may_reuse =
+        plan.kind.1 != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
+    if may_reuse && let Some(connection) = pool.join_open(core.names.slot(), plan.kind, membership)
+    {
+        serve(core, plan, &connection, caller);
+        return Input::Joined { is_new: false };
+    }
+    let Some(limit) = plan.connect_within else { return Input::NoConnection };
+    let Some(address) = core.inner().server.clone() else {
+        return Input::NotJoined(pool.target().not_found_in_time());
+    };
+    match pool.join_new(&address, limit, plan.kind, membership) {
+        Ok(connection) => {
+            serve(core, plan, &connection, caller);
+            Input::Joined { is_new: true }
+        }
+        Err(error) => {
+            pool.missed(&address, &error);
+            Input::NotJoined(error)
+        }
+    }
+}
+
+fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
+    let (target, (terms, usage)) = (core.pool.target(), plan.kind);
+    match usage {
+        Usage::Plain => core.status.joins_on(connection.confirmed().clone(), terms),
+        // Only its reservation confirms such a hold, on whichever connection.
+        Usage::Reserving => core.status.joins_on(Arc::default(), terms),
+        Usage::Returning => {}
+    }
+    let entry = |id, mode| {
+        let master_key = target.master_key(core.names.slot(), connection.address());
+        Entry { id, mode, life: reservation_life(terms, target.overlap()), master_key }
+    };
+    core.change(&mut core.inner(), |machine, now| {
+        machine.joins_on(plan, connection.clone());
+        plan.membership(machine.settings(), core.clone(), entry, clock(), now.instant)
+    })
+}
+
+/// Serves the connection on which a membership joins, for as long as the caller can stay.
+fn serve(core: &LockCore, plan: &Join, connection: &Connection, caller: Caller) {
+    if plan.kind.1 == Usage::Returning {
+        return connection.serve_in_background(plan.attempt);
+    }
+    let now = Instant::now();
+    let within = |span| plan.answer_by.map_or(now + span, |limit| limit.min(now + span));
+    let service = match caller {
+        Caller::Polling => Service::Join(now),
+        Caller::Brief => Service::Join(within(DRIVE)),
+        Caller::Waiting => Service::Wait { join_by: within(JOIN_WAIT), until: plan.deadline },
+    };
+    connection.serve(&Serving { core, attempt: plan.attempt }, service);
+}
+
+/// An attempt whose thread serves its connection.
+struct Serving<'a> {
+    core: &'a LockCore,
+    attempt: AttemptId,
+}
+
+impl Waiter for Serving<'_> {
+    fn names(&self) -> &Names {
+        &self.core.names
+    }
+
+    fn attempt(&self) -> AttemptId {
+        self.attempt
+    }
+
+    fn has_news(&self) -> bool {
+        self.core.inner().machine.has_news(HoldId(self.attempt.hold))
+    }
+
+    fn set_waker(&self, waker: &Arc<Waker>) {
+        self.core.inner().watcher = Some(Arc::<Waker>::downgrade(waker));
+    }
+}
+
+impl Watcher for Waker {
+    fn wake(&self) {
+        Waker::wake(self);
+    }
+}
+
+/// The keep-alive thread drives the started acquire and the upkeep.
+impl Task for LockCore {
+    fn attend(&self) {
+        let mut started = lock(&self.started);
+        // Unset first: every later change sets the timer again.
+        self.alarm.set(None);
+        if let Progress::Pending(until) = drive(self, Job::Upkeep, Caller::Polling) {
+            self.alarm.by(until);
+        }
+        match started.map(|hold| drive(self, Job::Acquire(hold), Caller::Polling)) {
+            Some(Progress::Pending(until)) => return self.alarm.by(until),
+            _ => *started = None,
+        }
+        let inner = self.inner();
+        if !inner.machine.needs_upkeep() {
+            self.alarm.end();
+        }
+    }
+
+    fn abandon(&self, why: &str) {
+        let (mut started, mut inner) = (lock(&self.started), self.inner());
+        for job in [Job::Upkeep].into_iter().chain(started.take().map(Job::Acquire)) {
+            self.change(&mut inner, |machine, now| machine.abort(job, why, now.instant));
+        }
+        self.alarm.end();
+    }
+}

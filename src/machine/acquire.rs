@@ -1,0 +1,404 @@
+//! One acquire. It makes attempts until one is granted, the time is up, or a retry cannot help.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::arrival::Arrival;
+use super::errors::cancelled_error;
+use super::io::{Action, Call, Input, Notice, Remedy};
+use super::join::{Expected, Join, Purpose};
+use super::retry::{Next, RetryPolicy, is_passing, worth_another};
+use super::settings::Settings;
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::{HolderId, Mode, Stop};
+use crate::session::{Ask, AttemptId, RequestEvent, Stopped};
+
+/// How long connecting to one of several addresses may take. The network can drop all packets of one address family,
+/// for example.
+const BRIEF: Duration = Duration::from_secs(1);
+
+/// What lasts for all states of a lock object.
+#[derive(Default)]
+pub(super) struct Member {
+    /// The latest attempt. Events of earlier ones are ignored.
+    pub(super) attempt: AttemptId,
+    /// Its id on the lock channel.
+    pub(super) id: Option<HolderId>,
+    /// When its reservation was last confirmed, by the clock of deadlines.
+    pub(super) confirmed: Duration,
+    pub(super) random: u64,
+}
+
+impl Member {
+    /// The random part of the next id. The odd stride repeats no number, and keeps ids far apart.
+    pub(super) fn draw(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        self.random
+    }
+}
+
+/// An acquire in progress.
+pub(super) struct Acquire<C> {
+    pub(super) stage: Stage<C>,
+    pub(super) policy: RetryPolicy,
+    pub(super) interrupt: Option<Interrupt>,
+    mode: Mode,
+    /// The time in all its ids. So it keeps its place in the queue when the server restarts.
+    arrival: Arrival,
+    expected: Expected,
+    /// Whether it had to wait for another member, or for its answer.
+    has_waited: bool,
+    /// How many addresses the server has, and how many of them this round has tried.
+    addresses: usize,
+    tried: usize,
+    /// How many redirects of a cluster it has followed at once.
+    hops: u8,
+    /// Whether another address or connection can be tried at once if the latest attempt fails.
+    has_alternative: bool,
+    /// The status of the last reported problem.
+    trouble: Option<Status>,
+    /// The status of the problem that has made it back off, until a server has answered a join.
+    pub(super) stalled_by: Option<Status>,
+}
+
+pub(super) enum Stage<C> {
+    /// It looks for a connection to the server.
+    Resolving(Resolving),
+    /// It is a member of the lock channel, or waits in the line.
+    Attempting(Attempt<C>),
+    /// The next attempt begins at this time.
+    BackingOff(Instant),
+}
+
+pub(super) enum Resolving {
+    Due,
+    /// It waits for the server's addresses until this time.
+    Asked(Instant),
+    Answered(Result<usize>),
+}
+
+/// Why an acquire has to end without the lock.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Interrupt {
+    /// A grant that comes first still counts.
+    Cancel,
+    /// No grant counts any more.
+    Close,
+}
+
+pub(super) struct Attempt<C> {
+    pub(super) connection: C,
+    /// Whether a member has left since the attempt learned its place.
+    pub(super) is_hand_over: bool,
+    failure: Option<Error>,
+    /// How many waiters come first. `None` until that is known.
+    ahead: Option<usize>,
+    /// Whether that number is up to date.
+    pub(super) is_queued: bool,
+    /// The command against silent members that the server refuses, with its error.
+    hindrance: Option<Arc<str>>,
+    /// Before this time the server makes no reservation.
+    deferred_until: Option<Instant>,
+}
+
+impl<C> Attempt<C> {
+    pub(super) fn on(connection: C) -> Self {
+        Self {
+            connection,
+            is_hand_over: false,
+            failure: None,
+            ahead: None,
+            is_queued: false,
+            hindrance: None,
+            deferred_until: None,
+        }
+    }
+
+    /// Whether an acquire that does not wait has to end.
+    fn is_blocked(&self) -> bool {
+        self.is_queued || self.deferred_until.is_some()
+    }
+
+    /// Whether it waits for a known reason, and not for an answer of the server.
+    fn is_answered(&self, now: Instant) -> bool {
+        self.is_queued || self.deferred_until.is_some_and(|until| now < until)
+    }
+}
+
+/// What one step of an acquire works with.
+pub(super) struct Context<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) member: &'a mut Member,
+    pub(super) notices: &'a mut Vec<Notice>,
+    pub(super) now: Instant,
+}
+
+impl<C: Clone> Acquire<C> {
+    pub(super) fn new(
+        mode: Mode,
+        policy: RetryPolicy,
+        arrival: Arrival,
+        expected: Expected,
+    ) -> Self {
+        Self {
+            stage: Stage::Resolving(Resolving::Due),
+            policy,
+            interrupt: None,
+            mode,
+            arrival,
+            expected,
+            has_waited: false,
+            addresses: 1,
+            tried: 0,
+            hops: 0,
+            has_alternative: false,
+            trouble: None,
+            stalled_by: None,
+        }
+    }
+
+    pub(super) fn attempt(&self) -> Option<&Attempt<C>> {
+        if let Stage::Attempting(attempt) = &self.stage { Some(attempt) } else { None }
+    }
+
+    /// How long it has waited. `None` if it did not have to wait.
+    pub(super) fn waited(&self, now: Instant) -> Option<Duration> {
+        self.has_waited.then(|| self.policy.elapsed(now))
+    }
+
+    /// Whether its attempt has to end, whatever the time is.
+    pub(super) fn has_news(&self) -> bool {
+        let is_over = |attempt: &Attempt<C>| {
+            attempt.failure.is_some() || self.policy.is_impatient() && attempt.is_blocked()
+        };
+        self.interrupt.is_some() || self.attempt().is_some_and(is_over)
+    }
+
+    /// Takes an event of the latest attempt. Returns `true` if the acquire has to act on it.
+    pub(super) fn notify(&mut self, event: RequestEvent, notices: &mut Vec<Notice>) -> bool {
+        let Stage::Attempting(attempt) = &mut self.stage else { return false };
+        let is_news = matches!(
+            event,
+            RequestEvent::Queued(_) | RequestEvent::Failed(_) | RequestEvent::Deferred(_)
+        );
+        match event {
+            RequestEvent::Queued(ahead) => {
+                (self.has_waited, self.stalled_by) = (true, None);
+                (attempt.ahead, attempt.is_queued, attempt.is_hand_over) =
+                    (Some(ahead), true, false);
+                notices.push(Notice::Queued(ahead));
+            }
+            RequestEvent::Unqueued => attempt.is_queued = false,
+            RequestEvent::Failed(error) => attempt.failure = Some(error),
+            RequestEvent::Deferred(until) => attempt.deferred_until = Some(until),
+            RequestEvent::Unanswered => (self.has_waited, self.stalled_by) = (true, None),
+            RequestEvent::Hindered(what) => attempt.hindrance = Some(what),
+            RequestEvent::Freed => attempt.is_hand_over = attempt.ahead.is_some(),
+            _ => {}
+        }
+        is_news
+    }
+
+    /// The next action. `End` always has an error: a grant ends the acquire from outside.
+    pub(super) fn step(&mut self, input: Input, cx: &mut Context<'_>) -> Action<C> {
+        match input {
+            Input::Woken | Input::CaughtUp => self.go_on(cx),
+            Input::NoConnection => {
+                let limit = cx.now + cx.settings.connect_timeout;
+                let until = self.policy.bounded(cx.settings.steps_to_resolve, limit);
+                self.stage = Stage::Resolving(Resolving::Asked(until));
+                Action::Resolve
+            }
+            Input::Joined { is_new } => {
+                self.has_alternative = !is_new || self.use_address(cx.settings);
+                self.go_on(cx)
+            }
+            Input::NotJoined(error) => {
+                let has_alternative = self.use_address(cx.settings);
+                self.fail(error, has_alternative)
+            }
+            Input::Progressed(at) => {
+                if let Some(at) = at {
+                    self.policy.stepped(at);
+                }
+                self.conclude(cx)
+            }
+            Input::Stopped { stopped: Stopped::Held | Stopped::Unproven, .. } => {
+                // Only a closed lock object is still acquiring after its grant.
+                self.call(Call::Release(Ask::Never), cx)
+            }
+            Input::Released(stopped) => {
+                let spare = self.attempt().filter(|_| stopped == Stopped::Held);
+                Action::End(Err(cancelled_error()), spare.map(|its| its.connection.clone()))
+            }
+            Input::Stopped { stopped, silence, holder } => {
+                let error = self.why_stopped(stopped, silence, holder, cx);
+                self.fail(error, false)
+            }
+            Input::Diagnosed(error, remedy) => match self.after_failure(error, remedy, cx) {
+                Next::Retry(at) => {
+                    self.stage = Stage::BackingOff(at);
+                    self.go_on(cx)
+                }
+                Next::End(error) => Action::End(Err(error), None),
+            },
+        }
+    }
+
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Action<C> {
+        match &self.stage {
+            Stage::Attempting(_) if self.policy.is_late(cx.now) => self.call(Call::Progress, cx),
+            Stage::Attempting(_) => self.conclude(cx),
+            Stage::Resolving(Resolving::Due) => self.begin_attempt(cx),
+            _ if self.interrupt.is_some() => Action::End(Err(cancelled_error()), None),
+            Stage::Resolving(Resolving::Asked(until)) if cx.now < *until => {
+                Action::Wait(Some(*until))
+            }
+            Stage::Resolving(Resolving::Asked(_)) => Action::StopResolving,
+            Stage::Resolving(Resolving::Answered(Err(error))) => self.fail(error.clone(), false),
+            &Stage::Resolving(Resolving::Answered(Ok(addresses))) => {
+                self.addresses = addresses.max(1);
+                self.policy.stepped(cx.now);
+                let limit =
+                    if self.has_other_address() { BRIEF } else { cx.settings.connect_timeout };
+                self.join(Some(limit), cx)
+            }
+            &Stage::BackingOff(until) => match self.policy.bounded(1, until) {
+                until if cx.now < until => Action::Wait(Some(until)),
+                _ if self.policy.is_overdue(false, cx.now) => {
+                    Action::End(Err(self.policy.spent()), None)
+                }
+                _ => self.begin_attempt(cx),
+            },
+        }
+    }
+
+    fn begin_attempt(&mut self, cx: &mut Context<'_>) -> Action<C> {
+        self.policy.begin(cx.now);
+        self.stage = Stage::Resolving(Resolving::Due);
+        cx.member.attempt.number = cx.member.attempt.number.wrapping_add(1);
+        cx.member.confirmed = Duration::ZERO;
+        self.join(None, cx)
+    }
+
+    fn join(&self, connect_within: Option<Duration>, cx: &mut Context<'_>) -> Action<C> {
+        if connect_within.is_none() {
+            cx.member.draw();
+        }
+        let id = self.arrival.id(cx.member.random, cx.settings.terms);
+        cx.member.id = Some(id);
+        Action::Join(Join {
+            attempt: cx.member.attempt,
+            kind: (cx.settings.terms, cx.settings.usage),
+            connect_within,
+            answer_by: self.policy.limit(),
+            deadline: self.policy.deadline(),
+            mode: self.mode,
+            id,
+            purpose: Purpose::Acquire {
+                is_impatient: self.policy.is_impatient(),
+                expected: self.expected,
+            },
+        })
+    }
+
+    fn has_other_address(&self) -> bool {
+        self.tried % self.addresses + 1 < self.addresses
+    }
+
+    /// Counts a new connection. Returns whether the next one would go elsewhere.
+    fn use_address(&mut self, settings: &Settings) -> bool {
+        let goes_elsewhere = self.has_other_address() || self.hops < settings.hops;
+        (self.tried, self.hops) = (self.tried % self.addresses + 1, self.hops.saturating_add(1));
+        goes_elsewhere
+    }
+
+    fn call(&self, call: Call, cx: &Context<'_>) -> Action<C> {
+        let call = |its: &Attempt<C>| Action::Call(its.connection.clone(), cx.member.attempt, call);
+        self.attempt().map_or(Action::Wait(Some(cx.now)), call)
+    }
+
+    /// Ends the attempt if it has failed, or if its time is up.
+    fn conclude(&mut self, cx: &Context<'_>) -> Action<C> {
+        let attempt = self.attempt();
+        if let Some(error) = attempt.and_then(|attempt| attempt.failure.clone()) {
+            let has_alternative = self.has_alternative && worth_another(error.status());
+            return self.fail(error, has_alternative);
+        }
+        let is_answered = attempt.is_some_and(|attempt| attempt.is_answered(cx.now));
+        if self.interrupt.is_some() {
+            self.call(Call::Stop(Stop::Cancel), cx)
+        } else if self.has_news() || self.policy.is_overdue(is_answered, cx.now) {
+            self.call(Call::Stop(Stop::Timeout), cx)
+        } else {
+            Action::Wait(self.policy.next_look(cx.now))
+        }
+    }
+
+    fn why_stopped(
+        &self,
+        stopped: Stopped,
+        silence: Error,
+        holder: &str,
+        cx: &Context<'_>,
+    ) -> Error {
+        let (Some(attempt), None) = (self.attempt(), self.interrupt) else {
+            return cancelled_error();
+        };
+        let is_blocked = self.policy.is_impatient() && attempt.is_blocked();
+        if let Some(error) = attempt.failure.as_ref().filter(|_| stopped == Stopped::Ended) {
+            return error.clone();
+        }
+        if let Some(until) = attempt.deferred_until.filter(|until| is_blocked || cx.now < *until) {
+            return too_new(until.saturating_duration_since(cx.now));
+        }
+        let silence = (stopped == Stopped::Joining && !attempt.is_queued).then_some(silence);
+        let ahead = attempt.ahead.ok_or_else(|| attempt.hindrance.clone());
+        self.policy.overdue(cx.settings.names.channel(), holder, is_blocked, silence, ahead, cx.now)
+    }
+
+    fn fail(&mut self, error: Error, has_alternative: bool) -> Action<C> {
+        self.has_alternative = has_alternative;
+        let connection = self.attempt().map(|attempt| attempt.connection.clone());
+        Action::Diagnose { error, connection, is_waiter: self.has_waited }
+    }
+
+    fn after_failure(
+        &mut self,
+        error: Error,
+        remedy: Option<Remedy>,
+        cx: &mut Context<'_>,
+    ) -> Next {
+        if let Some(Remedy::OtherLogin) = remedy {
+            return Next::Retry(cx.now);
+        }
+        let deferred = self.attempt().and_then(|attempt| attempt.deferred_until);
+        let deferred = deferred.filter(|_| error.status() == Status::Server);
+        let next = match deferred.and_then(|until| self.policy.defer(&error, until)) {
+            Some(next) => next,
+            None => self.policy.failed(error.clone(), self.has_alternative, cx.now),
+        };
+        if let Some(Remedy::NewCredentials(pause)) = remedy {
+            return self.policy.postpone(error, cx.now + pause);
+        }
+        let status = error.status();
+        // Without these notices, the program would learn of the problem only at the end.
+        if matches!(next, Next::Retry(_)) && is_passing(status) {
+            if !self.has_alternative && self.stalled_by.replace(status) != Some(status) {
+                cx.notices.push(Notice::Stalled(error.clone()));
+            }
+            if self.trouble.replace(status) != Some(status) {
+                cx.notices.push(Notice::Trouble(error));
+            }
+        }
+        next
+    }
+}
+
+fn too_new(wait: Duration) -> Error {
+    let text = format!(
+        "the server has just started or become master, and waits another {} ms for holders to return",
+        wait.as_millis()
+    );
+    Error::new(Status::Server, text)
+}

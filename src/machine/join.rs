@@ -1,0 +1,94 @@
+//! The plan for one membership of the lock channel.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::arrival::Arrival;
+use super::settings::Settings;
+use crate::protocol::{Contender, Entry, HolderId, Mode, Terms, Timing};
+use crate::session::{AttemptId, Comeback, Membership, RequestObserver, Usage};
+
+/// How an attempt, or a holder that returns, joins the lock channel.
+pub struct Join {
+    /// The attempt.
+    pub attempt: AttemptId,
+    /// Only a connection with these terms and this usage will do.
+    pub kind: (Terms, Usage),
+    /// How long a new connection to the first address may take. `None` if only an open one will do.
+    pub connect_within: Option<Duration>,
+    /// When the acquire gives up if the server has not answered.
+    pub answer_by: Option<Instant>,
+    /// When the acquire gives up if others come first.
+    pub deadline: Option<Instant>,
+    pub(super) mode: Mode,
+    /// The member's id. For a holder that returns, that of its reservation.
+    pub id: HolderId,
+    pub(super) purpose: Purpose,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    Acquire { is_impatient: bool, expected: Expected },
+    Return { comeback: Comeback, life: Duration, random: u64 },
+}
+
+/// What the latest acquires of a lock object have seen.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Expected {
+    pub(super) line: bool,
+    pub(super) timed_out: bool,
+    /// Whether foreign members take turns.
+    pub(super) turn: bool,
+}
+
+impl Join {
+    /// Makes the membership. `entry` makes the reservation for a holder's id at the connection's server.
+    pub(crate) fn membership(
+        &self,
+        settings: &Settings,
+        observer: Arc<dyn RequestObserver>,
+        entry: impl FnOnce(HolderId, Mode) -> Entry,
+        clock: Arrival,
+        now: Instant,
+    ) -> Box<Membership> {
+        let (terms, usage) = self.kind;
+        let timing = |non_blocking| Timing { non_blocking, ..settings.timing };
+        let (contender, comeback) = match self.purpose {
+            Purpose::Acquire { is_impatient, expected } => {
+                let contender = Contender::new(self.id, self.mode, timing(is_impatient))
+                    .with_clock(clock.first_id())
+                    .until(self.deadline.map(|deadline| deadline.saturating_duration_since(now)));
+                (expected.prepare(contender), None)
+            }
+            // The old connection may still be there under the old id.
+            Purpose::Return { comeback, random, .. } => {
+                let id = clock.id(random, terms);
+                (Contender::new(id, self.mode, timing(false)), Some(comeback))
+            }
+        };
+        let (contender, names) = (contender.with_mutant(settings.mutant), settings.names.clone());
+        let mut membership = Membership::new(contender, terms, names, observer, self.attempt, now);
+        if usage != Usage::Plain {
+            let mut entry = entry(self.id, self.mode);
+            if let Purpose::Return { life, .. } = self.purpose {
+                entry.life = life;
+            }
+            membership = membership.reserving(entry, comeback);
+        }
+        if let (Some(tokens), None) = (settings.tokens, comeback) {
+            membership = membership.fenced(tokens);
+        }
+        Box::new(membership)
+    }
+}
+
+impl Expected {
+    fn prepare(self, contender: Contender) -> Contender {
+        let contender = match (self.line, self.timed_out) {
+            (false, _) => contender,
+            (true, false) => contender.expecting_line(),
+            (true, true) => contender.expecting_long_line(),
+        };
+        if self.turn { contender.expecting_turn() } else { contender }
+    }
+}

@@ -1,0 +1,611 @@
+//! The states of a lock object, and the changes between them.
+
+use std::mem::{replace, take};
+use std::time::{Duration, Instant};
+
+use super::acquire::{Acquire, Attempt, Context, Interrupt, Member, Resolving, Stage};
+use super::arrival::Arrival;
+use super::errors::{in_use_error, lost_error, not_held_error};
+use super::io::{Action, Call, HoldId, Input, Job, Notice, Now, Outbox};
+use super::join::{Expected, Join, Purpose};
+use super::release::{LateLeave, Release, Releasing};
+use super::retry::RetryPolicy;
+use super::returning::{self, Return};
+use super::settings::{Settings, time_left};
+use crate::base::error::{Error, Result, Status};
+use crate::base::loss::{Loss, LossReason};
+use crate::base::options::Wait;
+use crate::protocol::{Entry, HolderId, Mode, Terms, Tokens};
+use crate::session::{AttemptId, Comeback, RequestEvent, Usage};
+
+/// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
+/// every few seconds.
+const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
+
+/// One lock object. `C` is a connection.
+///
+/// After each call, the caller takes the [notices](Self::take_notices). A function that returns `true` asks it to wake
+/// all who drive a job or wait for a verification.
+pub struct Machine<C> {
+    settings: Settings,
+    state: State<C>,
+    member: Member,
+    expected: Expected,
+    /// The end of the latest turn of a foreign member, and whether the next acquire has yet to wait for it.
+    turn: Option<(Instant, bool)>,
+    late_leaves: Vec<LateLeave<C>>,
+    outbox: Outbox<C>,
+}
+
+enum State<C> {
+    Idle,
+    /// It is resolving, attempting or backing off.
+    Acquiring(Box<Acquire<C>>),
+    Held(Hold<C>),
+    /// The connection has ended, and a reservation keeps the lock.
+    Suspended(Hold<C>, Box<Return<C>>),
+    Releasing(Releasing<C>),
+    /// It stays until a release has returned the loss, or until the next acquire begins.
+    Lost(Loss),
+}
+
+struct Hold<C> {
+    connection: C,
+    token: Option<u64>,
+    since: Instant,
+    /// The same time as an uptime.
+    granted: Duration,
+    /// When the latest verification was sent that has come back.
+    verified: Option<Instant>,
+}
+
+/// What the program asks.
+impl<C: Clone> Machine<C> {
+    /// Makes an idle lock object.
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            settings,
+            state: State::Idle,
+            member: Member::default(),
+            expected: Expected::default(),
+            turn: None,
+            late_leaves: Vec::new(),
+            outbox: Outbox { notices: Vec::new(), chores: Default::default() },
+        }
+    }
+
+    /// The numbers by which it works.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Removes and returns the changes since the last call.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        take(&mut self.outbox.notices)
+    }
+
+    /// Whether [`Job::Upkeep`] has work, now or later.
+    pub fn needs_upkeep(&self) -> bool {
+        matches!(self.state, State::Suspended(..))
+            || !self.late_leaves.is_empty()
+            || !self.outbox.chores.is_empty()
+    }
+
+    /// The member id of the latest attempt, also after its end.
+    pub fn latest_id(&self) -> Option<HolderId> {
+        self.member.id
+    }
+
+    /// The member id of the current acquire or hold.
+    pub fn id(&self) -> Option<HolderId> {
+        self.member.id.filter(|_| self.acquiring().is_some() || self.hold().is_some())
+    }
+
+    /// The connection of the current attempt or hold.
+    pub fn connection(&self) -> Option<&C> {
+        let attempt = || Some(&self.acquiring()?.attempt()?.connection);
+        self.hold().map(|hold| &hold.connection).or_else(attempt)
+    }
+
+    /// Whether it is held or suspended.
+    pub fn is_held(&self) -> bool {
+        self.hold().is_some()
+    }
+
+    /// The fencing token of the hold.
+    pub fn token(&self) -> Option<u64> {
+        self.hold()?.token
+    }
+
+    /// The loss, until a release or the next acquire.
+    pub fn loss(&self) -> Option<&Loss> {
+        if let State::Lost(loss) = &self.state { Some(loss) } else { None }
+    }
+
+    /// The attempt that holds the lock, and when the latest verification was sent that has come back.
+    ///
+    /// # Errors
+    /// `Lost` or `NotHeld`.
+    pub fn held(&self) -> Result<(AttemptId, Option<Instant>)> {
+        let hold =
+            self.hold().ok_or_else(|| self.loss().map_or_else(not_held_error, lost_error))?;
+        Ok((self.member.attempt, hold.verified))
+    }
+
+    /// Whether this acquire is in progress.
+    pub fn is_acquiring(&self, hold: HoldId) -> bool {
+        self.is_latest(Some(hold)) && self.acquiring().is_some()
+    }
+
+    /// Whether the current acquire knows that another member, or a reservation, comes first.
+    pub fn is_queued(&self) -> bool {
+        self.acquiring().and_then(Acquire::attempt).is_some_and(|attempt| attempt.is_queued)
+    }
+
+    /// Whether the current acquire has had to back off, and no server has answered its join since.
+    pub fn is_stalled(&self) -> bool {
+        self.acquiring().is_some_and(|acquire| acquire.stalled_by.is_some())
+    }
+
+    /// Whether this acquire has to act, whatever the time is.
+    pub fn has_news(&self, hold: HoldId) -> bool {
+        !self.is_latest(Some(hold)) || self.acquiring().is_none_or(Acquire::has_news)
+    }
+
+    /// Until when `hold_at_least` keeps the present hold. `None` if that time is over.
+    pub fn least_hold_ends(&self, now: Now) -> Option<Instant> {
+        let age = now.uptime.saturating_sub(self.hold()?.granted);
+        let left = self.settings.hold_at_least.saturating_sub(age);
+        (!left.is_zero()).then(|| now.instant + left)
+    }
+
+    /// Begins [`Job::Acquire`]. `random` has to differ from that of all other acquires.
+    ///
+    /// # Errors
+    /// `Active`: the lock object is in use.
+    pub fn acquire(
+        &mut self,
+        hold: HoldId,
+        mode: Mode,
+        wait: Wait,
+        arrival: Arrival,
+        random: u64,
+        now: Instant,
+    ) -> Result<()> {
+        if !matches!(self.state, State::Idle | State::Lost(_)) {
+            return Err(in_use_error());
+        }
+        let Settings { timing, connect_timeout, step, .. } = self.settings;
+        let patience = connect_timeout.saturating_add(timing.unavailable * 2);
+        let policy = RetryPolicy::new(wait, timing.non_blocking, patience, step, now);
+        self.expected.turn = self.turn.is_some_and(|(end, _)| now < end + TURNS_REMEMBERED);
+        let mut acquire = Box::new(Acquire::new(mode, policy, arrival, self.expected));
+        self.expected.timed_out = false;
+        if let Some((end, is_due)) = &mut self.turn
+            && take(is_due)
+            && acquire.policy.outlasts(*end)
+        {
+            acquire.stage = Stage::BackingOff(*end);
+        }
+        let attempt = AttemptId { hold: hold.0, number: 0 };
+        self.member = Member { attempt, random, ..Member::default() };
+        self.state = State::Acquiring(acquire);
+        Ok(())
+    }
+
+    /// Cancels the current acquire, if it is `only` or that is `None`. It may still get the lock.
+    pub fn cancel(&mut self, only: Option<HoldId>) -> bool {
+        self.is_latest(only) && self.interrupt(Interrupt::Cancel)
+    }
+
+    /// Cancels the current acquire, so that it cannot get the lock any more.
+    pub fn close(&mut self) -> bool {
+        self.interrupt(Interrupt::Close)
+    }
+
+    /// Ends the hold, if it is `only` or that is `None`. Returns the job that does the rest, if one is needed.
+    ///
+    /// # Errors
+    /// `Lost`, once, or `NotHeld`.
+    pub fn release(&mut self, only: Option<HoldId>, how: Release, now: Now) -> Result<Option<Job>> {
+        if !self.is_latest(only) {
+            return Err(not_held_error());
+        }
+        let how = self.least_hold_ends(now).map_or(how, Release::At);
+        if self.is_overdue(now) && !matches!(how, Release::At(_)) {
+            let message = "the server has not confirmed the lock within the session timeout";
+            self.desert(Loss { reason: LossReason::Unresponsive, message: message.to_owned() });
+        }
+        let (hold, returning) = match replace(&mut self.state, State::Idle) {
+            State::Held(hold) => (hold, None),
+            State::Suspended(hold, returning) => (hold, Some(returning)),
+            State::Lost(loss) => return Err(lost_error(&loss)),
+            other => {
+                self.state = other;
+                return Err(not_held_error());
+            }
+        };
+        self.outbox.notices.push(Notice::Unheld);
+        let (connection, attempt) = (hold.connection, self.member.attempt);
+        let Release::At(at) = how else {
+            self.state = State::Releasing(Releasing::new(how, connection, returning));
+            return Ok(Some(Job::Release(HoldId(attempt.hold))));
+        };
+        // A holder that is suspended stays away. Its reservation keeps others out until it expires.
+        if let Some(returning) = returning {
+            returning.give_up(connection.clone(), attempt, &mut self.outbox.chores);
+        }
+        self.late_leaves.push(LateLeave { connection, attempt, at });
+        self.outbox.notices.push(Notice::Released);
+        Ok(None)
+    }
+
+    /// Ends the hold of this attempt as lost, and leaves the lock channel after the grace. `false` if it has left.
+    pub fn evict(&mut self, attempt: AttemptId, now: Instant) -> bool {
+        let terms = self.settings.terms;
+        let at = now + terms.reap_after().saturating_sub(terms.certain_for());
+        if let Some(hold) = self.hold().filter(|_| attempt == self.member.attempt) {
+            self.late_leaves.push(LateLeave { connection: hold.connection.clone(), attempt, at });
+            let message = "an operator has evicted the holder".to_owned();
+            self.lose(Loss { reason: LossReason::Evicted, message });
+        }
+        let leave = self.late_leaves.iter_mut().find(|leave| leave.attempt == attempt);
+        leave.map(|leave| leave.at = leave.at.min(at)).is_some()
+    }
+
+    /// Ends a job that nobody can drive any more.
+    pub fn abort(&mut self, job: Job, why: &str, now: Instant) {
+        let error = Error::new(Status::Internal, why);
+        match (job, &self.state) {
+            (Job::Acquire(hold), _) if self.is_acquiring(hold) => self.fail(error, now),
+            (Job::Upkeep, State::Suspended(..)) => {
+                self.lose(Loss::of(LossReason::Internal, &error))
+            }
+            _ => {}
+        }
+        if job == Job::Upkeep {
+            self.late_leaves.clear();
+            self.outbox.chores.clear();
+        }
+    }
+
+    fn is_latest(&self, only: Option<HoldId>) -> bool {
+        only.is_none_or(|hold| hold.0 == self.member.attempt.hold)
+    }
+
+    fn acquiring(&self) -> Option<&Acquire<C>> {
+        if let State::Acquiring(acquire) = &self.state { Some(acquire) } else { None }
+    }
+
+    fn hold(&self) -> Option<&Hold<C>> {
+        if let State::Held(hold) | State::Suspended(hold, _) = &self.state {
+            Some(hold)
+        } else {
+            None
+        }
+    }
+
+    fn interrupt(&mut self, interrupt: Interrupt) -> bool {
+        let State::Acquiring(acquire) = &mut self.state else { return false };
+        acquire.interrupt = acquire.interrupt.max(Some(interrupt));
+        true
+    }
+
+    /// The time until the deadline of a hold with a reservation. The session watches that of other holds.
+    fn time_left(&self, now: Now) -> Option<Duration> {
+        time_left(self.settings.terms, now.uptime.saturating_sub(self.member.confirmed))
+    }
+
+    fn is_overdue(&self, now: Now) -> bool {
+        self.settings.reconnects() && self.hold().is_some() && self.time_left(now).is_none()
+    }
+}
+
+/// What the driver and the connections report.
+impl<C: Clone> Machine<C> {
+    /// Takes the answer to the previous action of a job, and returns the next action.
+    pub fn step(&mut self, job: Job, input: Input, now: Now) -> Action<C> {
+        match job {
+            Job::Acquire(hold) => self.step_acquire(hold, input, now.instant),
+            Job::Release(hold) => self.step_release(hold, input, now.instant),
+            Job::Upkeep => self.step_upkeep(input, now),
+        }
+    }
+
+    /// Sets the terms of the next attempt, which may depend on what the client has learned of its servers.
+    pub fn renew_terms(&mut self, terms: impl FnOnce() -> Terms) {
+        if self.acquiring().is_some_and(|acquire| acquire.attempt().is_none()) {
+            self.settings.terms = terms();
+        }
+    }
+
+    /// Takes the number of the server's addresses. The answer to an earlier question is as good as that to the latest.
+    pub fn resolved(&mut self, found: Result<usize>, now: Instant) -> bool {
+        match &mut self.state {
+            State::Acquiring(acquire)
+                if matches!(acquire.stage, Stage::Resolving(Resolving::Asked(_))) =>
+            {
+                acquire.stage = Stage::Resolving(Resolving::Answered(found));
+            }
+            State::Suspended(_, returning) if returning.stage == returning::Stage::Resolving => {
+                match found {
+                    Ok(_) => returning.stage = returning::Stage::Resolved,
+                    Err(error) => returning.fail(error.to_string(), now),
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Notes the connection for a [`Join`], before it can report anything.
+    pub fn joins_on(&mut self, join: &Join, connection: C) {
+        match &mut self.state {
+            State::Acquiring(acquire) if join.attempt == self.member.attempt => {
+                acquire.stage = Stage::Attempting(Attempt::on(connection));
+            }
+            State::Suspended(_, returning) if join.attempt == self.member.attempt => {
+                returning.connection = Some(connection);
+            }
+            // The hold has ended while its return was connecting.
+            _ => self.outbox.chores.extend(returning::desert(connection, join.attempt)),
+        }
+    }
+
+    /// Takes an event of a connection.
+    pub fn notify(&mut self, attempt: AttemptId, event: RequestEvent, now: Now) -> bool {
+        let notices = &mut self.outbox.notices;
+        match (&mut self.state, event) {
+            (_, RequestEvent::Orphaned(entry)) => notices.push(Notice::Orphaned(attempt, entry)),
+            _ if attempt != self.member.attempt => {}
+            (_, RequestEvent::BackOff(until)) => self.turn = Some((until, true)),
+            (_, RequestEvent::MetLine(line)) => self.expected.line = line,
+            (_, RequestEvent::Reaped(whom)) => notices.push(Notice::Reaped(whom)),
+            (_, RequestEvent::Renewed(at)) => return self.renew(at, now),
+            (State::Acquiring(_), RequestEvent::Granted { id, token }) => {
+                return self.grant(id, token, now);
+            }
+            // The program has not seen the grant, or has released the lock.
+            (State::Acquiring(_) | State::Releasing(_), RequestEvent::Away(_, entry)) => {
+                notices.push(Notice::Orphaned(attempt, entry));
+            }
+            (State::Acquiring(acquire), event) => return acquire.notify(event, notices),
+            (State::Held(_) | State::Suspended(..), event) => {
+                return self.notify_holder(event, now.instant);
+            }
+            (State::Releasing(_), event) => return self.notify_release(event),
+            (State::Idle | State::Lost(_), _) => {}
+        }
+        false
+    }
+
+    fn notify_holder(&mut self, event: RequestEvent, now: Instant) -> bool {
+        match (&mut self.state, event) {
+            (State::Held(hold) | State::Suspended(hold, _), RequestEvent::Verified(sent)) => {
+                hold.verified = Some(sent);
+                self.outbox.notices.push(Notice::Verified);
+            }
+            (
+                _,
+                RequestEvent::Lost(loss)
+                | RequestEvent::Away(loss @ Loss { reason: LossReason::Internal, .. }, _),
+            ) => {
+                self.lose(loss);
+            }
+            (State::Suspended(_, returning), RequestEvent::Away(cause, _)) => {
+                returning.fail(cause.message, now)
+            }
+            (State::Suspended(_, returning), RequestEvent::Refused(error)) => {
+                returning.failure = Some(error.to_string())
+            }
+            (_, RequestEvent::Away(cause, entry)) => self.suspend(cause, entry, now),
+            (_, RequestEvent::Back(id)) => self.resume(id, now),
+            _ => return false,
+        }
+        true
+    }
+
+    fn notify_release(&mut self, event: RequestEvent) -> bool {
+        let State::Releasing(releasing) = &mut self.state else { return false };
+        match event {
+            RequestEvent::Departed => releasing.is_confirmed = true,
+            // The reservation proves the hold until its release.
+            RequestEvent::Unconfirmed(_) if self.settings.reconnects() => {
+                releasing.is_confirmed = true
+            }
+            RequestEvent::Lost(_) if releasing.was_suspended => return false,
+            RequestEvent::Lost(loss) | RequestEvent::Unconfirmed(loss) => self.lose(loss),
+            _ => return false,
+        }
+        true
+    }
+
+    fn step_acquire(&mut self, hold: HoldId, input: Input, now: Instant) -> Action<C> {
+        // Only this job ends its acquire with an error. So it was granted, even if the lock is released or lost by now.
+        let (true, State::Acquiring(acquire)) = (self.is_latest(Some(hold)), &mut self.state)
+        else {
+            return Action::End(Ok(()), None);
+        };
+        let (settings, member, notices) =
+            (&self.settings, &mut self.member, &mut self.outbox.notices);
+        let action = acquire.step(input, &mut Context { settings, member, notices, now });
+        if let Action::End(Err(error), _) = &action {
+            self.fail(error.clone(), now);
+        }
+        action
+    }
+
+    fn step_release(&mut self, hold: HoldId, input: Input, now: Instant) -> Action<C> {
+        let is_own = self.is_latest(Some(hold));
+        if let (true, State::Releasing(releasing)) = (is_own, &mut self.state) {
+            match releasing.step(input, self.member.attempt, &self.settings, &mut self.outbox, now)
+            {
+                Action::End(Err(error), _) if releasing.how == Release::Plain => {
+                    self.lose(Loss::of(LossReason::Unresponsive, &error));
+                }
+                end @ Action::End(..) => {
+                    self.state = State::Idle;
+                    self.outbox.notices.push(Notice::Released);
+                    return end;
+                }
+                action => return action,
+            }
+        }
+        let Some(error) = self.loss().filter(|_| is_own).map(lost_error) else {
+            // Another thread has taken the loss, or has acquired the lock again.
+            let error = Error::new(Status::Lost, "the lock was lost while it was released");
+            return Action::End(Err(error), None);
+        };
+        self.state = State::Idle;
+        Action::End(Err(error), None)
+    }
+
+    fn step_upkeep(&mut self, input: Input, now: Now) -> Action<C> {
+        let left = self.time_left(now);
+        if let State::Suspended(_, returning) = &mut self.state {
+            if let Input::NotJoined(error) = input {
+                returning.fail(error.to_string(), now.instant);
+            }
+            if left.is_none() {
+                let loss = returning.loss();
+                self.lose(loss);
+            }
+        }
+        let due = self.late_leaves.extract_if(.., |leave| leave.at <= now.instant);
+        self.outbox
+            .chores
+            .extend(due.map(|its| Action::Call(its.connection, its.attempt, Call::Leave)));
+        if let Some(chore) = self.outbox.chores.pop_front() {
+            return chore;
+        }
+        let next_leave = self.late_leaves.iter().map(|leave| leave.at).min();
+        match left.and_then(|left| self.step_return(left, now.instant)) {
+            Some(Action::Wait(until)) => Action::Wait(until.into_iter().chain(next_leave).min()),
+            Some(action) => action,
+            None if next_leave.is_some() => Action::Wait(next_leave),
+            None => Action::End(Ok(()), None),
+        }
+    }
+
+    fn step_return(&mut self, left: Duration, now: Instant) -> Option<Action<C>> {
+        let State::Suspended(hold, returning) = &mut self.state else { return None };
+        let (settings, member) = (&self.settings, &mut self.member);
+        let token = hold.token.filter(|_| matches!(settings.tokens, Some(Tokens::Counted)));
+        let comeback = Comeback { confirmed: member.confirmed, since: hold.since, token };
+        Some(returning.step(left, now, |entry, limit| {
+            Action::Join(Join {
+                attempt: member.attempt,
+                kind: (settings.terms, Usage::Returning),
+                connect_within: Some(limit),
+                answer_by: None,
+                deadline: None,
+                mode: entry.mode,
+                id: entry.id,
+                purpose: Purpose::Return { comeback, life: entry.life, random: member.draw() },
+            })
+        }))
+    }
+}
+
+/// The changes of state.
+impl<C: Clone> Machine<C> {
+    fn fail(&mut self, error: Error, now: Instant) {
+        // An acquire that gives up at once has not waited.
+        let waited = self.acquiring().and_then(|acquire| acquire.waited(now));
+        let waited = waited.filter(|_| error.status() != Status::Locked);
+        self.expected.timed_out = error.status() == Status::Timeout;
+        self.state = State::Idle;
+        self.outbox.notices.push(Notice::Failed(error, waited));
+    }
+
+    fn grant(&mut self, id: HolderId, token: Option<u64>, now: Now) -> bool {
+        let acquire =
+            self.acquiring().filter(|acquire| acquire.interrupt != Some(Interrupt::Close));
+        let Some((acquire, attempt)) = acquire.and_then(|its| Some((its, its.attempt()?))) else {
+            return false;
+        };
+        let (waited, is_hand_over) = (acquire.waited(now.instant), attempt.is_hand_over);
+        let connection = attempt.connection.clone();
+        self.state = State::Held(Hold {
+            connection,
+            token,
+            since: now.instant,
+            granted: now.uptime,
+            verified: None,
+        });
+        self.member.id = Some(id);
+        self.outbox.notices.push(Notice::Granted { waited, is_hand_over });
+        true
+    }
+
+    fn renew(&mut self, at: Duration, now: Now) -> bool {
+        // The session's clock is from before its read. A hold whose deadline has passed must not come back.
+        if !self.is_overdue(now) {
+            self.member.confirmed = self.member.confirmed.max(at);
+            self.outbox.notices.push(Notice::Renewed(at));
+            return false;
+        }
+        let cause = Loss {
+            reason: LossReason::Unresponsive,
+            message: "the process has stood still".to_owned(),
+        };
+        self.desert(match &self.state {
+            State::Suspended(_, returning) => returning.loss(),
+            _ => returning::late_loss(&cause, None),
+        });
+        true
+    }
+
+    fn suspend(&mut self, cause: Loss, entry: Entry, now: Instant) {
+        self.state = match replace(&mut self.state, State::Idle) {
+            State::Held(hold) => {
+                self.outbox.notices.push(Notice::Suspended(cause.clone()));
+                State::Suspended(hold, Box::new(Return::new(entry, cause, now)))
+            }
+            other => other,
+        };
+    }
+
+    fn resume(&mut self, id: HolderId, now: Instant) {
+        self.state = match replace(&mut self.state, State::Idle) {
+            State::Suspended(mut hold, returning) => {
+                if let Some(new) = returning.connection {
+                    let old = replace(&mut hold.connection, new);
+                    self.outbox.chores.push_back(Action::Call(
+                        old,
+                        self.member.attempt,
+                        Call::StopLingering,
+                    ));
+                }
+                self.outbox
+                    .notices
+                    .push(Notice::Resumed(now.saturating_duration_since(returning.since)));
+                self.member.id = Some(id);
+                State::Held(hold)
+            }
+            other => other,
+        };
+    }
+
+    /// Loses a hold whose connection still believes in it.
+    fn desert(&mut self, loss: Loss) {
+        if let State::Held(hold) = &self.state {
+            let desert = Action::Call(hold.connection.clone(), self.member.attempt, Call::Desert);
+            self.outbox.chores.push_back(desert);
+        }
+        self.lose(loss);
+    }
+
+    fn lose(&mut self, loss: Loss) {
+        let Outbox { notices, chores } = &mut self.outbox;
+        match replace(&mut self.state, State::Lost(loss.clone())) {
+            State::Releasing(releasing) => chores.push_back(Action::Discard(releasing.connection)),
+            State::Suspended(hold, returning) => {
+                returning.give_up(hold.connection, self.member.attempt, chores);
+                notices.push(Notice::Unheld);
+            }
+            _ => notices.push(Notice::Unheld),
+        }
+        notices.push(Notice::Lost(loss));
+    }
+}

@@ -1,0 +1,25 @@
+//! The life of one lock object, as a state machine without I/O, mutex or clock. The library and the simulator drive the
+//! same code. `docs/architecture.md` has the diagram.
+//!
+//! This folder may use types of `session` and `protocol`. Start with `io`, then read `lock`.
+
+mod acquire;
+mod arrival;
+mod errors;
+mod io;
+mod join;
+mod lock;
+mod release;
+mod retry;
+mod returning;
+mod settings;
+
+pub use arrival::Arrival;
+pub(crate) use errors::{cancelled_error, closed_error, in_use_error, lost_error, not_held_error};
+pub use io::{Action, Call, HoldId, Input, Job, Notice, Now, Remedy};
+pub use join::Join;
+pub use lock::Machine;
+pub use release::Release;
+pub(crate) use retry::worth_another;
+pub use settings::Settings;
+pub(crate) use settings::time_left;

@@ -1,0 +1,80 @@
+//! Connects the library's machine of a lock object to simulated connections. All decisions are the machine's.
+
+use std::time::Instant;
+
+use portalock::Result;
+use portalock::simulation::{
+    Action, AttemptId, Call, Input, Job, Join, Machine, Notice, Now, Session, Stopped,
+};
+
+use crate::net::Plug;
+
+pub enum Progress {
+    /// The job goes on when its machine has news, or at this time.
+    Pending(Option<Instant>),
+    Ended(Result<()>),
+}
+
+/// A world with lock objects and connections, both by their numbers.
+pub trait Driver {
+    fn machine(&mut self, actor: usize) -> &mut Machine<usize>;
+    fn time(&self, actor: usize) -> Now;
+    fn notice(&mut self, actor: usize, notice: Notice);
+    fn join(&mut self, actor: usize, join: &Join) -> Input;
+    /// Calls a connection, and passes its events to the machines.
+    fn on_line(
+        &mut self,
+        actor: usize,
+        line: usize,
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
+    ) -> Input;
+    fn give_back(&mut self, _actor: usize, _line: usize) {}
+    fn discard(&mut self, _actor: usize, _line: usize) {}
+
+    fn change<R>(&mut self, actor: usize, change: impl FnOnce(&mut Machine<usize>, Now) -> R) -> R {
+        let now = self.time(actor);
+        let result = change(self.machine(actor), now);
+        for notice in self.machine(actor).take_notices() {
+            self.notice(actor, notice);
+        }
+        result
+    }
+
+    fn drive(&mut self, actor: usize, job: Job) -> Progress {
+        let mut input = Input::Woken;
+        loop {
+            input = match self.change(actor, |machine, now| machine.step(job, input, now)) {
+                Action::Wait(until) => return Progress::Pending(until),
+                Action::End(outcome, spare) => {
+                    if let Some(line) = spare {
+                        self.give_back(actor, line);
+                    }
+                    return Progress::Ended(outcome);
+                }
+                Action::Join(join) => self.join(actor, &join),
+                Action::Call(line, attempt, call) => self.call(actor, line, attempt, call),
+                Action::Diagnose { error, .. } => Input::Diagnosed(error, None),
+                // The server has one address, which is known at once.
+                Action::Resolve | Action::StopResolving => {
+                    self.change(actor, |machine, now| machine.resolved(Ok(1), now.instant));
+                    Input::Woken
+                }
+                Action::Discard(line) => {
+                    self.discard(actor, line);
+                    Input::Woken
+                }
+                Action::Distrust(_) => Input::Woken,
+            };
+        }
+    }
+
+    fn call(&mut self, actor: usize, line: usize, attempt: AttemptId, call: Call) -> Input {
+        let (names, now) = (self.machine(actor).settings().names.clone(), self.time(actor).instant);
+        let answer =
+            self.on_line(actor, line, |session| Session::call(session, &names, attempt, call, now));
+        if let Input::Stopped { stopped: Stopped::Joining | Stopped::Waiting, .. } = answer {
+            self.give_back(actor, line);
+        }
+        answer
+    }
+}
