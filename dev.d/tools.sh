@@ -113,12 +113,20 @@ need_peers() {
     done
 }
 
+# The tests of the Go collector use the sources that Debian installs.
+need_prometheus() {
+    [ -d /usr/share/gocode/src/github.com/prometheus/client_golang ] || install golang-github-prometheus-client-golang-dev
+}
+
 # Debian has these Ruby libraries in packages of their own.
 need_ruby() {
     need ruby ruby gem ruby-rubygems puma puma || return
     local library missing=()
     for library in ffi minitest rack; do
         ruby -e 'require ARGV[0]' "$library" 2>/dev/null || missing+=("ruby-$library")
+    done
+    for library in activejob railties sidekiq; do
+        ruby -e 'gem ARGV[0]' "$library" 2>/dev/null || missing+=("ruby-$library")
     done
     [ ${#missing[@]} = 0 ] || install "${missing[@]}"
 }

@@ -2,42 +2,49 @@
 //!
 //!     leader URL NAME ROUNDS MILLISECONDS
 //!
-//! Waits for the lock, leads for MILLISECONDS, and steps down. Does this ROUNDS times.
+//! Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the campaign goes on.
 //!
 //! A leader that is cut off from the server learns of it after the session timeout. The next one starts no sooner
 //! than the grace after that, so the work has to stop within the grace (500 ms by default).
 
 use std::process::{ExitCode, id};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use portalock::{Client, ClientOptions, Lock, LockOptions, Loss, Result, Wait};
+use portalock::{Client, ClientOptions, LockOptions, Result, Term, Wait};
 
-fn lead(lock: &Lock, losses: &Receiver<Loss>, term: Duration) -> Result<()> {
-    lock.acquire(Wait::Forever)?;
-    println!("leader {} leads", id());
-    // The work of the leader goes here. A thread of the library reports the loss.
-    match losses.recv_timeout(term) {
-        Ok(loss) => println!("leader {} lost it: {}", id(), loss.message),
-        // Printed before the release, because the next leader can start at once.
-        Err(_) => println!("leader {} steps down", id()),
+/// Runs on a thread of the election. Start and stop the work of the leader here.
+fn on_term(term: &Term) {
+    match term {
+        Term::Began { .. } => println!("leader {} leads", id()),
+        Term::Lost(loss) => println!("leader {} lost it: {}", id(), loss.message),
+        Term::Resigned => println!("leader {} steps down", id()),
+        _ => {}
     }
-    // A loss that only the release reports came after the work, and does not matter here.
-    let _ = lock.release();
+}
+
+/// Campaigns until a term has lasted for this time.
+fn campaign(client: &Client, name: &str, span: Duration) -> Result<()> {
+    let (tell, terms) = channel();
+    let election = client.campaign(name, LockOptions::new(), Wait::Forever, move |term| {
+        on_term(term);
+        let _ = tell.send(term.clone());
+    })?;
+    let mut limit = Duration::MAX;
+    while let Ok(term) = terms.recv_timeout(limit) {
+        limit = match term {
+            Term::Began { .. } => span,
+            Term::Failed(error) => return Err(error),
+            _ => Duration::MAX,
+        };
+    }
+    election.resign();
     Ok(())
 }
 
-fn run(url: &str, name: &str, rounds: u32, term: Duration) -> Result<()> {
+fn run(url: &str, name: &str, rounds: u32, span: Duration) -> Result<()> {
     let client = Client::new(url, ClientOptions::new())?;
-    for _ in 0..rounds {
-        let lock = client.lock(name, LockOptions::new())?;
-        let (tell, losses) = channel();
-        lock.on_lost(Some(Box::new(move |loss: &Loss| {
-            let _ = tell.send(loss.clone());
-        })));
-        lead(&lock, &losses, term)?;
-    }
-    Ok(())
+    (0..rounds).try_for_each(|_| campaign(&client, name, span))
 }
 
 fn main() -> ExitCode {

@@ -48,6 +48,16 @@ type clientCore struct {
 // It fails with [ErrInvalid], with [ErrUnsupported] if the scheme is unknown, and with [ErrTooManyFiles],
 // because it opens a pipe for events.
 func NewClient(url string, options ...ClientOption) (*Client, error) {
+	// The log comes first, because the library may warn of the settings.
+	logging.join()
+	client, err := newClient(url, options)
+	if err != nil {
+		logging.leave()
+	}
+	return client, err
+}
+
+func newClient(url string, options []ClientOption) (*Client, error) {
 	raw, err := clientOptions(options)
 	if err != nil {
 		return nil, err
@@ -73,13 +83,18 @@ func NewClient(url string, options ...ClientOption) (*Client, error) {
 	return client, nil
 }
 
-// eventFile duplicates the descriptor of the event queue, and adds it to the poller of the runtime.
+// eventFile starts the event queue of a client.
 func eventFile(handle *C.pl_client) (*os.File, error) {
 	var fd C.int
 	var e *C.pl_error
 	if err := failure(C.pl_client_event_fd(handle, &fd, &e), e); err != nil {
 		return nil, err
 	}
+	return pollable(fd)
+}
+
+// pollable duplicates the descriptor of an event queue, and adds it to the poller of the runtime.
+func pollable(fd C.int) (*os.File, error) {
 	own, _, number := syscall.Syscall(syscall.SYS_FCNTL, uintptr(fd), syscall.F_DUPFD_CLOEXEC, 0)
 	if number != 0 {
 		return nil, noDescriptor(number)
@@ -240,6 +255,9 @@ func (k *clientCore) close() bool {
 	<-k.ended
 	// The goroutine that fetches events has ended, so the handle is free.
 	C.pl_client_free(handle)
+	if handle != nil {
+		logging.leave()
+	}
 	return handle != nil
 }
 

@@ -28,6 +28,7 @@ package portalock
 import "C"
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,6 +75,8 @@ type holding struct {
 	id   C.pl_hold
 	// True if the end of WithLock releases it.
 	scoped bool
+	// True if the program was told that the lock is not held. After a pause of the process the hold may still go on.
+	denied bool
 }
 
 func newMutexCore(
@@ -154,6 +157,21 @@ func (c *mutexCore) onAcquired(e event) {
 
 // holds returns whether the library holds the lock, however long ago that was verified.
 func (c *mutexCore) holds() bool { return C.pl_lock_verified_age(c.handle) >= 0 }
+
+// tell notes an answer to the program about whether the lock is held, and returns it. The caller holds mu.
+func (c *mutexCore) tell(held bool) bool {
+	if c.held != nil && !held {
+		c.held.denied = true
+	}
+	return held
+}
+
+// wasLost returns whether a holding has ended with a loss, or the program had reason to think so.
+func (c *mutexCore) wasLost(held *holding) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return held.denied || errors.Is(held.err, ErrLost)
+}
 
 func (c *mutexCore) grant(a *attempt) {
 	c.attempt = nil

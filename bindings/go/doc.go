@@ -31,5 +31,13 @@
 // The errors of this package have the type *[Error]. Compare them with errors.Is and the Err… values. If a
 // context has ended, errors.Is(err, context.Canceled) or errors.Is(err, context.DeadlineExceeded) is true.
 //
-// The package needs cgo, and the C library portalock in a place where pkg-config finds it.
+// # Log
+//
+// Warnings go to standard error, once for each kind. SetLogger sends the log to log/slog instead, and
+// [SetLogHandler] to any function.
+//
+// # Building
+//
+// The package needs cgo. The packaged module contains the C library; with musl, build with the tag musl. A checkout
+// needs the C library portalock in a place where pkg-config finds it.
 package portalock

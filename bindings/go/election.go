@@ -6,25 +6,20 @@ import "C"
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"unsafe"
 )
 
 // Campaign takes part in the election that this lock stands for. It calls lead for each term, as [Mutex.WithLock]
-// does: the context of lead ends when the term is lost. When lead has returned after that, Campaign campaigns again.
+// does: the context of lead ends when the term is lost. After a lost term Campaign campaigns again, however lead has
+// learned of the loss, and whatever it returns.
 //
-// To resign, return from lead during the term, or end ctx. Campaign then returns what WithLock returns. Watchers see
+// To resign, end ctx, or return from lead during the term. Campaign then returns what WithLock returns. Watchers see
 // the label of [WithLabel].
 func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) error) error {
 	for {
-		lost := false
-		err := m.WithLock(ctx, func(term context.Context) error {
-			err := lead(term)
-			lost = errors.Is(Cause(term), ErrLost)
-			return err
-		})
-		if !lost {
+		held, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, lead)
+		if held == nil || !m.core.wasLost(held) {
 			return err
 		}
 	}

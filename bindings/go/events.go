@@ -30,6 +30,8 @@ package portalock
 // }
 import "C"
 
+import "os"
+
 // event is a copy of an event of the library. The original is freed.
 type event struct {
 	kind   int
@@ -67,14 +69,19 @@ func (k *clientCore) remove(tag uintptr) {
 	delete(k.mutexes, tag)
 }
 
-// pump handles events until the client is closed. It never reads from the descriptor, which is readable as
-// long as there are events. The runtime reports only changes of the descriptor. So pump must check the queue
-// before each wait. RawConn.Read does this after it has cleared earlier changes, so no event is missed.
+// pump handles events until the client is closed.
 func (k *clientCore) pump() {
 	defer close(k.ended)
-	poller, err := k.ready.SyscallConn()
+	pumpEvents(k.ready, k.handleNext)
+}
+
+// pumpEvents calls handleNext until ready is closed. It never reads from the descriptor, which is readable as
+// long as there are events. The runtime reports only changes of the descriptor. So it must check the queue
+// before each wait. RawConn.Read does this after it has cleared earlier changes, so no event is missed.
+func pumpEvents(ready *os.File, handleNext func() bool) {
+	poller, err := ready.SyscallConn()
 	for err == nil {
-		err = poller.Read(func(uintptr) bool { return k.handleNext() })
+		err = poller.Read(func(uintptr) bool { return handleNext() })
 	}
 }
 

@@ -105,7 +105,7 @@ func (m *Mutex) Held() bool {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
 	defer m.core.mu.Unlock()
-	return m.core.held != nil && bool(C.pl_lock_is_held(m.core.handle))
+	return m.core.held != nil && m.core.tell(bool(C.pl_lock_is_held(m.core.handle)))
 }
 
 // FencingToken returns the token of the exclusive grant that is held. It needs [WithFencing], and fails with
@@ -148,7 +148,8 @@ func (m *Mutex) CertainFor() (time.Duration, bool) {
 	if m.core.held == nil {
 		return 0, false
 	}
-	return duration(C.pl_lock_certain_for(m.core.handle))
+	left, held := duration(C.pl_lock_certain_for(m.core.handle))
+	return left, m.core.tell(held)
 }
 
 // Verify asks the server whether the lock is still held. It sends a message that has to come back. nil means

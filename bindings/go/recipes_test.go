@@ -123,3 +123,54 @@ func TestACandidateCampaignsAgainAfterALoss(t *testing.T) {
 		t.Fatal(terms, err)
 	}
 }
+
+func TestACampaignGoesOnHoweverTheLeaderLearnsOfTheLoss(t *testing.T) {
+	s := start(t)
+	m := named(t, s.client(t), "boss")
+	until := func(lost func() error) (err error) {
+		eventually(t, "the loss", func() bool { err = lost(); return err != nil })
+		return err
+	}
+	unless := func(held bool) error {
+		if held {
+			return nil
+		}
+		return errors.New("not the leader")
+	}
+	for how, learn := range map[string]func() error{
+		"Lost":       func() error { <-m.Lost(); return nil },
+		"Held":       func() error { return until(func() error { return unless(m.Held()) }) },
+		"CertainFor": func() error { return until(func() error { _, held := m.CertainFor(); return unless(held) }) },
+		"Verify":     func() error { return until(func() error { return m.Verify(background) }) },
+		"Unlock":     m.Unlock,
+		"a resource": func() error { return errors.New("the token is too old") },
+	} {
+		terms := 0
+		err := m.Campaign(background, func(context.Context) error {
+			if terms++; terms > 10 {
+				return nil
+			}
+			s.sever(t, "boss")
+			return learn()
+		})
+		if terms != 11 || err != nil {
+			t.Error(how, terms, err)
+		}
+	}
+}
+
+func TestTheLossOfAnotherLockEndsACampaignLikeAnyError(t *testing.T) {
+	s := start(t)
+	client, terms := s.client(t), 0
+	err := named(t, client, "boss").Campaign(background, func(term context.Context) error {
+		terms++
+		return client.WithLock(term, "other", func(inner context.Context) error {
+			s.sever(t, "other")
+			closes(t, "the loss", inner.Done())
+			return nil
+		})
+	})
+	if terms != 1 || !errors.Is(err, ErrLost) || len(client.core.mutexes) != 1 {
+		t.Fatal(terms, err, client.core.mutexes)
+	}
+}

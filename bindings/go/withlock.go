@@ -18,19 +18,34 @@ import (
 // WithLock returns the error of [Mutex.Lock] if that fails, and else the error of f. If the lock was lost,
 // errors.Is finds both ErrLost and the error of f in the result. A hold that began after the loss is left alone.
 func (m *Mutex) WithLock(ctx context.Context, f func(ctx context.Context) error) error {
-	return m.with(ctx, C.PL_MODE_EXCLUSIVE, f)
+	_, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, f)
+	return err
 }
 
 // WithRLock does the same as [Mutex.WithLock], but holds the lock together with other readers.
 func (m *Mutex) WithRLock(ctx context.Context, f func(ctx context.Context) error) error {
-	return m.with(ctx, C.PL_MODE_SHARED, f)
+	_, err := m.with(ctx, C.PL_MODE_SHARED, f)
+	return err
 }
 
-func (m *Mutex) with(ctx context.Context, mode C.pl_mode, f func(context.Context) error) (err error) {
-	defer runtime.KeepAlive(m)
-	held, err := m.core.acquire(ctx, mode, true)
+// WithLock is [Mutex.WithLock] for a lock that is used once: it makes the Mutex, and closes it at the end. The name
+// and the options are those of [Client.NewMutex].
+func (c *Client) WithLock(
+	ctx context.Context, name string, f func(ctx context.Context) error, options ...MutexOption,
+) error {
+	mutex, err := c.NewMutex(name, options...)
 	if err != nil {
 		return err
+	}
+	defer mutex.Close()
+	return mutex.WithLock(ctx, f)
+}
+
+// with also returns the holding under which f ran; nil if it did not run.
+func (m *Mutex) with(ctx context.Context, mode C.pl_mode, f func(context.Context) error) (held *holding, err error) {
+	defer runtime.KeepAlive(m)
+	if held, err = m.core.acquire(ctx, mode, true); err != nil {
+		return nil, err
 	}
 	m.core.mu.Lock()
 	over := held.ended()
@@ -49,7 +64,7 @@ func (m *Mutex) with(ctx context.Context, mode C.pl_mode, f func(context.Context
 		cancel(nil)
 		err = joined(m.core.unlock(held), err)
 	}()
-	return f(inner)
+	return held, f(inner)
 }
 
 // joined returns one error for both. The error of the release comes first, because after a loss f may have

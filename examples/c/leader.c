@@ -3,16 +3,16 @@
  *
  *   leader URL NAME ROUNDS MILLISECONDS
  *
- * Waits for the lock, leads for MILLISECONDS, and steps down. Does this ROUNDS times.
+ * Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the campaign goes on.
  *
  * A leader that is cut off from the server learns of it after the session timeout. The next one starts no sooner than
  * the grace after that, so the work has to stop within the grace (500 ms by default).
  */
+#include <poll.h>
 #include <portalock.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
 __attribute__((format(printf, 1, 2))) static void say(const char *format, ...)
@@ -32,40 +32,57 @@ static int fail(pl_error *error)
     return 1;
 }
 
-/* The work of the leader. Each step begins with a check, and is shorter than the grace. */
-static void reign(const pl_lock *lock, long milliseconds)
+/* Runs on a thread of the election. Start and stop the work of the leader here. A pipe tells the main thread. */
+static void on_term(void *pipe_end, const pl_term *term)
 {
-    const struct timespec step = {0, 1000000};
-    for (long i = 0; i < milliseconds && pl_lock_is_held(lock); i++)
-        nanosleep(&step, NULL);
+    if (term->kind == PL_TERM_BEGAN)
+        say("leads");
+    else if (term->kind == PL_TERM_LOST)
+        say("lost it: %s", term->message);
+    else if (term->kind == PL_TERM_RESIGNED)
+        say("steps down");
+    else
+        fprintf(stderr, "leader %d: %s\n", (int)getpid(), term->message);
+    if (write(*(int *)pipe_end, &term->kind, sizeof term->kind) < 0)
+        perror("leader");
 }
 
-static int lead(pl_lock *lock, long milliseconds)
+/* Returns 0 when a term has lasted for this time, and 1 if the campaign has failed. */
+static int serve(int pipe_end, int milliseconds)
 {
-    pl_error *error;
-    if (pl_lock_acquire(lock, PL_WAIT_FOREVER, &error) != PL_OK)
-        return fail(error);
-    say("leads");
-    reign(lock, milliseconds);
-    /* Printed before the release, because the next leader can start at once. */
-    if (pl_lock_is_held(lock))
-        say("steps down");
-    switch (pl_lock_release(lock, &error)) {
-    case PL_OK:
-        return 0;
-    case PL_LOST:
-        say("lost it: %s", pl_error_message(error));
-        pl_error_free(error);
-        return 0;
-    default:
-        return fail(error);
+    struct pollfd news = {pipe_end, POLLIN, 0};
+    pl_term_type latest = 0;
+    while (poll(&news, 1, latest == PL_TERM_BEGAN ? milliseconds : -1) != 0) {
+        if (read(pipe_end, &latest, sizeof latest) < 0 || latest == PL_TERM_FAILED)
+            return 1;
     }
+    return 0;
+}
+
+static int campaign(const pl_client *client, const char *name, int milliseconds)
+{
+    pl_election *election = NULL;
+    pl_error *error;
+    int ends[2], failed;
+    if (pipe(ends) != 0) {
+        perror("leader");
+        return 1;
+    }
+    const pl_term_callback callback = {&ends[1], on_term, NULL};
+    if (pl_election_new(client, name, NULL, PL_WAIT_FOREVER, callback, &election, &error) == PL_OK)
+        failed = serve(ends[0], milliseconds);
+    else
+        failed = fail(error);
+    /* This resigns, and waits for the callback. */
+    pl_election_free(election);
+    close(ends[0]);
+    close(ends[1]);
+    return failed;
 }
 
 int main(int argc, char **argv)
 {
     pl_client *client = NULL;
-    pl_lock *lock = NULL;
     pl_error *error;
     int failed = 0;
 
@@ -74,12 +91,10 @@ int main(int argc, char **argv)
         return 2;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
-    if (pl_client_new(argv[1], NULL, &client, &error) != PL_OK ||
-        pl_lock_new(client, argv[2], NULL, &lock, &error) != PL_OK)
+    if (pl_client_new(argv[1], NULL, &client, &error) != PL_OK)
         failed = fail(error);
     for (long rounds = atol(argv[3]); rounds > 0 && !failed; rounds--)
-        failed = lead(lock, atol(argv[4]));
-    pl_lock_free(lock);
+        failed = campaign(client, argv[2], atoi(argv[4]));
     pl_client_free(client);
     return failed;
 }

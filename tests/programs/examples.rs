@@ -122,7 +122,7 @@ fn leaders_in_all_languages_take_turns() {
 fn leaders_in_all_languages_report_a_loss_and_lead_again() {
     let server = Server::start();
     for leader in Example::in_all_languages("leader") {
-        let mut child = leader.start(&[&server.url(), "throne", "2", "1500"]);
+        let mut child = leader.start(&[&server.url(), "throne", "1", "1500"]);
         let mut lines = output_of(&mut child);
         await_line(&mut lines, "leads");
         end_connection_of(&server, "throne");

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::examples::assert_a_cut_off_leader_stops_first;
 use crate::support::go::{build, command as go, home, output, text};
 use crate::support::program::{await_line, root};
-use crate::support::{Server, die_with_parent, signal, wait_until};
+use crate::support::{Server, die_with_parent, signal, skip, wait_until};
 
 /// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match nothing.
 fn run_tests(command: &mut Command, at_least: usize) {
@@ -20,6 +20,9 @@ fn run_tests(command: &mut Command, at_least: usize) {
     let said = output(command.args(["-count=1", "-timeout=120s", "-vet=off", "-v", "."]));
     let passed = said.lines().filter(|line| line.starts_with("--- PASS: ")).count();
     assert!(passed >= at_least, "{passed} tests passed: {said}");
+    if said.contains("--- SKIP: ") {
+        skip("Go has skipped a test");
+    }
 }
 
 #[test]
@@ -43,6 +46,22 @@ fn the_module_has_no_dependencies() {
     ]));
     let module = output(go("bindings/go").args(["list", "-m"]));
     assert_eq!(needed.trim(), module.trim());
+}
+
+/// No module can be downloaded here. So this uses the sources that Debian installs, without modules.
+#[test]
+fn the_collector_works_with_the_client_of_prometheus() {
+    // Go's cache knows a package by its path, so that stays the same.
+    let path = home().join("collector");
+    let owner = path.join("src/github.com/portalock");
+    std::fs::create_dir_all(&owner).unwrap();
+    let _ = std::fs::remove_file(owner.join("portalock"));
+    std::os::unix::fs::symlink(root(), owner.join("portalock")).unwrap();
+    let folder = owner.join("portalock/bindings/go/portalockprom");
+    let mut command = go(folder.to_str().unwrap());
+    command.env("GOPATH", format!("{}:/usr/share/gocode", path.display()));
+    command.env("GO111MODULE", "off").env("PWD", &folder);
+    run_tests(command.args(["test", "-vet=off", "-gcflags=google.golang.org/...=-N -l"]), 1);
 }
 
 #[test]
@@ -151,7 +170,9 @@ fn leaders_take_turns_and_report_a_loss() {
     assert!(server.kill_client(&server.member("office").unwrap()));
     let lines = await_line(&mut said, "lost it: ");
     assert_eq!(lines.len(), 1, "{lines:?}");
-    assert!(last.wait().unwrap().success());
+    await_line(&mut said, "leads");
+    last.kill().unwrap();
+    last.wait().unwrap();
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //
 //	leader URL NAME ROUNDS MILLISECONDS
 //
-// Waits for the lock, leads for MILLISECONDS, and steps down. Does this ROUNDS times.
+// Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the campaign goes on.
 //
 // A leader that is cut off from the server learns of it after the session timeout. The next one starts no sooner than
 // the grace after that, so the work has to stop within the grace (500 ms by default).
@@ -10,7 +10,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -19,20 +18,19 @@ import (
 	portalock "github.com/portalock/portalock/bindings/go"
 )
 
-// lead returns when the time is over, or earlier if the lock is lost.
-func lead(ctx context.Context, term time.Duration) error {
+// lead is the work of the leader. To return during the term is to step down.
+func lead(term context.Context, span time.Duration) error {
 	fmt.Println("leader", os.Getpid(), "leads")
 	select {
-	case <-time.After(term):
-	case <-ctx.Done():
-		return nil // WithLock returns the loss
+	case <-time.After(span):
+		fmt.Println("leader", os.Getpid(), "steps down")
+	case <-term.Done():
+		fmt.Println("leader", os.Getpid(), "lost it:", portalock.Cause(term))
 	}
-	// Printed before the release, because the next leader can start at once.
-	fmt.Println("leader", os.Getpid(), "steps down")
 	return nil
 }
 
-func campaign(url, name string, rounds int, term time.Duration) error {
+func campaign(url, name string, rounds int, span time.Duration) error {
 	client, err := portalock.NewClient(url)
 	if err != nil {
 		return err
@@ -43,17 +41,10 @@ func campaign(url, name string, rounds int, term time.Duration) error {
 		return err
 	}
 	defer office.Close()
-	for ; rounds > 0; rounds-- {
-		err := office.WithLock(context.Background(), func(ctx context.Context) error {
-			return lead(ctx, term)
-		})
-		if errors.Is(err, portalock.ErrLost) {
-			fmt.Printf("leader %d lost it: %v\n", os.Getpid(), err)
-		} else if err != nil {
-			return err
-		}
+	for ; rounds > 0 && err == nil; rounds-- {
+		err = office.Campaign(context.Background(), func(term context.Context) error { return lead(term, span) })
 	}
-	return nil
+	return err
 }
 
 func main() {

@@ -1,0 +1,209 @@
+package portalock
+
+// #include <portalock.h>
+import "C"
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// LogLevel is the level of a [LogLine]. A higher level is less urgent.
+type LogLevel int
+
+// The levels. As long as nothing goes wrong, there are no lines at LogWarn or LogError.
+const (
+	LogOff   LogLevel = C.PL_LOG_OFF
+	LogError LogLevel = C.PL_LOG_ERROR
+	LogWarn  LogLevel = C.PL_LOG_WARN
+	LogInfo  LogLevel = C.PL_LOG_INFO
+	LogDebug LogLevel = C.PL_LOG_DEBUG
+)
+
+var levelNames = [...]string{"off", "error", "warn", "info", "debug"}
+
+// String returns the name of the level, as in the variable PORTALOCK_LOG.
+func (l LogLevel) String() string {
+	if l < LogOff || l > LogDebug {
+		return strconv.Itoa(int(l))
+	}
+	return levelNames[l]
+}
+
+// LogLine is a line of the library's log. Later versions may change its words and fields.
+type LogLine struct {
+	Level LogLevel
+	// Message is the text without the fields.
+	Message string
+	Fields  []LogField
+
+	whole string
+	kind  uint64
+}
+
+// LogField is a field of a [LogLine], such as "channel", the name of the lock. Value is a string or an int64.
+type LogField struct {
+	Name  string
+	Value any
+}
+
+// String returns the message and the fields in one line.
+func (l LogLine) String() string { return l.whole }
+
+// SetLogHandler sends the log of all clients to handler, up to this level. A nil handler turns the log off. With Go
+// 1.21 or newer, SetLogger does the same for log/slog.
+//
+// The handler runs in a goroutine of its own, and a slow one delays no lock. Beyond 4096 waiting lines, lines are
+// dropped and counted.
+//
+// Without a call, warnings go to standard error, once for each kind. The variable PORTALOCK_LOG changes that: off,
+// error, warn, info or debug writes all lines up to this level.
+func SetLogHandler(level LogLevel, handler func(LogLine)) {
+	if handler == nil || level < LogOff {
+		level = LogOff
+	} else if level > LogDebug {
+		level = LogDebug
+	}
+	logging.set(&logSink{level, handler})
+}
+
+type logSink struct {
+	level  LogLevel
+	handle func(LogLine)
+}
+
+// standardErrorSink returns the sink of a program that has set none, for this value of PORTALOCK_LOG.
+func standardErrorSink(setting string) *logSink {
+	write := func(line LogLine) { fmt.Fprintf(os.Stderr, "portalock: %v: %v\n", line.Level, line) }
+	for level, name := range levelNames {
+		if strings.EqualFold(setting, name) {
+			return &logSink{LogLevel(level), write}
+		}
+	}
+	var seen sync.Map
+	return &logSink{LogWarn, func(line LogLine) {
+		if _, again := seen.LoadOrStore(line.kind, true); !again {
+			write(line)
+		}
+	}}
+}
+
+// logReader passes the library's queue for the log on to the sink. Its goroutine lives as long as there are clients.
+type logReader struct {
+	mu      sync.Mutex
+	sink    *logSink
+	clients int
+	// A duplicate of the queue's descriptor; nil without a goroutine.
+	ready *os.File
+	// Closed when the goroutine has ended.
+	ended chan struct{}
+}
+
+var logging logReader
+
+// How long the Close of the last client waits for lines that the sink has not got yet.
+const logPatience = 250 * time.Millisecond
+
+func (r *logReader) set(sink *logSink) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sink = sink
+	if r.clients > 0 {
+		r.listen()
+	}
+}
+
+// join counts a new client.
+func (r *logReader) join() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.clients++
+	if r.sink == nil {
+		r.sink = standardErrorSink(os.Getenv("PORTALOCK_LOG"))
+	}
+	r.listen()
+}
+
+// listen tells the library the level, and starts the goroutine. Locks work without a log, so a lack of descriptors
+// is no error here: the next client tries again. The caller holds mu.
+func (r *logReader) listen() {
+	var fd C.int
+	if C.pl_log_event_fd(C.pl_log_level(r.sink.level), &fd, nil) != C.PL_OK || r.ready != nil {
+		return
+	}
+	ready, err := pollable(fd)
+	if err != nil {
+		return
+	}
+	ended := make(chan struct{})
+	r.ready, r.ended = ready, ended
+	go func() {
+		defer close(ended)
+		pumpEvents(ready, r.handleNext)
+		for r.handleNext() {
+		}
+	}()
+}
+
+// leave counts a client that is closed. After the last one the program may end at once, so leave waits for its lines.
+func (r *logReader) leave() {
+	r.mu.Lock()
+	r.clients--
+	ready, ended := r.ready, r.ended
+	if r.clients > 0 || ready == nil {
+		r.mu.Unlock()
+		return
+	}
+	r.ready = nil
+	r.mu.Unlock()
+	// The Close of a file waits for its reader, which may be in a slow handler.
+	go ready.Close()
+	select {
+	case <-ended:
+	case <-time.After(logPatience):
+	}
+}
+
+// handleNext passes the next line on, and returns whether there was one.
+func (r *logReader) handleNext() bool {
+	var raw *C.pl_event
+	if C.pl_log_next_event(0, &raw, nil) != C.PL_OK || raw == nil {
+		return false
+	}
+	line := logLineOf(raw)
+	C.pl_event_free(raw)
+	r.mu.Lock()
+	sink := r.sink
+	r.mu.Unlock()
+	if line.Level <= sink.level {
+		sink.handle(line)
+	}
+	return true
+}
+
+func logLineOf(raw *C.pl_event) LogLine {
+	if C.pl_event_type_of(raw) == C.PL_EVENT_OVERFLOW {
+		const text = "the logger is too slow, and lines were dropped"
+		count := int64(C.pl_event_count(raw))
+		whole := fmt.Sprintf("%s lines=%d", text, count)
+		return LogLine{Level: LogWarn, Message: text, Fields: []LogField{{"lines", count}}, whole: whole}
+	}
+	line := LogLine{
+		Level: LogLevel(C.pl_event_log_level(raw)), Message: C.GoString(C.pl_event_message(raw)),
+		whole: C.GoString(C.pl_event_log_line(raw)), kind: uint64(C.pl_event_log_kind(raw)),
+	}
+	var field C.pl_log_field
+	for i := C.size_t(0); C.pl_event_log_field(raw, i, &field); i++ {
+		text := C.GoString(field.value)
+		var value any = text
+		if field.is_integer {
+			value, _ = strconv.ParseInt(text, 10, 64)
+		}
+		line.Fields = append(line.Fields, LogField{C.GoString(field.name), value})
+	}
+	return line
+}

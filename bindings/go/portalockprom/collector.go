@@ -1,0 +1,92 @@
+// Package portalockprom exports the statistics of a portalock client to Prometheus. It is a module of its own, so that
+// portalock itself needs no other module.
+//
+//	prometheus.MustRegister(portalockprom.NewCollector(client, nil))
+package portalockprom
+
+import (
+	portalock "github.com/portalock/portalock/bindings/go"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// number is a metric with one value.
+type number struct {
+	name, help string
+	kind       prometheus.ValueType
+	of         func(portalock.Stats) uint64
+}
+
+var numbers = []number{
+	{"hand_overs_total", "Waiters that got the lock because another client had left.", prometheus.CounterValue,
+		func(s portalock.Stats) uint64 { return s.HandOvers }},
+	{"losses_total", "Held locks that were lost.", prometheus.CounterValue,
+		func(s portalock.Stats) uint64 { return s.Losses }},
+	{"returns_total", "Holds that went on over a new connection.", prometheus.CounterValue,
+		func(s portalock.Stats) uint64 { return s.Returns }},
+	{"reaps_total", "Silent members whose connections this client has ended.", prometheus.CounterValue,
+		func(s portalock.Stats) uint64 { return s.Reaps }},
+	{"health_checks_total", "Health checks that were sent.", prometheus.CounterValue,
+		func(s portalock.Stats) uint64 { return s.HealthChecks }},
+	{"connections_total", "Connections that were made.", prometheus.CounterValue,
+		func(s portalock.Stats) uint64 { return s.Connections }},
+	{"held", "Locks that are held now.", prometheus.GaugeValue,
+		func(s portalock.Stats) uint64 { return s.Held }},
+	{"waiting", "Acquires that are running now.", prometheus.GaugeValue,
+		func(s portalock.Stats) uint64 { return s.Waiting }},
+}
+
+type collector struct {
+	client          *portalock.Client
+	acquires, waits *prometheus.Desc
+	// In the order of the variable numbers.
+	numbers []*prometheus.Desc
+}
+
+// NewCollector returns a collector for the statistics of a client. The labels are added to all its metrics, and may
+// be nil. Several clients in one registry need different values for them.
+//
+// A scrape sends nothing to the server. A closed client has no metrics, and does not fail the scrape.
+func NewCollector(client *portalock.Client, labels prometheus.Labels) prometheus.Collector {
+	describe := func(name, help string, variable ...string) *prometheus.Desc {
+		return prometheus.NewDesc("portalock_"+name, help, variable, labels)
+	}
+	c := &collector{
+		client:   client,
+		acquires: describe("acquires_total", "Acquires that have ended, by outcome.", "outcome"),
+		waits:    describe("wait_seconds", "How long acquires have waited. Those without a wait do not count."),
+	}
+	for _, each := range numbers {
+		c.numbers = append(c.numbers, describe(each.name, each.help))
+	}
+	return c
+}
+
+func (c *collector) Describe(to chan<- *prometheus.Desc) {
+	to <- c.acquires
+	to <- c.waits
+	for _, description := range c.numbers {
+		to <- description
+	}
+}
+
+func (c *collector) Collect(to chan<- prometheus.Metric) {
+	stats, err := c.client.Stats()
+	if err != nil {
+		return
+	}
+	outcomes := map[string]uint64{
+		"granted": stats.Acquires, "locked": stats.Locked, "timeout": stats.Timeouts,
+		"cancelled": stats.Cancelled, "failed": stats.Failed,
+	}
+	for outcome, count := range outcomes {
+		to <- prometheus.MustNewConstMetric(c.acquires, prometheus.CounterValue, float64(count), outcome)
+	}
+	for i, each := range numbers {
+		to <- prometheus.MustNewConstMetric(c.numbers[i], each.kind, float64(each.of(stats)))
+	}
+	buckets := map[float64]uint64{}
+	for _, bucket := range stats.Waits.Buckets {
+		buckets[bucket.Bound.Seconds()] = bucket.Count
+	}
+	to <- prometheus.MustNewConstHistogram(c.waits, stats.Waits.Count, stats.Waits.Sum.Seconds(), buckets)
+}

@@ -1,0 +1,31 @@
+//go:build go1.21
+
+package portalock
+
+import (
+	"context"
+	"log/slog"
+)
+
+var slogLevels = [...]slog.Level{
+	LogError: slog.LevelError, LogWarn: slog.LevelWarn, LogInfo: slog.LevelInfo, LogDebug: slog.LevelDebug,
+}
+
+// SetLogger sends the log of all clients to logger, with the fields as attributes. nil turns the log off. Otherwise
+// it is like [SetLogHandler].
+//
+// The library makes only the lines that logger takes at this moment. So call SetLogger again after you have lowered
+// its level.
+func SetLogger(logger *slog.Logger) {
+	ctx, level := context.Background(), LogOff
+	for logger != nil && level < LogDebug && logger.Enabled(ctx, slogLevels[level+1]) {
+		level++
+	}
+	SetLogHandler(level, func(line LogLine) {
+		attributes := make([]slog.Attr, len(line.Fields))
+		for i, field := range line.Fields {
+			attributes[i] = slog.Any(field.Name, field.Value)
+		}
+		logger.LogAttrs(ctx, slogLevels[line.Level], line.Message, attributes...)
+	})
+}
