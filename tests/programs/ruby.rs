@@ -5,9 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use crate::examples::assert_a_cut_off_leader_stops_first;
-use crate::support::die_with_parent;
 use crate::support::process::succeed;
 use crate::support::program::{root, ruby};
+use crate::support::{die_with_parent, skip};
 
 /// Longer than any file takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(200);
@@ -17,6 +17,9 @@ fn passes(file: &str) {
     let said = succeed(file, &mut ruby(&format!("bindings/ruby/test/{file}")), LIMIT);
     // A warning of Ruby counts as a failure.
     assert!(!said.contains("warning:"), "{said}");
+    if !said.contains(" 0 skips") {
+        skip(&format!("{file} has skipped a test"));
+    }
 }
 
 #[test]
@@ -110,6 +113,21 @@ fn the_gem_can_be_built_and_installed() {
 }
 
 #[test]
+fn the_log_reaches_a_logger_or_standard_error() {
+    passes("test_log.rb");
+}
+
+#[test]
+fn the_default_client_follows_its_settings() {
+    passes("test_default_client.rb");
+}
+
+#[test]
+fn jobs_in_killed_and_cut_off_workers_never_hold_beyond_their_limit() {
+    passes("test_jobs.rb");
+}
+
+#[test]
 fn the_examples_run() {
     passes("test_examples.rb");
 }
@@ -129,6 +147,7 @@ fn every_test_file_is_run() {
     let mine = include_str!("ruby.rs");
     for entry in std::fs::read_dir(root().join("bindings/ruby/test")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(name == "helper.rb" || mine.contains(&format!("passes(\"{name}\")")), "{name}");
+        let is_helper = ["helper.rb", "jobs"].contains(&name.as_str());
+        assert!(is_helper || mine.contains(&format!("passes(\"{name}\")")), "{name}");
     }
 }

@@ -6,6 +6,7 @@ require_relative "portalock/version"
 require_relative "portalock/errors"
 require_relative "portalock/library"
 require_relative "portalock/native"
+require_relative "portalock/log"
 require_relative "portalock/arguments"
 require_relative "portalock/handle"
 require_relative "portalock/holder"
@@ -20,15 +21,18 @@ require_relative "portalock/maker"
 require_relative "portalock/lock"
 require_relative "portalock/semaphore"
 require_relative "portalock/term"
+require_relative "portalock/candidate"
 require_relative "portalock/recipes"
 require_relative "portalock/client"
+require_relative "portalock/reported_use"
+require_relative "portalock/default_client"
+require_relative "portalock/railtie" if defined?(Rails::Railtie)
 
 # Distributed locks over a Redis server. A lock is held by a live subscription. If the process of the holder
 # dies, its connection ends, and the lock is free at once.
 #
 # @example
-#   client = Portalock::Client.new("redis://127.0.0.1:6379")
-#   client.lock("nightly-report").synchronize(timeout: 30) { build_report }
+#   Portalock.synchronize("nightly-report", timeout: 30) { build_report }
 module Portalock
   # @return [String] the version of the shared library at run time
   def self.library_version

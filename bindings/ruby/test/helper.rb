@@ -2,6 +2,9 @@
 
 $LOAD_PATH.unshift(File.expand_path("../lib", __dir__))
 
+# The plugin of Rails takes time to load.
+ENV["MT_NO_PLUGINS"] = "1"
+
 require "fileutils"
 require "minitest/autorun"
 require "portalock"

@@ -248,6 +248,19 @@ class InterruptsTest < PortalockTest
     trap(:USR1, before || "DEFAULT")
   end
 
+  def test_a_signal_handler_cannot_release_the_block_of_another_thread
+    told = Queue.new
+    other = client.lock("#{lock_name}-other")
+    thread = Thread.new { other.synchronize { sleep } }
+    eventually { other.held? }
+    before = trap(:USR1) { told << assert_raises(Portalock::NotHeld) { other.release } }
+    Process.kill(:USR1, Process.pid)
+    assert told.pop && other.verify
+  ensure
+    thread&.kill&.join
+    trap(:USR1, before || "DEFAULT")
+  end
+
   def test_a_signal_handler_can_wait_for_the_server
     told = Queue.new
     lock = client.lock("#{lock_name}-other", unavailable_timeout: 0.2).acquire

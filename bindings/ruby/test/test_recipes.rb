@@ -57,4 +57,91 @@ class RecipesTest < PortalockTest
     assert_equal 2, result
     await_members 0
   end
+
+  # Each way to acquire, as a method that takes a block.
+  def acquirers(own)
+    objects = [own.lock("x"), own.lock_set(%w[x y]), own.semaphore("x", 1), own.semaphore("x", 1).permit]
+    methods = objects.product(%i[synchronize acquire try_acquire]).map { |object, name| object.method(name) }
+    methods << own.semaphore("x", 1).method(:permit) << ->(&block) { own.lock("x", &block) }
+    methods << ->(&block) { own.lock_set(%w[x], &block) } << ->(&block) { own.semaphore("x", 1, &block) }
+    methods << ->(&block) { own.campaign("x") { |term| block.call(term.lock) } }
+    methods << ->(&block) { Portalock.synchronize("x", &block) }
+  end
+
+  def test_every_method_that_acquires_runs_its_block_under_the_lock_and_releases
+    Portalock.configure { |config| config.url = server.url }
+    own = Portalock.client
+    acquirers(own).each do |acquirer|
+      held = []
+      result = acquirer.call { |lock| (held << lock.held?) && :result }
+      assert_equal [[true], acquirer.inspect.include?("try_acquire") || :result], [held, result], acquirer.inspect
+      assert_raises(KeyError) { acquirer.call { raise KeyError } }
+      eventually(acquirer.inspect) { own.stats.held.zero? }
+    end
+    own.semaphore("x", 1) { assert_equal(false, own.semaphore("x", 1).try_acquire { flunk }) }
+  end
+
+  def test_a_campaign_goes_on_however_the_leader_learns_of_the_loss
+    ways = [
+      :wait.to_proc, ->(term) { eventually { term.over? } }, ->(term) { eventually { !term.lock.held? } },
+      ->(term) { loop { term.lock.verify } }, ->(term) { loop { term.lock.fencing_token } },
+      ->(term) { term.lock.release }, ->(_) { raise "the resource refuses the token" }, ->(_) {}
+    ] * 3
+    result = client.campaign(lock_name, fencing: true) do |term|
+      next :resigned if ways.empty?
+
+      server.cut(lock_name)
+      ways.shift.call(term)
+    end
+    assert_equal :resigned, result
+  end
+
+  def test_the_loss_of_another_lock_ends_a_campaign_like_any_error
+    own = client
+    terms = 0
+    assert_raises(Portalock::Lost) do
+      own.campaign(lock_name) { own.lock("#{lock_name}2") { server.cut("#{lock_name}2") if (terms += 1) == 1 } }
+    end
+    assert_equal 1, terms
+  end
+
+  def test_a_term_ends_whatever_the_callbacks_do_and_when_the_client_is_closed
+    own = client
+    free = Queue.new
+    ends = [-> { server.cut(lock_name) }, -> { server.cut(lock_name) }, -> { own.close }]
+    assert_raises(Portalock::Invalid) do
+      own.campaign(lock_name) do |term|
+        term.lock.on_lost { free.pop }
+        leader = Thread.current
+        Thread.new { eventually { leader.stop? } && ends.shift.call }
+        assert_operator seconds { term.wait(LONG) }, :<, LONG / 2
+      end
+    end
+    assert_empty ends
+  ensure
+    free.close
+  end
+
+  # After a pause of the process, held? is false for a round trip, and then the hold goes on.
+  def test_a_leader_that_has_stopped_at_a_doubt_campaigns_again
+    child = ruby(<<~RUBY, server.url, lock_name, server.pid)
+      terms = 0
+      Portalock::Client.new(ARGV[0]).campaign(ARGV[1], session_timeout: 1) do |term|
+        next if (terms += 1) > 1
+
+        Process.kill(:STOP, ARGV[2].to_i, Process.pid)
+        held = term.lock.held?
+        Process.kill(:CONT, ARGV[2].to_i)
+        sleep 0.1 until held || term.lock.held? || term.lock.loss
+      end
+      puts "terms: \#{terms}"
+    RUBY
+    eventually { File.read("/proc/#{child.pid}/stat").include?(") T ") }
+    sleep 1.2
+    Process.kill(:CONT, child.pid)
+    assert_match(/^terms: 2$/, child.read)
+  ensure
+    Process.kill(:CONT, server.pid)
+    child&.close
+  end
 end

@@ -145,6 +145,14 @@ module Portalock
       Holder.probe(pointer, name, timeout)
     end
 
+    # Returns whether somebody holds a lock, in any mode. It asks as {#holders} does, and raises the same errors. The
+    # answer may be outdated at once: to act on it, use {Lock#try_acquire}.
+    #
+    # @return [Boolean]
+    def locked?(name, timeout: 1)
+      holders(name, timeout: timeout).any?(&:held?)
+    end
+
     # Returns the statistics of the client and its locks. Sends nothing, and does not wait.
     #
     # @return [Stats]
@@ -195,6 +203,7 @@ module Portalock
 
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle
+      Log.start
       pointer = Arguments.options(:client, @settings) do |options|
         Native.fetch(:pl_client_new, :pointer, @url, options)
       end

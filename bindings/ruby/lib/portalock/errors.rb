@@ -29,10 +29,20 @@ module Portalock
     end
   end
 
+  # Rescue this around an acquire to learn that somebody else has the lock. It covers {Timeout} and {Locked}. An acquire
+  # that cannot use the server raises a {ConnectionError} instead.
+  module Busy; end
+
   # The time was up before the lock was free, or before an answer came.
-  class Timeout < Error; end
+  class Timeout < Error
+    include Busy
+  end
+
   # Another holder or waiter comes first, and the caller did not want to wait.
-  class Locked < Error; end
+  class Locked < Error
+    include Busy
+  end
+
   # This thread already holds this lock object. Locks are not reentrant.
   class Active < Error; end
   # The lock is not held, or it has no fencing token.

@@ -15,6 +15,9 @@ module Portalock
     attr_reader :loss
     # @return [Proc, nil] the callback for a {Loss}
     attr_accessor :on_lost
+    # The present {Term}, if this is the lock of an election. It does not use on_lost, which belongs to the program
+    # and may be slow.
+    attr_writer :term
 
     # @param handle [Handle]
     # @param settings [Hash] the options of the lock
@@ -24,7 +27,7 @@ module Portalock
       # in milliseconds, is a little lower, because the call itself takes time.
       @doubtless = ([settings[:unavailable_timeout] || 1, settings[:session_timeout] || 4].min * 450).floor
       @mutex = Mutex.new
-      @attempt = nil
+      @attempt = @term = nil
       @gate = Gate.new(self)
     end
 
@@ -41,6 +44,12 @@ module Portalock
     # @return [Boolean] whether the library holds the lock, however long ago that was verified
     def holding?
       !Native.pl_lock_verified_age(@handle.pointer_or_null).negative?
+    end
+
+    # Notes an answer to the program about whether the lock is held, and returns it.
+    def tell(answer)
+      @term&.over! unless answer
+      answer
     end
 
     # Only the library knows this for certain, because an interrupt can come right after a release.
@@ -109,6 +118,7 @@ module Portalock
     def lost(loss)
       @loss = loss
       @gate.wake
+      @term&.wake
       @on_lost
     end
 
@@ -132,6 +142,7 @@ module Portalock
       return if @handle.forked?
 
       @gate.cancel
+      @term&.wake
       give_up("the lock was closed")
     end
   end

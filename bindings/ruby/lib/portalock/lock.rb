@@ -115,9 +115,11 @@ module Portalock
     # a block. While a lost hold has had no release, a release by a thread that has not acquired the lock counts
     # for that hold. {#hold} leaves no such doubt.
     #
-    # Normally this does not wait, and may be called from a signal handler. It waits for the confirmation of the
-    # server if the last one is older than half of the unavailable timeout, or of the session timeout. It waits
-    # for the longest of these two timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
+    # A signal handler may call this, and counts as the main thread.
+    #
+    # Normally this does not wait. It waits for the confirmation of the server if the last one is older than half of
+    # the unavailable timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s.
+    # Without a confirmation by then, the lock counts as lost.
     # Other threads run meanwhile, but other fibers do not.
     #
     # @param confirm [Numeric, nil] always wait for the confirmation of the server, for this time in seconds
@@ -170,7 +172,7 @@ module Portalock
     #
     # @return [Boolean]
     def held?
-      Native.pl_lock_is_held(@handle.pointer_or_null) && !@inbox.gate.passed?
+      @inbox.tell(Native.pl_lock_is_held(@handle.pointer_or_null)) && !@inbox.gate.passed?
     end
 
     # Returns the fencing token, which is higher than the token of every exclusive grant before. A resource
@@ -225,6 +227,10 @@ module Portalock
       @client.holders(@name, timeout: timeout)
     end
 
+    # Like {Client#locked?}. A set is locked if one of its locks is, and a permit if none is free.
+    # @return [Boolean]
+    def locked?(timeout: 1) = @maker.locked?(@client, timeout)
+
     # Asks the server whether the lock is still held, and waits for the answer.
     #
     # @param timeout [Numeric] how long to wait, in seconds
@@ -256,7 +262,7 @@ module Portalock
     #
     # @return [Float, nil] seconds; nil unless {#held?}
     def certain_for
-      left = Native.seconds(Native.pl_lock_certain_for(@handle.pointer_or_null))
+      left = @inbox.tell(Native.seconds(Native.pl_lock_certain_for(@handle.pointer_or_null)))
       left unless @inbox.gate.passed?
     end
 
@@ -294,6 +300,9 @@ module Portalock
               end
       "#<#{self.class} #{@name.inspect} #{state}>"
     end
+
+    # @api private
+    def begin_term = (@inbox.term = Term.new(self))
 
     private
 

@@ -10,7 +10,7 @@ module Portalock
     class << self
       def plain(name)
         name = Arguments.text(name, "the name")
-        new(name, :pl_lock_new, name)
+        new(name, :pl_lock_new, name, &any_locked([name]))
       end
 
       def permit(name, permits)
@@ -18,7 +18,7 @@ module Portalock
         raise Invalid, "a semaphore has 1 to 256 permits, not #{permits}" unless permits.between?(1, 256)
 
         name = Arguments.text(name, "the name")
-        new(name, :pl_semaphore_new, name, permits)
+        new(name, :pl_semaphore_new, name, permits) { raise Unsupported, "a permit cannot say whether it is locked" }
       end
 
       def set(locks)
@@ -27,10 +27,13 @@ module Portalock
         names = locks.map { |name, _| Arguments.text(name, "a name") }
         modes = locks.map { |_, mode| mode_of(mode || :exclusive) }
         texts = names.map { |name| FFI::MemoryPointer.from_string(name) }
-        new(names.min || "", :pl_lockset_new, array(:pointer, texts), array(:int32, modes), names.size, kept: texts)
+        arguments = [array(:pointer, texts), array(:int32, modes), names.size]
+        new(names.min || "", :pl_lockset_new, *arguments, kept: texts, &any_locked(names))
       end
 
       private
+
+      def any_locked(names) = ->(client, timeout) { names.any? { |name| client.locked?(name, timeout:) } }
 
       def mode_of(mode)
         MODES.fetch(mode) { raise Invalid, "a mode is :shared or :exclusive, not #{mode.inspect}" }
@@ -45,12 +48,17 @@ module Portalock
     attr_reader :name
 
     # @param kept [Object] what the arguments point to
-    def initialize(name, function, *arguments, kept: nil)
+    # @yield [client, timeout] for {#locked?}
+    def initialize(name, function, *arguments, kept: nil, &locked)
       @name = name
       @function = function
       @arguments = arguments
       @kept = kept
+      @locked = locked
     end
+
+    # @return [Boolean] whether holders stand in the way of such a lock
+    def locked?(client, timeout) = @locked.call(client, timeout)
 
     # @return [FFI::Pointer]
     def make(client, options)

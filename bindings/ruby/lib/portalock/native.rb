@@ -15,6 +15,7 @@ module Portalock
 
     EVENT_ACQUIRED = 1
     EVENT_LOST = 2
+    EVENT_OVERFLOW = 5
 
     MODE_NONE = 0
     MODE_SHARED = 1
@@ -80,7 +81,14 @@ module Portalock
     attach_function :pl_event_status, [:pointer], :int32
     attach_function :pl_event_loss_reason, [:pointer], :int32
     attach_function :pl_event_message, [:pointer], :string
+    attach_function :pl_event_count, [:pointer], :uint64
     attach_function :pl_event_free, [:pointer], :void
+
+    fallible :pl_log_event_fd, %i[int32 pointer]
+    fallible :pl_log_next_event, %i[int64 pointer]
+    attach_function :pl_event_log_level, [:pointer], :int32
+    attach_function :pl_event_log_kind, [:pointer], :uint64
+    attach_function :pl_event_log_line, [:pointer], :string
 
     fallible :pl_lock_new, %i[pointer string pointer pointer]
     fallible :pl_lock_acquire_start, [:pointer, :int32, :int64, AcquiredCallback.by_value]

@@ -31,25 +31,21 @@ module Portalock
       lock(Maker.set(locks), **options, &block)
     end
 
-    # Takes part in the election that this lock stands for, and yields each term. If the block ends after a loss,
-    # it campaigns again. If it ends during the term, the candidate resigns. Interrupts end the campaign.
+    # Takes part in the election that this lock stands for, and yields each term. After a lost term it campaigns
+    # again, also if the block has raised a StandardError. If the block ends during the term, the candidate resigns.
+    # +break+ and interrupts end the campaign.
     #
     # @param timeout [Numeric, nil] the limit for each campaign, in seconds
     # @yieldparam term [Term]
     # @return [Object] the result of the block that has resigned
     # @raise [Error] as {Lock#acquire} does
     def campaign(name, timeout: nil, **options, &block)
+      raise ArgumentError, "a campaign needs a block" unless block
+
       own = lock(name, **options, shared: false)
-      lost = true
-      while lost
-        lost = result = nil
-        begin
-          own.synchronize(timeout:) { lost, result = Term.new(own).lead(&block) }
-        rescue Lost
-          raise if lost.nil?
-        end
-      end
-      result
+      candidate = Candidate.new(own)
+      candidate = Candidate.new(own) while candidate.serve(timeout, &block)
+      candidate.result
     ensure
       own&.close
     end

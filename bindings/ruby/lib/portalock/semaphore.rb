@@ -15,11 +15,12 @@ module Portalock
       permit.close
     end
 
-    # Returns a permit that is not held yet. Use it to set {Lock#on_lost} first, or to {Lock#cancel} a wait.
+    # Returns a permit that is not held yet. Use it to set {Lock#on_lost} first, or to {Lock#cancel} a wait. With a
+    # block, this is {#synchronize}.
     #
-    # @return [Lock]
-    def permit
-      @client.lock(@maker, **@options)
+    # @return [Lock, Object] the permit, or the result of the block
+    def permit(&block)
+      @client.lock(@maker, **@options, &block)
     end
 
     # Like {Lock#synchronize}, with a new permit.
@@ -39,12 +40,17 @@ module Portalock
       block ? synchronize(timeout:, &block) : permit.acquire(timeout:)
     end
 
-    # Makes one attempt.
+    # Makes one attempt. With a block, this is {Lock#try_acquire} with a new permit.
     #
-    # @return [Lock, nil] the permit, or nil if none is free
-    def try_acquire
+    # @yieldparam permit [Lock]
+    # @return [Lock, Boolean, nil] the permit, or nil if none is free. With a block, whether the block has run
+    def try_acquire(&block)
       own = permit
-      own.try_acquire ? own : own.close
+      return own.try_acquire(&block) if block
+
+      kept = own if own.try_acquire
+    ensure
+      own&.close unless kept
     end
   end
 end

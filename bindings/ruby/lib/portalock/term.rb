@@ -25,19 +25,32 @@ module Portalock
     # @param timeout [Numeric, nil] the longest wait in seconds, or nil for no limit
     # @return [Boolean] whether the term is over
     def wait(timeout = nil)
+      deadline = now + timeout if timeout
       @mutex.synchronize do
-        @ended.wait(@mutex, timeout) if timeout && !over?
-        @ended.wait(@mutex) until timeout || over?
-        over?
+        until over?
+          left = deadline && (deadline - now)
+          return false if left && left <= 0
+
+          @ended.wait(@mutex, left)
+        end
       end
+      true
     end
 
-    # Yields the term. Returns whether it was lost, and the result of the block.
+    # Lets {#wait} look at the lock again.
     # @api private
-    def lead
-      @lock.on_lost { @mutex.synchronize { @ended.broadcast } }
-      result = yield self
-      [over?, result]
+    def wake = @mutex.synchronize { @ended.broadcast }
+
+    # Records that the program was told that the lock is not held. After a pause of the process the hold may still go
+    # on, but the term does not. A signal handler may call this, so it locks no mutex.
+    # @api private
+    def over!
+      @over = true
+      @ended.broadcast
     end
+
+    private
+
+    def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
   end
 end

@@ -1,0 +1,91 @@
+# frozen_string_literal: true
+
+# The methods for a program that needs only one client.
+module Portalock
+  # The settings of the default client. {Portalock.configure} yields them.
+  class Configuration
+    # @return [Hash] the options of {Client#initialize}
+    attr_accessor :client_options
+    # @return [Hash] the defaults for the options of {Portalock.synchronize}, and of jobs
+    attr_accessor :lock_options
+    # @return [#instrumenter, nil] where to report waits, holds and losses. In Rails, ActiveSupport::Notifications
+    attr_accessor :notifications
+    attr_writer :url
+
+    def initialize
+      @url = @notifications = nil
+      @client_options = {}
+      @lock_options = {}
+    end
+
+    # @return [String] unless it is set: PORTALOCK_URL, then REDIS_URL, then the default port of this host
+    def url
+      [@url, *ENV.values_at("PORTALOCK_URL", "REDIS_URL")].find { |url| !url.to_s.empty? } || "redis://127.0.0.1:6379"
+    end
+
+    # The same as {Portalock.logger=}.
+    def logger=(logger)
+      Log.logger = logger
+    end
+
+    # Does not contain the URL, which may have a password.
+    def inspect = "#<#{self.class}>"
+  end
+
+  @configuration = Configuration.new
+  @client = nil
+  @making = Mutex.new
+
+  class << self
+    # Changes the settings of the default client. Locks that exist already keep their client.
+    #
+    # @yieldparam configuration [Configuration]
+    # @return [nil]
+    def configure
+      yield @configuration
+      @making.synchronize { @client = nil }
+    end
+
+    # @return [Client] the default client. It is made at its first use, and works in forked children too
+    def client
+      @making.synchronize do
+        @client = nil if @client&.closed?
+        @client ||= Client.new(@configuration.url, **@configuration.client_options)
+      end
+    end
+
+    # Runs the block under a lock of the default client, as {Client#lock} does.
+    #
+    # @param permits [Integer, nil] take a permit of a {Semaphore} in place of the lock
+    # @param options [Hash] those of {Client#lock}
+    # @yieldparam lock [Lock]
+    # @return [Object] the result of the block
+    # @raise [Busy] somebody else has the lock
+    # @raise [Error] as {Lock#synchronize} does
+    def synchronize(name, permits: nil, **options, &block)
+      raise ArgumentError, "Portalock.synchronize needs a block" unless block
+
+      options = @configuration.lock_options.merge(options)
+      lock = permits ? client.semaphore(name, permits, **options).permit : client.lock(name, **options)
+      notifications = @configuration.notifications
+      notifications ? ReportedUse.new(lock, notifications.instrumenter).run(&block) : lock.synchronize(&block)
+    ensure
+      lock&.close
+    end
+
+    # {Client#locked?} of the default client.
+    def locked?(name, timeout: 1) = client.locked?(name, timeout:)
+
+    # @return [Logger, nil] the logger that the program has set
+    def logger = Log.logger
+
+    # Sends the log of all clients to a logger. nil turns the log off. The library makes only the lines that the
+    # logger takes at this moment, so set it again after you have lowered its level.
+    #
+    # Without a logger, warnings go to standard error, once for each kind. The variable PORTALOCK_LOG changes that:
+    # off, error, warn, info or debug writes all lines up to this level.
+    def logger=(logger)
+      Log.logger = logger
+    end
+  end
+end

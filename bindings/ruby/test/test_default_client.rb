@@ -1,0 +1,93 @@
+# frozen_string_literal: true
+
+require_relative "helper"
+require "date"
+require "portalock/job_limit"
+
+# The default client, and what a limit for jobs does without a queue.
+class DefaultClientTest < PortalockTest
+  def setup
+    super
+    configure
+  end
+
+  def configure(client_options: {}, lock_options: {})
+    Portalock.configure do |config|
+      config.url = server.url
+      config.client_options = client_options
+      config.lock_options = lock_options
+    end
+  end
+
+  def test_the_url_comes_from_the_settings_and_then_from_the_environment
+    config = Portalock::Configuration.new
+    before = ENV.to_h
+    ENV.update("PORTALOCK_URL" => "", "REDIS_URL" => "redis")
+    assert_equal "redis", config.url
+    ENV["PORTALOCK_URL"] = "own"
+    assert_equal "own", config.url
+    config.url = "hunter2"
+    assert_equal "hunter2", config.url
+    refute_includes config.inspect, "hunter2"
+  ensure
+    ENV.replace(before)
+  end
+
+  def test_the_settings_apply_to_later_locks_and_leave_held_ones_alone
+    Portalock.synchronize(lock_name) do |first|
+      assert_same Portalock.client, Portalock.client
+      configure(client_options: { prefix: "other:" }, lock_options: { fencing: true })
+      assert_equal 1, Portalock.synchronize(lock_name, &:fencing_token)
+      assert first.verify
+    end
+    Portalock.client.close
+    assert_includes [0, 1], Portalock.synchronize("#{lock_name}-2", permits: 2, &:slot)
+  end
+
+  def test_one_rescue_means_that_somebody_else_has_the_lock
+    held_elsewhere
+    errors = [0, 0.05].map do |timeout|
+      Portalock.synchronize(lock_name, timeout:) { flunk }
+    rescue Portalock::Busy => e
+      e.class
+    end
+    assert_equal [Portalock::Locked, Portalock::Timeout], errors
+    error = assert_raises(Portalock::Error) { client("unix:///nonexistent").lock("a", timeout: 0) { flunk } }
+    refute_kind_of Portalock::Busy, error
+  end
+
+  def test_locked_says_whether_anybody_holds
+    mine = client
+    askers = [mine.lock(lock_name), mine.lock_set(["A", lock_name])]
+    answers = -> { [Portalock.locked?(lock_name, timeout: LONG), *askers.map { _1.locked?(timeout: LONG) }] }
+    assert_equal [false] * 3, answers.call
+    held_elsewhere(shared: true)
+    assert_equal [true] * 3, answers.call
+    assert_raises(Portalock::ConnectionError) { client("unix:///nonexistent").locked?("a") }
+  end
+
+  def name_for(key)
+    Portalock::JobLimit.new(key: ->(given) { given }, group: "G").run(self, [key], nil) { |lock| return lock.name }
+  end
+
+  def test_any_argument_of_a_job_makes_a_valid_name
+    record = Struct.new(:to_global_id).new("gid://app/Account/7")
+    {
+      nil => "G()", [1, :a, "é"] => "G(1,a,é)", "1,a" => "G(1%2Ca)", { b: 2, a: 1 } => "G(a,1,b,2)",
+      "{\0\xFF".b => "G(%7B%00%FF)", "x-lock-events" => "G(x-lock-events)", record => "G(gid://app/Account/7)",
+      Date.new(2024, 1, 2) => "G(2024-01-02)", "x" * 2000 => "G(#{Digest::SHA256.hexdigest("x" * 2000)})"
+    }.each { |key, name| assert_equal name, name_for(key) }
+    assert_raises(TypeError) { name_for(Object.new) }
+    [{ to: 0 }, { to: "2" }, { on_conflict: :block }, { delay: 0 }].each do |options|
+      assert_raises(ArgumentError) { Portalock::JobLimit.new(**options) }
+    end
+  end
+
+  def test_a_busy_lock_inside_a_job_is_no_conflict_of_the_job
+    held_elsewhere
+    limit = Portalock::JobLimit.new(on_conflict: :discard)
+    assert_raises(Portalock::Locked) do
+      limit.run(self, [], nil) { Portalock.synchronize(lock_name, timeout: 0) { nil } }
+    end
+  end
+end
