@@ -3,9 +3,9 @@
 
 PACKAGES=$TARGET/packages # what is handed out
 PACKING=$TARGET/package   # what making it takes
-# The order matters, because the gems contain the archives. gem-x86_64-linux-musl can be built by name. docs/building.md
+# The order matters, because the gems and the Go module contain the archives. gem-x86_64-linux-musl can be built by name. docs/building.md
 # says what is tested of them.
-PARTS=(x86_64-linux-gnu debian aarch64-linux-gnu x86_64-linux-musl crate gem-x86_64-linux gem-aarch64-linux gem-ruby)
+PARTS=(x86_64-linux-gnu debian aarch64-linux-gnu x86_64-linux-musl crate gem-x86_64-linux gem-aarch64-linux gem-ruby go)
 # The versions are fixed, so that the same sources give the same bytes.
 PACKING_TOOLS=(ziglang==0.17.1 cargo-zigbuild==0.24.1 conan==2.35.0 cyclonedx-python-lib==11.12.0)
 
@@ -121,6 +121,7 @@ check_packaging() {
     same "version of the Debian packages" "$version" "$(sed -nE '1s/.*\((.*)-[0-9]+\).*/\1/p' packaging/debian/changelog)" &&
         same "version of the vcpkg port" "$version" "$(sed -n 's/.*"version": "\(.*\)".*/\1/p' packaging/vcpkg/portalock/vcpkg.json)" &&
         same "version of the gem" "$version" "$(sed -n 's/.*VERSION = "\(.*\)"/\1/p' bindings/ruby/lib/portalock/version.rb)" &&
+        same "version in the Go collector" "$version" "$(sed -n 's/.*bindings\/go v//p' bindings/go/portalockprom/go.mod)" &&
         same "packaging/debian/libportalock0.symbols" "$(cat include/portalock.symbols)" \
             "$(sed -n 's/^ \(pl_.*\)@Base .*/\1/p' packaging/debian/libportalock0.symbols)" &&
         same "terms in packaging/debian/copyright" "$(tail -n +5 LICENSE)" \
@@ -141,7 +142,7 @@ package_part() {
     case $1 in
     gem-*) package_gem "${1#gem-}" ;;
     *-linux-*) package_archive "$1" ;;
-    debian | crate) "package_$1" ;;
+    debian | crate | go) "package_$1" ;;
     *) die "no such package: $1" ;;
     esac
 }
@@ -162,7 +163,8 @@ cmd_package() {
         say "$name"
         package_part "$name" || missing+=("$name")
     done
-    (cd "$PACKAGES" && rm -f SHA256SUMS && sha256sum -- * >"$PACKING/SHA256SUMS" && mv "$PACKING/SHA256SUMS" .)
+    (cd "$PACKAGES" && rm -f SHA256SUMS && find . -type f -printf '%P\0' | LC_ALL=C sort -z |
+        xargs -0r sha256sum -- >"$PACKING/SHA256SUMS" && mv "$PACKING/SHA256SUMS" .)
     say "$PACKAGES" && cat "$PACKAGES/SHA256SUMS"
     [ ${#missing[@]} = 0 ] || die "these could not be made: ${missing[*]}"
 }

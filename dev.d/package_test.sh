@@ -47,7 +47,7 @@ older_packages() {
 
 tested_packages() {
     [ -n "$(find "$PACKAGES" -name '*.deb')" ] || { echo "dev: run ./dev package first" && return 1; }
-    rm -rf "$PACKING/tested" && mkdir -p "$PACKING/tested" && cp "$PACKAGES"/* "$PACKING/tested" &&
+    rm -rf "$PACKING/tested" && mkdir -p "$PACKING/tested" && cp -r "$PACKAGES"/* "$PACKING/tested" &&
         older_packages "$PACKING/tested/older"
 }
 
@@ -130,6 +130,7 @@ test_packages() {
     in_system bookworm-amd64 debian
     in_system bookworm-amd64 gem
     in_system bookworm-amd64 musl
+    in_system bookworm-amd64 go
     prepare "Debian 13, which has Ruby 3.3" need_system trixie-amd64 ruby ruby-ffi redis-server
     in_system trixie-amd64 gem
     prepare "Debian 12 for aarch64" need_system bookworm-arm64 \
