@@ -49,9 +49,11 @@ lint_clang_tidy() {
     local file language code=0
     choose_files '\.[ch](pp)?$' || return 0
     need clang-tidy clang-tidy g++ g++ || return
+    [ -e /usr/include/asio.hpp ] || install libasio-dev || return
     for file in "${FILES[@]}"; do
         language=(-xc -std=c11)
         [[ $file != *pp ]] || language=(-xc++ -std=c++17)
+        [[ $file != examples/asio/* ]] || language=(-xc++ -std=c++20)
         # The filter keeps out findings in the headers that the file includes.
         clang-tidy --quiet --config-file=.config/clang-tidy.yml "--line-filter=[{\"name\":\"$file\"}]" "$file" -- \
             "${language[@]}" -D_GNU_SOURCE -Iinclude || code=1

@@ -42,18 +42,21 @@ cmd_test() {
     for linter in "${LINTERS[@]}"; do check "$linter" ./dev lint "$linter"; done
     check "licenses and versions of dependencies" cargo deny --locked check licenses bans sources
     check "what packages repeat" ./dev package check
+    # The downloads take no time from the build. If one fails, its step tries again, and is then skipped.
+    need_cousin valkey-9.1
+    need_cousin redis-6.0
     # A crate with lints is not compiled. Then the tests run without this check.
     finish check "lints, and build of the tests" || unset RUSTC_WORKSPACE_WRAPPER
     begin_core
     begin "the bench, with its lints" nice ./dev bench --quick
     if [ "${RUN[1]}" = nextest ]; then tests "tests" "${RUN[@]}"; else tests_without_nextest; fi
-    tests "API pages for Rust, and their examples" \
-        env RUSTDOC="$PWD/dev.d/rustdoc-with-pages" cargo test "${FEATURES[@]}" --doc
     # Some of tests/redis also runs without a server.
     local skip
     mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
     begin "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 \
         "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
+    tests "API pages for Rust, and their examples" \
+        env RUSTDOC="$PWD/dev.d/rustdoc-with-pages" cargo test "${FEATURES[@]}" --doc
     check "API pages for C and C++" ./dev docs c
     finish check "the bench, with its lints"
     # This server counts too high.

@@ -12,6 +12,11 @@ as_root() {
     fi
 }
 
+# Once is enough for a command of `./dev`, and for those that it starts.
+update_package_lists() {
+    [ -n "${PORTALOCK_HAS_PACKAGE_LISTS:-}" ] || { as_root apt-get update -qq && export PORTALOCK_HAS_PACKAGE_LISTS=1; }
+}
+
 # install PACKAGE...: installs Debian packages, and starts no service.
 install() {
     echo "dev: installing Debian packages: $*"
@@ -19,7 +24,7 @@ install() {
         echo "dev: there is no apt-get here; please install what corresponds to: $*" >&2
         return 1
     fi
-    if ! as_root apt-get update -qq ||
+    if ! update_package_lists ||
         ! as_root env DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1 RUNLEVEL=1 \
             apt-get install -y -qq --no-install-recommends "$@" >/dev/null; then
         echo "dev: apt-get could not install: $*" >&2
