@@ -307,6 +307,10 @@ typedef struct pl_holder {
    * until it returns, or until the reservation expires.
    */
   bool away;
+  /**
+   * The slot whose permit it holds, in the list of `pl_probe_permits`; else -1.
+   */
+  int32_t slot;
 } pl_holder;
 
 /**
@@ -400,8 +404,8 @@ typedef struct pl_log_field {
 } pl_log_field;
 
 /**
- * A lock that has a holder or a waiter. The library makes these records. Do not make or copy one: later versions may
- * add fields at the end. All pointers live until the list is freed.
+ * A lock or a semaphore that has a holder or a waiter. The library makes these records. Do not make or copy one: later
+ * versions may add fields at the end. All pointers live until the list is freed.
  */
 typedef struct pl_lock_in_use {
   /**
@@ -424,6 +428,14 @@ typedef struct pl_lock_in_use {
    * How many members do not answer. Each of them may hold the lock.
    */
   uint64_t silent;
+  /**
+   * How many permits it has, if it is a semaphore; else 0. Each holder then has one of them.
+   */
+  uint32_t permits;
+  /**
+   * The name of the semaphore, if it is one of its inner locks; else `NULL`.
+   */
+  const char *part_of;
 } pl_lock_in_use;
 
 /**
@@ -887,8 +899,8 @@ pl_status pl_election_new(const struct pl_client *client,
 bool pl_election_is_leader(const struct pl_election *election);
 
 /**
- * Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released,
- * unless the call comes from that callback.
+ * Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released.
+ * It does not wait if the call comes from that callback, or from one for which that callback waits.
  */
 void pl_election_resign(struct pl_election *election);
 
@@ -913,15 +925,16 @@ pl_status pl_leader_watch_new(const struct pl_client *client,
 
 /**
  * Returns the leader. The first call waits until that is known, and each later one until it has changed. A change is
- * known within a second.
+ * known within a second, and a term is returned once, unless an error came in between.
  *
  * @param watch       the watch
  * @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year), or `PL_WAIT_FOREVER`
- * @param leader      receives a list with the leader, which is empty if nobody leads; free it with
- *                    `pl_holders_free`
+ * @param leader      receives a list with the leader, which is empty if it is proved that nobody leads; free it
+ *                    with `pl_holders_free`
  * @param error       receives the error; may be `NULL`
  * @retval PL_OK         the leader is new
  * @retval PL_TIMEOUT    there was no change in time
+ * @retval PL_UNCLEAR    members do not answer, and one of them may lead. The watch goes on
  * @retval PL_CANCELLED  the watch was cancelled, or another thread has freed it
  * @retval PL_INVALID    an argument is not valid
  * @retval PL_FORKED     a parent of this process made the watch
@@ -1190,6 +1203,7 @@ pl_status pl_hold_release_wait(struct pl_lock *lock,
 
 /**
  * Asks who holds a lock and who waits for it. Uses a connection of its own, and changes nothing. Blocks.
+ * For a semaphore, use `pl_probe_permits`.
  *
  * @param client      the client
  * @param channel     the name of the lock
@@ -1207,6 +1221,27 @@ pl_status pl_probe_holders(const struct pl_client *client,
                            const char *channel,
                            int64_t timeout_ms,
                            struct pl_holders **holders,
+                           struct pl_error **error);
+
+/**
+ * Asks who holds the permits of a semaphore, and who waits for one. If none is held, the members are those of the
+ * plain lock with this name. So the call also suits a name whose kind is not known. Changes nothing. Blocks.
+ *
+ * @param client      the client
+ * @param name        the name of the semaphore
+ * @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
+ * @param permits     receives how many permits the semaphore has; may be `NULL`. Only its holders know that, so it
+ *                    is 0 without one
+ * @param members     receives the holders in the order of their slots, and then the waiters in theirs; free the list
+ *                    with `pl_holders_free`
+ * @param error       receives the error; may be `NULL`
+ * @return as `pl_probe_holders`
+ */
+pl_status pl_probe_permits(const struct pl_client *client,
+                           const char *name,
+                           int64_t timeout_ms,
+                           uint32_t *permits,
+                           struct pl_holders **members,
                            struct pl_error **error);
 
 /**
@@ -1618,10 +1653,11 @@ bool pl_event_log_field(const struct pl_event *event, size_t index, struct pl_lo
 /**
  * Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's
  * channels are left out. It pings only channels that have the marks of a lock, and changes nothing. Blocks.
+ * A semaphore has an entry under its name, beside those of its inner locks.
  *
  * @param client      the client
  * @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all
- * @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
+ * @param timeout_ms  the limit for each wait for a server, in milliseconds: 0 to 31622400000 (a year)
  * @param locks       receives the list; free it with `pl_locks_free`
  * @param error       receives the error; may be `NULL`
  * @retval PL_OK       the list is complete
@@ -1655,20 +1691,21 @@ void pl_locks_free(struct pl_locks *locks);
 
 /**
  * Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
- * grant. Its other locks stay. Blocks, but does not wait for the grace.
+ * grant. Its other locks stay. Blocks.
  *
- * Members that do not answer are reaped as by `pl_reap_silent`, which can take longer than the timeout.
+ * The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`.
+ * A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
  *
  * @param client      the client
  * @param name        the name of the lock
  * @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
  * @param evicted     receives how many holders were told or reaped, 0 if nobody held the lock; may be `NULL`
  * @param error       receives the error; may be `NULL`
- * @retval PL_OK           all holders were told or reaped
+ * @retval PL_OK           no hold from before the call is left
  * @retval PL_DENIED       the user has no permission to list or to end connections
  * @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
  * @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
- * @retval PL_INVALID      an argument is not valid
+ * @retval PL_INVALID      an argument is not valid, or the name is that of a semaphore; the message names its slots
  * @retval PL_FORKED       a parent of this process made the client
  * @return any other status says why the server cannot be used
  */

@@ -1594,6 +1594,11 @@ public:
     {
         return raw_->away;
     }
+    /// Returns the slot whose permit it holds, in the result of client::probe_permits().
+    std::optional<std::int32_t> slot() const noexcept
+    {
+        return raw_->slot < 0 ? std::nullopt : std::optional<std::int32_t>(raw_->slot);
+    }
 
 private:
     const pl_holder *raw_;
@@ -1665,6 +1670,14 @@ private:
     detail::owner<pl_holders, pl_holders_free> list_;
 };
 
+/// The result of client::probe_permits().
+struct permits {
+    /// How many permits the semaphore has. Only its holders know that, so it is 0 without one.
+    std::uint32_t total = 0;
+    /// The holders in the order of their slots, and then the waiters in theirs.
+    holders members;
+};
+
 /// The result of client::reap_silent().
 struct reaped {
     /// How many members answered.
@@ -1673,7 +1686,7 @@ struct reaped {
     std::uint32_t killed = 0;
 };
 
-/// A lock that has a holder or a waiter. This is a view: it lives as long as its `locks`.
+/// A lock or a semaphore that has a holder or a waiter. This is a view: it lives as long as its `locks`.
 class lock_in_use {
 public:
     /// Makes a view of an entry of the C interface.
@@ -1692,6 +1705,10 @@ public:
     std::uint64_t waiters() const noexcept { return raw_->waiters; }
     /// Returns how many members do not answer. Each of them may hold the lock.
     std::uint64_t silent() const noexcept { return raw_->silent; }
+    /// Returns how many permits it has, if it is a semaphore; else 0. Each holder then has one of them.
+    std::uint32_t permits() const noexcept { return raw_->permits; }
+    /// Returns the name of the semaphore, if it is one of its inner locks.
+    std::string_view part_of() const noexcept { return detail::view(raw_->part_of); }
 
 private:
     const pl_lock_in_use *raw_;
@@ -1953,6 +1970,22 @@ public:
         return holders(list);
     }
 
+    /// Returns the holders and waiters of a semaphore. If no permit is held, they are those of the plain lock with this
+    /// name. Throws as probe_holders().
+    permits probe_permits(const std::string &name, timeout limit) const
+    {
+        permits found;
+        probe(name, limit, found).check();
+        return found;
+    }
+    /// Returns no members after an error, and sets `ec`.
+    permits probe_permits(const std::string &name, timeout limit, std::error_code &ec) const noexcept
+    {
+        permits found;
+        probe(name, limit, found).store(ec);
+        return found;
+    }
+
     /// Ends the connections of all members of a lock that do not answer a ping in four fifths of `limit`.
     /// Every acquire does this when it has to. Throws errc::denied if the user has no permission, and other
     /// errors.
@@ -2086,6 +2119,15 @@ private:
         else
             done.check();
         return std::chrono::microseconds(us);
+    }
+
+    detail::outcome probe(const std::string &name, timeout limit, permits &found) const noexcept
+    {
+        pl_holders *list = nullptr;
+        detail::outcome done =
+            detail::ask(pl_probe_permits, native_handle(), detail::whole(name), limit.to_c(), &found.total, &list);
+        found.members = holders(list);
+        return done;
     }
 
     detail::outcome probe(
@@ -2255,7 +2297,7 @@ public:
     /// Returns whether it leads, like mutex::is_held().
     bool is_leader() const noexcept { return pl_election_is_leader(election_.get()); }
     /// Ends the campaign, and the term if there is one. Waits until the callable has been told and the lock is
-    /// released, unless the call comes from that callable.
+    /// released. It does not wait if the call comes from that callable, or from one for which that callable waits.
     void resign() noexcept { pl_election_resign(election_.get()); }
 
 private:
@@ -2308,9 +2350,9 @@ public:
         make(owner, name).store(ec);
     }
 
-    /// Returns a list with the leader, which is empty if nobody leads. The first call waits until that is known, and
-    /// each later one until it has changed. Throws errc::timeout, errc::cancelled, and why the server cannot be used.
-    /// After a retryable error the watch goes on.
+    /// Returns a list with the leader, which is empty if it is proved that nobody leads. The first call waits until that
+    /// is known, and each later one until it has changed. Throws errc::timeout, errc::cancelled, errc::unclear if a silent
+    /// member may lead, and why the server cannot be used. After a retryable error, such as that, the watch goes on.
     holders next(timeout limit = forever)
     {
         pl_holders *leader = nullptr;

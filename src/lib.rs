@@ -43,7 +43,9 @@ mod transport;
 
 pub use api::*;
 pub use doctor::{Finding, Severity};
-pub use recipes::{Election, Evicted, LeaderWatch, LockInUse, MAX_PERMITS, MAX_SET_NAMES, Term};
+pub use recipes::{
+    Election, Evicted, LeaderWatch, LockInUse, MAX_PERMITS, MAX_SET_NAMES, Permits, Term,
+};
 // For the command, which removes the password from a URL.
 #[doc(hidden)]
 pub use topology::normalize_url;

@@ -20,7 +20,7 @@ use crate::resp::{Answer, Commands, Dialogue, Frame, rule};
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// The longest announced silence for which `reap_silent` waits.
-const LONGEST_REAP: Duration = Duration::from_secs(60);
+pub(crate) const LONGEST_REAP: Duration = Duration::from_secs(60);
 
 /// How many candidates a message lists.
 const MAX_SHOWN: usize = 5;
@@ -75,11 +75,13 @@ pub struct Member {
     /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
     /// until it returns, or until the reservation expires.
     pub away: bool,
+    /// The slot whose permit it holds, in the result of [`permits`](crate::Client::permits).
+    pub slot: Option<u32>,
 }
 
 impl From<Holder> for Member {
     fn from(holder: Holder) -> Self {
-        Self { holder, database: None, away: false }
+        Self { holder, database: None, away: false, slot: None }
     }
 }
 
@@ -112,6 +114,7 @@ pub(crate) fn members(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Memb
         database: pong.holder_info.db,
         holder: pong.into(),
         away,
+        slot: None,
     };
     let present = in_order(members, line).into_iter().map(|pong| member(false, pong));
     Ok(away.into_iter().map(|pong| member(true, pong)).chain(present).collect())

@@ -113,8 +113,8 @@ pub extern "C" fn pl_election_is_leader(election: *const pl_election) -> bool {
     shield(false, || with(election, |election| election.is_leader()).unwrap_or(false))
 }
 
-/// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released,
-/// unless the call comes from that callback.
+/// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released.
+/// It does not wait if the call comes from that callback, or from one for which that callback waits.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_resign(election: *mut pl_election) {
     complete(|| get(election.cast_const()).iter().for_each(|election| election.resign()));
@@ -154,15 +154,16 @@ pub extern "C" fn pl_leader_watch_new(
 }
 
 /// Returns the leader. The first call waits until that is known, and each later one until it has changed. A change is
-/// known within a second.
+/// known within a second, and a term is returned once, unless an error came in between.
 ///
 /// @param watch       the watch
 /// @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year), or `PL_WAIT_FOREVER`
-/// @param leader      receives a list with the leader, which is empty if nobody leads; free it with
-///                    `pl_holders_free`
+/// @param leader      receives a list with the leader, which is empty if it is proved that nobody leads; free it
+///                    with `pl_holders_free`
 /// @param error       receives the error; may be `NULL`
 /// @retval PL_OK         the leader is new
 /// @retval PL_TIMEOUT    there was no change in time
+/// @retval PL_UNCLEAR    members do not answer, and one of them may lead. The watch goes on
 /// @retval PL_CANCELLED  the watch was cancelled, or another thread has freed it
 /// @retval PL_INVALID    an argument is not valid
 /// @retval PL_FORKED     a parent of this process made the watch

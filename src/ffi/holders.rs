@@ -51,6 +51,8 @@ pub struct pl_holder {
     /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
     /// until it returns, or until the reservation expires.
     pub away: bool,
+    /// The slot whose permit it holds, in the list of `pl_probe_permits`; else -1.
+    pub slot: i32,
 }
 
 /// A list, and the strings that it points to.
@@ -75,7 +77,7 @@ impl HolderList {
     }
 }
 
-fn entry(Member { holder, away, .. }: Member, strings: &mut Vec<CString>) -> pl_holder {
+fn entry(Member { holder, away, slot, .. }: Member, strings: &mut Vec<CString>) -> pl_holder {
     let mut keep = |text: Option<&str>| {
         let Some(text) = text else {
             return std::ptr::null();
@@ -105,6 +107,7 @@ fn entry(Member { holder, away, .. }: Member, strings: &mut Vec<CString>) -> pl_
             holder.reap_after().and_then(|time| time.as_millis().try_into().ok()),
         ),
         away,
+        slot: slot.and_then(|slot| slot.try_into().ok()).unwrap_or(-1),
     }
 }
 
@@ -117,6 +120,7 @@ fn mode_number(mode: Option<Mode>) -> pl_mode {
 }
 
 /// Asks who holds a lock and who waits for it. Uses a connection of its own, and changes nothing. Blocks.
+/// For a semaphore, use `pl_probe_permits`.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock
@@ -142,6 +146,36 @@ pub extern "C" fn pl_probe_holders(
         let channel = text("the channel", channel)?;
         let found = get(client)?.members(channel, span("the timeout", timeout_ms)?)?;
         put("holders", holders, make(HolderList::new(found)))
+    })
+}
+
+/// Asks who holds the permits of a semaphore, and who waits for one. If none is held, the members are those of the
+/// plain lock with this name. So the call also suits a name whose kind is not known. Changes nothing. Blocks.
+///
+/// @param client      the client
+/// @param name        the name of the semaphore
+/// @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
+/// @param permits     receives how many permits the semaphore has; may be `NULL`. Only its holders know that, so it
+///                    is 0 without one
+/// @param members     receives the holders in the order of their slots, and then the waiters in theirs; free the list
+///                    with `pl_holders_free`
+/// @param error       receives the error; may be `NULL`
+/// @return as `pl_probe_holders`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_probe_permits(
+    client: *const pl_client,
+    name: *const c_char,
+    timeout_ms: i64,
+    permits: *mut u32,
+    members: *mut *mut pl_holders,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("members", members)?;
+        let name = text("the name", name)?;
+        let found = get(client)?.permits(name, span("the timeout", timeout_ms)?)?;
+        put_optional(permits, found.total.unwrap_or(0));
+        put("members", members, make(HolderList::new(found.members)))
     })
 }
 

@@ -18,8 +18,8 @@ pub struct pl_locks {
     _private: (),
 }
 
-/// A lock that has a holder or a waiter. The library makes these records. Do not make or copy one: later versions may
-/// add fields at the end. All pointers live until the list is freed.
+/// A lock or a semaphore that has a holder or a waiter. The library makes these records. Do not make or copy one: later
+/// versions may add fields at the end. All pointers live until the list is freed.
 #[repr(C)]
 pub struct pl_lock_in_use {
     /// Its name, without the prefix of the client.
@@ -32,10 +32,17 @@ pub struct pl_lock_in_use {
     pub waiters: u64,
     /// How many members do not answer. Each of them may hold the lock.
     pub silent: u64,
+    /// How many permits it has, if it is a semaphore; else 0. Each holder then has one of them.
+    pub permits: u32,
+    /// The name of the semaphore, if it is one of its inner locks; else `NULL`.
+    pub part_of: *const c_char,
 }
 
 /// A list, each entry with what it points to.
-pub struct LockList(Vec<(pl_lock_in_use, CString, HolderList)>);
+pub struct LockList(Vec<(pl_lock_in_use, Targets)>);
+
+/// The name, the name of the semaphore, and the first holder.
+type Targets = (CString, Option<CString>, HolderList);
 
 // SAFETY: the pointers lead to the list's own allocations, which never change.
 unsafe impl Send for LockList {}
@@ -44,21 +51,26 @@ unsafe impl Sync for LockList {}
 
 opaque!(pl_locks, LockList, 11);
 
-fn entry(mut lock: LockInUse) -> (pl_lock_in_use, CString, HolderList) {
+fn entry(mut lock: LockInUse) -> (pl_lock_in_use, Targets) {
     let LockInUse { waiters, silent, .. } = lock;
     let holders = lock.holders.len() as u64;
     lock.holders.truncate(1);
     let (name, first) = (c_string(&lock.name), HolderList::new(lock.holders));
     let holder = first.entries.first().map_or(ptr::null(), ptr::from_ref);
-    (pl_lock_in_use { name: name.as_ptr(), holder, holders, waiters, silent }, name, first)
+    let (permits, whole) = (lock.permits.unwrap_or(0), lock.part_of.as_deref().map(c_string));
+    let part_of = whole.as_ref().map_or(ptr::null(), |whole| whole.as_ptr());
+    let entry =
+        pl_lock_in_use { name: name.as_ptr(), holder, holders, waiters, silent, permits, part_of };
+    (entry, (name, whole, first))
 }
 
 /// Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's
 /// channels are left out. It pings only channels that have the marks of a lock, and changes nothing. Blocks.
+/// A semaphore has an entry under its name, beside those of its inner locks.
 ///
 /// @param client      the client
 /// @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all
-/// @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
+/// @param timeout_ms  the limit for each wait for a server, in milliseconds: 0 to 31622400000 (a year)
 /// @param locks       receives the list; free it with `pl_locks_free`
 /// @param error       receives the error; may be `NULL`
 /// @retval PL_OK       the list is complete
@@ -103,20 +115,21 @@ pub extern "C" fn pl_locks_free(locks: *mut pl_locks) {
 }
 
 /// Ends the holds of a lock. Each holder is told of a loss with `PL_LOSS_EVICTED`, and has its grace before the next
-/// grant. Its other locks stay. Blocks, but does not wait for the grace.
+/// grant. Its other locks stay. Blocks.
 ///
-/// Members that do not answer are reaped as by `pl_reap_silent`, which can take longer than the timeout.
+/// The call takes longer than the timeout in two cases. Members that do not answer are reaped as by `pl_reap_silent`.
+/// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
 ///
 /// @param client      the client
 /// @param name        the name of the lock
 /// @param timeout_ms  the limit for the call, in milliseconds: 0 to 31622400000 (a year)
 /// @param evicted     receives how many holders were told or reaped, 0 if nobody held the lock; may be `NULL`
 /// @param error       receives the error; may be `NULL`
-/// @retval PL_OK           all holders were told or reaped
+/// @retval PL_OK           no hold from before the call is left
 /// @retval PL_DENIED       the user has no permission to list or to end connections
 /// @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
 /// @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
-/// @retval PL_INVALID      an argument is not valid
+/// @retval PL_INVALID      an argument is not valid, or the name is that of a semaphore; the message names its slots
 /// @retval PL_FORKED       a parent of this process made the client
 /// @return any other status says why the server cannot be used
 #[unsafe(no_mangle)]

@@ -9,6 +9,7 @@
 //!
 //! Start with `Connection::serve` in `connection/caller.rs` and `Connection::attend` in `connection/polling.rs`.
 
+mod awaiting;
 mod connection;
 mod credentials;
 mod dispatch;
@@ -22,6 +23,7 @@ mod uptime;
 mod waker;
 mod witness;
 
+pub(crate) use awaiting::Awaiting;
 pub(crate) use connection::Connection;
 pub(crate) use connection::caller::{Service, Waiter};
 pub(crate) use credentials::LoginRetry;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::connection::Connection;
 use super::credentials::Credentials;
@@ -133,6 +133,19 @@ impl Pool {
     /// How often to try again at once after a redirect of a cluster.
     pub(crate) fn hops(&self) -> u8 {
         if self.target.cluster().is_some() { HOPS } else { 0 }
+    }
+
+    /// Keeps the client's knowledge of the master up to date, also without a connection of a lock.
+    pub(crate) fn follow_master(&self) -> Result<()> {
+        self.monitor.as_ref().map_or(Ok(()), MasterMonitor::begin)
+    }
+
+    /// Whether the sentinels name another master than this one, or have been silent for too long.
+    pub(crate) fn is_outdated(&self, address: &Address) -> bool {
+        self.target.sentinels().is_some_and(|sentinels| {
+            !sentinels.leads_to_master(address)
+                || sentinels.lapse().is_some_and(|lapse| lapse <= Instant::now())
+        })
     }
 
     /// Marks the known layout of a cluster as outdated, after a failure.

@@ -1,16 +1,17 @@
 //! An election: the leader is the holder of a lock, and the other candidates wait for it.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use crate::api::{Client, Lock};
+use crate::api::{Client, Event, EventKind, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::{LockOptions, Wait};
-use crate::keepalive::spawn;
+use crate::keepalive::{Awaiting, spawn};
 use crate::protocol::Mode;
 
 /// How long the server has to confirm a resignation.
@@ -37,16 +38,11 @@ pub enum Term {
 #[derive(Debug)]
 pub struct Election {
     lock: Arc<Lock>,
-    inbox: Sender<Message>,
-    thread: Arc<OnceLock<ThreadId>>,
+    /// The client whose event queue is the candidate's alone.
+    client: Client,
+    thread: ThreadId,
     /// Its sender is dropped at the end of the thread.
     ended: Mutex<Receiver<()>>,
-}
-
-enum Message {
-    Acquired(Result<()>),
-    Lost(Loss),
-    Resign,
 }
 
 impl Client {
@@ -69,23 +65,23 @@ impl Client {
         if options.mode == Mode::Shared {
             return Err(Error::new(Status::Invalid, "an election has no shared mode"));
         }
-        // The program has no handle of this lock, so its events stay out of the queue.
-        let lock = Arc::new(self.without_events().lock(name, options)?);
-        let ((inbox, messages), (end, ended)) = (channel(), channel());
-        let losses = inbox.clone();
-        lock.on_lost(Some(Box::new(move |loss| drop(losses.send(Message::Lost(loss.clone()))))));
-        let thread = Arc::new(OnceLock::new());
-        let (candidate, own) =
-            (Candidate { lock: lock.clone(), inbox: inbox.clone(), wait }, thread.clone());
+        // Callbacks would wait for those of all other locks. And the program's queue is for locks that it knows.
+        let client = self.without_events();
+        let lock = Arc::new(client.lock(name, options)?);
+        client.event_descriptor()?;
+        let ((end, ended), (start, started)) = (channel(), channel());
+        let candidate = Candidate { lock: lock.clone(), client: client.clone(), wait };
         let work = move || {
-            let _ = own.set(thread::current().id());
-            candidate.run(&messages, tell);
+            let _ = start.send(thread::current().id());
+            candidate.run(tell);
             drop::<Sender<()>>(end);
         };
-        spawn("portalock-elect", work).map_err(|error| {
-            Error::new(Status::Internal, format!("no thread for the election: {error}"))
-        })?;
-        Ok(Election { lock, inbox, thread, ended: Mutex::new(ended) })
+        let no_thread = |why: &dyn std::error::Error| {
+            Error::new(Status::Internal, format!("no thread for the election: {why}"))
+        };
+        spawn("portalock-elect", work).map_err(|error| no_thread(&error))?;
+        let thread = started.recv().map_err(|error| no_thread(&error))?;
+        Ok(Election { lock, client, thread, ended: Mutex::new(ended) })
     }
 }
 
@@ -96,13 +92,16 @@ impl Election {
     }
 
     /// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is
-    /// released, unless the call comes from that callback.
+    /// released. It does not wait if the call comes from that callback, or from one for which that callback waits.
     pub fn resign(&self) {
         if self.lock.check_process().is_err() {
             return;
         }
-        let _ = self.inbox.send(Message::Resign);
-        if self.thread.get() != Some(&thread::current().id()) {
+        if let Some(events) = self.client.events.get() {
+            let kind = EventKind::Acquired(Err(Error::new(Status::Cancelled, "it resigns")));
+            events.push(Event { kind, name: String::new(), tag: 0 }, &AtomicBool::new(false));
+        }
+        if let Some(_awaiting) = Awaiting::begin(self.thread) {
             let _ = lock(&self.ended).recv();
         }
     }
@@ -116,40 +115,74 @@ impl Drop for Election {
 
 struct Candidate {
     lock: Arc<Lock>,
-    inbox: Sender<Message>,
+    client: Client,
     wait: Wait,
 }
 
+/// Where a candidate stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    FirstCampaign,
+    Leads,
+    /// It campaigns after a lost term.
+    Again,
+}
+
 impl Candidate {
-    fn run(self, messages: &Receiver<Message>, mut tell: impl FnMut(&Term)) {
-        let mut leads = false;
-        self.campaign();
-        while let Ok(message) = messages.recv() {
-            match message {
-                Message::Acquired(Ok(())) => {
-                    leads = true;
-                    tell(&Term::Began { token: self.lock.fencing_token() });
+    fn run(self, mut tell: impl FnMut(&Term)) {
+        let credentials = self.client.pool.credentials();
+        let (mut standing, mut login) = (Standing::FirstCampaign, credentials.begin());
+        let mut news = self.campaign();
+        loop {
+            news = match news {
+                Ok(EventKind::Acquired(Ok(()))) => {
+                    let token = self.lock.fencing_token();
+                    // A grant that is lost already is no term.
+                    if self.lock.holder_id().is_some() {
+                        standing = Standing::Leads;
+                        tell(&Term::Began { token });
+                    }
+                    self.next()
                 }
-                Message::Acquired(Err(error)) => return tell(&Term::Failed(error)),
-                Message::Lost(loss) => {
-                    leads = false;
-                    tell(&Term::Lost(loss));
-                    self.campaign();
+                Ok(EventKind::Lost(loss)) => {
+                    if standing == Standing::Leads {
+                        tell(&Term::Lost(loss));
+                    }
+                    (standing, login) = (Standing::Again, credentials.begin());
+                    self.campaign()
                 }
-                Message::Resign => break,
-            }
+                Ok(EventKind::Acquired(Err(error))) | Err(error) => {
+                    if error.status() == Status::Cancelled {
+                        break;
+                    }
+                    // Like a waiter, a former leader waits for a password that comes late.
+                    match credentials.retry_after(&mut login, &error, standing == Standing::Again) {
+                        Some(pause) => thread::sleep(pause),
+                        None => return tell(&Term::Failed(error)),
+                    }
+                    self.campaign()
+                }
+                Ok(_) => self.next(),
+            };
         }
-        if leads {
+        if standing == Standing::Leads {
             tell(&Term::Resigned);
             let _ = self.lock.release_wait(RELEASE);
         }
     }
 
-    fn campaign(&self) {
-        let inbox = self.inbox.clone();
-        let done = move |outcome: &Result<()>| drop(inbox.send(Message::Acquired(outcome.clone())));
-        if let Err(error) = self.lock.start_acquire(None, self.wait, Some(Box::new(done))) {
-            let _ = self.inbox.send(Message::Acquired(Err(error)));
+    /// Begins a campaign, and waits for the next event.
+    fn campaign(&self) -> Result<EventKind> {
+        self.lock.start_acquire(None, self.wait, None)?;
+        self.next()
+    }
+
+    /// Waits for the next event. A resignation comes as a cancelled acquire.
+    fn next(&self) -> Result<EventKind> {
+        loop {
+            if let Some(event) = self.client.next_event(None)? {
+                return Ok(event.kind);
+            }
         }
     }
 }

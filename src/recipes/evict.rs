@@ -1,37 +1,68 @@
 //! The operator's side of an eviction. `docs/protocol.md` has the messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::permits::{InUse, in_use};
 use super::question::{accepted, connections, send};
-use super::survey::survey;
-use crate::api::{Client, Holder, holders};
+use super::semaphore_names::SemaphoreNames;
+use super::survey::{Answers, Survey};
+use crate::api::holders::LONGEST_REAP;
+use crate::api::{Client, Holder, Reaped};
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::{MemberId, Names, eviction};
+use crate::base::options::MAX_SPAN;
+use crate::protocol::{HolderId, MemberId, Mode, Names, eviction};
 use crate::resp::{Answer, Commands, Dialogue, Frame, Said, rule};
 
-/// How long members have to answer before they count as silent.
+/// How long members have to answer before the others are told.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// The time between two looks for witnesses.
+/// The pause between two looks for witnesses.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The time after which a holder without a witness is asked again. It may have a new password by then.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The time after which a holder without a witness is taken to be unable to open one.
+const NO_WITNESS: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has
-    /// its grace before the next grant. Its other locks stay. The call does not wait for the grace.
+    /// its grace before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left.
     ///
-    /// Members that do not answer are [reaped](Self::reap_silent), which can take longer than `timeout`.
+    /// The call takes longer than `timeout` in two cases. Members that do not answer are [reaped](Self::reap_silent).
+    /// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
     ///
     /// # Errors
+    /// * `Invalid`: the name is that of a semaphore with holders. The message names its slots.
     /// * `Denied`: the user may not list or end connections. No hold has ended.
-    /// * `Unsupported`: a holder is portalocker, which cannot be told. No hold has ended.
+    /// * `Unsupported`: a holder is portalocker, which cannot be told.
     /// * `Unclear`: a holder has not confirmed its eviction within `timeout`, a holder is away, or silent members stay.
     /// * Any other status says why the server cannot be used.
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
-        let names = self.names_of(name)?;
+        let (semaphore, timeout) = (SemaphoreNames::new(self, name)?, timeout.min(MAX_SPAN));
+        let names = &semaphore.gate;
         self.converse(names.slot(), timeout, |dialogue| {
-            dialogue.observe(&names);
-            evict(dialogue, &names)
+            dialogue.observe(names);
+            // No connection has this id. So a user without the right learns it before any holder is asked.
+            send(dialogue, &["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
+            accepted(dialogue.answer()?, rule::KILL)?;
+            if let Some(in_use) = in_use(dialogue, &semaphore)? {
+                return Err(self.name_slots(&semaphore, &in_use)?);
+            }
+            Eviction::begin(dialogue, names, timeout).run(|| self.reap_silent(name, timeout))
         })
+    }
+
+    /// The error for the bare name of a semaphore. Its lock is only the queue.
+    fn name_slots(&self, semaphore: &SemaphoreNames, in_use: &InUse) -> Result<Error> {
+        let quoted = |names: &Names| format!("{:?}", &names.channel()[self.pool.prefix().len()..]);
+        let slots = match &in_use.slots[..] {
+            [first, _, .., last] => format!("{} to {}", quoted(first), quoted(last)),
+            few => few.iter().map(quoted).collect::<Vec<_>>().join(" or "),
+        };
+        let size = in_use.total.map(|total| semaphore.size(total)).transpose()?;
+        let all = size.map(|size| format!(", or all holders as {}", quoted(&size)));
+        let (name, all) = (semaphore.name, all.unwrap_or_default());
+        let text = format!("{name:?} is a semaphore: evict a slot, {slots}{all}");
+        Ok(Error::new(Status::Invalid, text))
     }
 }
 
@@ -45,88 +76,310 @@ pub struct Evicted {
     pub reaped: usize,
 }
 
-fn evict(dialogue: &mut Dialogue, names: &Names) -> Result<Evicted> {
-    // No connection has this id. So a user without the right learns it before any holder is asked.
-    send(dialogue, &["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
-    accepted(dialogue.answer()?, rule::KILL)?;
-    let patience = PATIENCE.min(dialogue.time_left() / 4);
-    let answers = survey(dialogue, &[names], patience, drop)?.swap_remove(0);
-    let mut holders = BTreeMap::new();
-    for (_, pong, holder) in answers.holders() {
-        let (MemberId::Hex(id), false) = (pong.record.id, holder.foreign) else {
-            let text =
-                "the holder is a client of portalocker, which cannot be told; end its process";
-            return Err(Error::new(Status::Unsupported, text));
-        };
-        holders.insert(pong.record.shared_id.map_or(id.0, |shared| shared.0), holder);
-    }
-    let is_silent = answers.silent() > 0;
-    let holders = tell(dialogue, names, holders)?;
-    if !is_silent && answers.away().next().is_some() {
-        let text = "a holder is away and cannot be told: it returns, or its reservation expires";
-        return Err(unclear(text, &holders));
-    }
-    if !is_silent {
-        return Ok(Evicted { holders, reaped: 0 });
-    }
-    let reaped = holders::reap_silent(dialogue, names)?.killed;
-    if reaped == 0 && holders.is_empty() {
-        return Err(Error::new(
-            Status::Unclear,
-            "the holder is unknown: a subscriber of the lock does not answer",
-        ));
-    }
-    Ok(Evicted { holders, reaped })
+/// One call of `evict`.
+struct Eviction<'a, 'b> {
+    dialogue: &'a mut Dialogue<'b>,
+    names: &'a Names,
+    timeout: Duration,
+    begun: Instant,
+    survey: Survey<'a>,
+    /// The ping at the beginning. It stays open: whoever answers it as a holder, however late, has to go.
+    first: u32,
+    /// The connections of the holders that were asked, by their ids.
+    asked: BTreeSet<u128>,
+    /// Those that still hold.
+    pending: BTreeMap<u128, Pending>,
+    evicted: Evicted,
 }
 
-/// Asks the holders, by the ids of their connections, and ends their witnesses until each has sent its receipt.
-fn tell(
-    dialogue: &mut Dialogue,
-    names: &Names,
-    mut holders: BTreeMap<u128, Holder>,
-) -> Result<Vec<Holder>> {
-    let receipt = |id: &u128| eviction::receipt_channel(names, *id).to_string();
-    for id in holders.keys() {
-        let mut commands = Commands::of(names);
-        commands.subscribe(&[eviction::receipt_channel(names, *id)]);
-        // Only once: after the grace, another hold may use the same connection.
-        commands.publish_as_question(names.token_channel(*id), eviction::REQUEST);
-        dialogue.send(commands);
+/// A holder that was asked, and has not sent its receipt.
+struct Pending {
+    holder: Holder,
+    is_shared: bool,
+    is_reserved: bool,
+    /// Whether its witness was ended.
+    is_witnessed: bool,
+}
+
+impl<'a, 'b> Eviction<'a, 'b> {
+    fn begin(dialogue: &'a mut Dialogue<'b>, names: &'a Names, timeout: Duration) -> Self {
+        let mut survey = Survey::default();
+        let first = survey.ping(dialogue, names);
+        let (asked, pending, evicted) = Default::default();
+        let begun = Instant::now();
+        Self { dialogue, names, timeout, begun, survey, first, asked, pending, evicted }
     }
-    let mut told = Vec::new();
-    while !holders.is_empty() {
-        if dialogue.is_over() {
-            let text = "a holder has not confirmed its eviction: it may be an older version, or have just left";
-            return Err(unclear(text, &told));
+
+    fn run(mut self, reap: impl FnOnce() -> Result<Reaped>) -> Result<Evicted> {
+        self.listen(self.first, PATIENCE.min(self.timeout / 4))?;
+        self.tell_holders()?;
+        let mut latest = self.first;
+        if !self.before().is_complete() && !self.has_ended_a_writer() {
+            let reaped = reap().map_err(|error| self.incomplete(error.status(), error.message()));
+            self.evicted.reaped = reaped?.killed;
+            let everybody = self.hear_everybody()?;
+            self.extend(Duration::ZERO);
+            self.tell_holders()?;
+            latest = match everybody {
+                Some(ping) => ping,
+                None if self.has_ended_a_writer() => self.first,
+                None => {
+                    let text = "a subscriber of the lock does not answer, and may hold it";
+                    return Err(self.incomplete(Status::Unclear, text));
+                }
+            };
         }
-        send(dialogue, &["CLIENT", "LIST"]);
-        let until = Instant::now() + LOOK_EVERY;
-        while let Some(frame) = dialogue.next_until(until)?.filter(|_| !holders.is_empty()) {
-            match frame {
-                Frame::Message { channel, .. } => {
-                    let id = holders.keys().copied().find(|id| receipt(id).as_bytes() == channel);
-                    told.extend(id.and_then(|id| holders.remove(&id)));
+        if !self.has_ended_a_writer() && self.may_return(self.survey.answers(latest)) {
+            let text =
+                "a holder is away and cannot be told: it returns, or its reservation expires";
+            return Err(self.incomplete(Status::Unclear, text));
+        }
+        Ok(self.evicted)
+    }
+
+    /// The members from before the call.
+    fn before(&self) -> &Answers {
+        self.survey.answers(self.first)
+    }
+
+    /// Then there was no other hold.
+    fn has_ended_a_writer(&self) -> bool {
+        self.evicted.holders.iter().any(|holder| holder.mode == Some(Mode::Exclusive))
+    }
+
+    /// Whether a holder that was away at the beginning may go on. If it has returned, it has another id.
+    fn may_return(&self, latest: &Answers) -> bool {
+        self.before().away().any(|(.., away)| {
+            let is_back = |one: &Holder| {
+                (&one.host, one.pid, &one.label) == (&away.host, away.pid, &away.label)
+                    && !self.evicted.holders.contains(one)
+            };
+            away.reap_after().is_none_or(|time| self.begun.elapsed() < time)
+                || latest.holders().any(|(.., holder)| is_back(&holder))
+        })
+    }
+
+    /// Pings until all members answer, and returns that ping. Members answer in order, so by then the first ping has
+    /// all answers that it will get.
+    fn hear_everybody(&mut self) -> Result<Option<u32>> {
+        self.extend(Duration::ZERO);
+        let mut patience = PATIENCE.min(self.timeout / 4);
+        while patience * 2 < self.dialogue.time_left() {
+            let ping = self.survey.ping(self.dialogue, self.names);
+            if self.listen(ping, patience)? {
+                return Ok(Some(ping));
+            }
+            patience *= 2;
+        }
+        Ok(None)
+    }
+
+    /// Returns whether all members have answered a ping. Gives up if none has for the time `patience`.
+    fn listen(&mut self, ping: u32, patience: Duration) -> Result<bool> {
+        let mut until = Instant::now() + patience;
+        while !self.survey.answers(ping).is_complete() {
+            let Some(frame) = self.survey.next_frame(self.dialogue, until)? else {
+                return Ok(false);
+            };
+            if self.read(&frame) == Some(ping) {
+                until = Instant::now() + patience;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Ends the holds of all that have answered the first ping, also of those that answer meanwhile.
+    fn tell_holders(&mut self) -> Result<()> {
+        while self.note_holders()? {
+            self.await_receipts().map_err(|error| match error.status() {
+                Status::Unresponsive => self.unconfirmed(),
+                _ => error,
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Subscribes to the receipts of the holders that were not asked yet. Returns whether there are any.
+    fn note_holders(&mut self) -> Result<bool> {
+        let before = self.survey.answers(self.first);
+        for (_, pong, holder) in before.holders() {
+            let (MemberId::Hex(id), false) = (&pong.record.id, holder.foreign) else {
+                let text =
+                    "the holder is a client of portalocker, which cannot be told; end its process";
+                return Err(self.incomplete(Status::Unsupported, text));
+            };
+            let connection = pong.record.shared_id.map_or(id.0, |shared| shared.0);
+            if self.asked.insert(connection) {
+                let is_shared = pong.record.shared_id.is_some();
+                let is_reserved = before.reserved().any(|(.., one)| one.id == holder.id);
+                let pending = Pending { holder, is_shared, is_reserved, is_witnessed: false };
+                self.pending.insert(connection, pending);
+                let mut commands = Commands::of(self.names);
+                commands.subscribe(&[eviction::receipt_channel(self.names, connection)]);
+                self.dialogue.send(commands);
+            }
+        }
+        Ok(!self.pending.is_empty())
+    }
+
+    /// Asks the holders, and ends their witnesses until each has sent its receipt or has left.
+    fn await_receipts(&mut self) -> Result<()> {
+        let begun = Instant::now();
+        let mut asks_at = begun;
+        while !self.pending.is_empty() {
+            if self.dialogue.is_over() {
+                return Err(self.unconfirmed());
+            }
+            if asks_at <= Instant::now() {
+                asks_at = Instant::now() + ASK_EVERY;
+                let mut commands = Commands::of(self.names);
+                for id in self.unwitnessed() {
+                    let presence = self.names.token_channel(id).to_string();
+                    commands.ask_members(&presence, eviction::REQUEST.as_bytes());
                 }
-                Frame::Answer(Answer::Said(said)) => {
-                    let Said::Text(list) = accepted(said, rule::LIST)? else { continue };
-                    let witnesses: Vec<_> =
-                        holders.keys().map(|id| eviction::witness_name(names, *id)).collect();
-                    for (id, _) in connections(&list)
-                        .filter(|(_, name)| witnesses.iter().any(|one| one == name))
-                    {
-                        send(dialogue, &["CLIENT", "KILL", "ID", id]);
-                    }
+                self.dialogue.send(commands);
+            }
+            self.read_until(Instant::now() + LOOK_EVERY)?;
+            if !self.unwitnessed().is_empty() {
+                let is_late = begun.elapsed() > NO_WITNESS;
+                let list = self.end_witnesses()?;
+                self.forget_leavers()?;
+                if is_late {
+                    self.disconnect(&list)?;
                 }
-                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn unwitnessed(&self) -> Vec<u128> {
+        self.pending.iter().filter(|(_, one)| !one.is_witnessed).map(|(id, _)| *id).collect()
+    }
+
+    /// Ends the witnesses that are open, and returns the list of connections.
+    fn end_witnesses(&mut self) -> Result<String> {
+        let list = self.ask(&["CLIENT", "LIST"], rule::LIST)?.text().unwrap_or_default();
+        let name = |id| (eviction::witness_name(self.names, id), id);
+        let witnesses: BTreeMap<_, _> = self.unwitnessed().into_iter().map(name).collect();
+        let open =
+            connections(&list).filter_map(|(client, name)| Some((client, witnesses.get(name)?)));
+        // All at once, because a witness stays open only briefly.
+        let mut ended = Vec::new();
+        for (client, id) in open {
+            send(self.dialogue, &["CLIENT", "KILL", "ID", client]);
+            ended.push(*id);
+        }
+        for id in ended {
+            if let (Said::Number(1), Some(pending)) =
+                (self.answer(rule::KILL)?, self.pending.get_mut(&id))
+            {
+                pending.is_witnessed = true;
+            }
+        }
+        Ok(list)
+    }
+
+    /// Forgets the holders that have released. One with a reservation may only be away.
+    fn forget_leavers(&mut self) -> Result<()> {
+        let ids = self.unwitnessed();
+        let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
+        if presence.is_empty() {
+            return Ok(());
+        }
+        let mut commands = Commands::of(self.names);
+        commands.which(&presence);
+        self.dialogue.send(commands);
+        let present = loop {
+            if let Frame::Answer(Answer::Followed(present)) = self.next()? {
+                break present;
+            }
+        };
+        let gone: Vec<_> =
+            ids.iter().zip(present).filter(|(_, is)| !is).map(|(id, _)| id).collect();
+        self.pending.retain(|id, pending| pending.is_reserved || !gone.contains(&id));
+        Ok(())
+    }
+
+    /// Ends the connections of holders that open no witness, as after a change of their password. That would free the
+    /// lock at once. So this client follows the lock channel in silence, which prevents every grant, until they have
+    /// had their time to stop. A shared connection stays, because its other locks would get no such time.
+    fn disconnect(&mut self, list: &str) -> Result<()> {
+        let ends = |(client, name)| {
+            let HolderId(id) = self.names.member_of(name)?;
+            let one = self.pending.get(&id)?;
+            let time = one.holder.reap_after().filter(|time| *time <= LONGEST_REAP)?;
+            (!one.is_witnessed && !one.is_shared && !one.is_reserved).then_some((client, id, time))
+        };
+        let holders: Vec<_> = connections(list).filter_map(ends).collect();
+        let Some(longest) = holders.iter().map(|(.., time)| *time).max() else { return Ok(()) };
+        self.extend(longest);
+        let mut commands = Commands::of(self.names);
+        commands.subscribe(&[self.names.channel().into()]);
+        self.dialogue.send(commands);
+        for (client, id, _) in holders {
+            if let Said::Number(1) = self.ask(&["CLIENT", "KILL", "ID", client], rule::KILL)? {
+                self.evicted.holders.extend(self.pending.remove(&id).map(|one| one.holder));
+            }
+        }
+        self.read_until(Instant::now() + longest)?;
+        let mut commands = Commands::of(self.names);
+        commands.drop_response(self.names.channel().into());
+        self.dialogue.send(commands);
+        Ok(())
+    }
+
+    /// Gives the next step the whole timeout, after a wait of this length.
+    fn extend(&mut self, wait: Duration) {
+        self.dialogue.set_deadline(Instant::now() + wait + self.timeout);
+    }
+
+    /// Asks one question and waits for its reply. `rule` is the ACL rule that allows it.
+    fn ask(&mut self, words: &[&str], rule: &str) -> Result<Said> {
+        send(self.dialogue, words);
+        self.answer(rule)
+    }
+
+    fn answer(&mut self, rule: &str) -> Result<Said> {
+        loop {
+            if let Frame::Answer(Answer::Said(said)) = self.next()? {
+                return accepted(said, rule);
             }
         }
     }
-    Ok(told)
-}
 
-/// The error of an eviction that is not complete. The holds of `told` have ended all the same.
-fn unclear(text: &str, told: &[Holder]) -> Error {
-    let ids: Vec<_> = told.iter().map(|holder| holder.id.as_str()).collect();
-    let evicted = if ids.is_empty() { "no holder".to_owned() } else { ids.join(", ") };
-    Error::new(Status::Unclear, format!("{text}; evicted so far: {evicted}"))
+    fn next(&mut self) -> Result<Frame> {
+        let frame = self.dialogue.next()?.ok_or_else(|| self.dialogue.silence())?;
+        self.read(&frame);
+        Ok(frame)
+    }
+
+    fn read_until(&mut self, until: Instant) -> Result<()> {
+        while let Some(frame) = self.dialogue.next_until(until)? {
+            self.read(&frame);
+        }
+        Ok(())
+    }
+
+    /// Notes receipts and pongs. Returns the number of the ping that the frame answers, if there is one.
+    fn read(&mut self, frame: &Frame) -> Option<u32> {
+        if let Frame::Message { channel, .. } = frame {
+            let receipt = |id: &u128| eviction::receipt_channel(self.names, *id).to_string();
+            let id = self.pending.keys().copied().find(|id| receipt(id).as_bytes() == channel);
+            let told = id.and_then(|id| self.pending.remove(&id));
+            self.evicted.holders.extend(told.map(|one| one.holder));
+        }
+        self.survey.read(frame)
+    }
+
+    fn unconfirmed(&self) -> Error {
+        let text = "a holder has not confirmed its eviction: it may stand still, be away, or be unable to log in again";
+        self.incomplete(Status::Unclear, text)
+    }
+
+    /// The error of an eviction that is not complete. Some holds may have ended all the same.
+    fn incomplete(&self, status: Status, text: &str) -> Error {
+        let ids: Vec<_> = self.evicted.holders.iter().map(|holder| holder.id.as_str()).collect();
+        let evicted = if ids.is_empty() { "no holder".to_owned() } else { ids.join(", ") };
+        Error::new(status, format!("{text}; evicted so far: {evicted}"))
+    }
 }

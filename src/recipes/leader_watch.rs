@@ -1,36 +1,26 @@
-//! Watches who leads. All watchers of a lock follow one channel. One of them pings the lock and reports there, so the
-//! leader's work does not grow with their number. If its reports stop, another one takes over.
+//! Watches who leads: the handle, and the thread that turns the reports of the [watchers](super::watcher) into changes.
 
+use std::cell::RefCell;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use uuid::Uuid;
-
-use super::survey::survey;
+use super::leader_report::{Leader, Report};
+use super::watcher::{EVERY, News, SERVER_LIMIT, Watcher, WatcherId};
 use crate::api::{Client, Holder};
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::keepalive::spawn;
-use crate::protocol::{HolderId, Names, wire};
-use crate::resp::{Commands, Dialogue, Frame};
+use crate::protocol::Names;
+use crate::resp::Dialogue;
 
-/// The token of the watchers' channel. No ping has it.
-const WATCHERS: u128 = u128::MAX;
-/// The time between two reports, and how long members have to answer.
-const EVERY: Duration = Duration::from_millis(250);
-const PATIENCE: Duration = Duration::from_millis(150);
-/// The others take over after this silence, and a part of [`SPREAD`] that their ids decide.
-const TAKE_OVER: Duration = Duration::from_millis(500);
-const SPREAD: Duration = Duration::from_millis(300);
-/// How long the server may be silent.
-const SERVER_LIMIT: Duration = Duration::from_secs(4);
-/// How long a leader that announces no time may be silent.
-const LEADER_LIMIT: Duration = Duration::from_secs(1);
-/// A report is the id of its sender, and then one of these or the leader's pong.
-const NOBODY: &str = "nobody";
-const SILENCE: &str = "silence";
+/// How long members may be silent if nothing else is known: at the beginning, and if the leader announces no time.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a new leader has for its first answer.
+const HAND_OVER: Duration = Duration::from_millis(500);
+/// For how long after the latest report a lost connection is not worth telling.
+const HICCUP: Duration = Duration::from_secs(1);
 
 /// Follows who leads an election. It has a connection and a thread until it is closed or dropped. All threads can use
 /// it.
@@ -62,11 +52,13 @@ impl Client {
     pub fn watch_leader(&self, name: &str) -> Result<LeaderWatch> {
         self.check_process()?;
         let shared = Arc::<Shared>::default();
-        // The random half comes first.
-        let id = HolderId(Uuid::now_v7().as_u128().swap_bytes());
-        let (client, names) = (self.clone(), self.names_of(name)?);
-        let watcher = Watcher { names, id, shared: shared.clone() };
-        spawn("portalock-watch", move || watcher.run(&client)).map_err(|error| {
+        let observer = Observer {
+            client: self.clone(),
+            names: self.names_of(name)?,
+            shared: shared.clone(),
+            belief: RefCell::default(),
+        };
+        spawn("portalock-watch", move || observer.run()).map_err(|error| {
             Error::new(Status::Internal, format!("no thread for the watch: {error}"))
         })?;
         Ok(LeaderWatch { shared, generation: Generation::now() })
@@ -74,14 +66,17 @@ impl Client {
 }
 
 impl LeaderWatch {
-    /// Returns the leader, or `None` if nobody leads. The first call waits until that is known, and each later one
-    /// until it has changed. A change is known within a second. Without a `timeout` it waits without a limit.
+    /// Returns the leader, or `None` if it is proved that nobody leads. The first call waits until that is known, and
+    /// each later one until it has changed. A change is known within a second, and a term is returned once, unless an
+    /// error came in between. Without a `timeout` it waits without a limit.
     ///
     /// # Errors
     /// * `Timeout`: there was no change in time.
     /// * `Cancelled`: the watch is closed.
-    /// * Any other status says why the server cannot be used. If the error is retryable, it is returned once and the
-    ///   watch goes on.
+    /// * `Unclear`: members do not answer, and one of them may lead.
+    /// * Any other status says why the server cannot be used.
+    ///
+    /// A retryable error, such as `Unclear`, is returned once, and the watch goes on.
     pub fn next(&self, timeout: Option<Duration>) -> Result<Option<Holder>> {
         self.generation.check()?;
         let limit = timeout.map_or(Duration::MAX, |timeout| timeout.min(MAX_SPAN));
@@ -113,105 +108,108 @@ impl Drop for LeaderWatch {
     }
 }
 
-struct Watcher {
+/// The thread of a watch.
+struct Observer {
+    client: Client,
     names: Names,
-    id: HolderId,
     shared: Arc<Shared>,
+    /// It outlives connections.
+    belief: RefCell<Belief>,
 }
 
-/// The times of a watcher on one connection.
-struct Turn {
-    /// When it asks, unless another watcher reports before.
-    asks_at: Instant,
-    /// Whether the latest report is its own.
-    is_reporter: bool,
-    /// Until when the leader stays the same if it is silent.
-    believed_until: Instant,
+#[derive(Default)]
+struct Belief {
+    /// The leader that is shown.
+    leader: Option<Leader>,
+    /// Until when silence changes nothing. `None` before the first report.
+    until: Option<Instant>,
+    /// When the latest report came.
+    heard_at: Option<Instant>,
 }
 
-impl Watcher {
-    fn run(&self, client: &Client) {
+impl Observer {
+    fn run(&self) {
+        let (id, credentials) = (WatcherId::draw(), self.client.pool.credentials());
+        let mut login = credentials.begin();
         while !self.is_closed() {
-            let watch = |dialogue: &mut Dialogue| self.watch(dialogue);
-            if let Err(error) = client.converse(self.names.slot(), SERVER_LIMIT, watch) {
-                self.show(Err(error.clone()));
-                if !error.is_retryable() {
-                    return;
+            let heard_before = self.belief.borrow().heard_at;
+            let watch = |dialogue: &mut Dialogue| self.watch(dialogue, id);
+            let Err(error) = self.client.converse(self.names.slot(), SERVER_LIMIT, watch) else {
+                continue;
+            };
+            let heard_at = self.belief.borrow().heard_at;
+            if heard_at != heard_before {
+                login = credentials.begin();
+            }
+            // Like a waiter, it waits for a password that comes late.
+            if let Some(pause) = credentials.retry_after(&mut login, &error, heard_at.is_some()) {
+                std::thread::sleep(pause);
+                continue;
+            }
+            if !error.is_retryable() {
+                return self.fail(error);
+            }
+            if heard_at.is_none_or(|at| at.elapsed() > HICCUP) {
+                self.fail(error);
+            }
+            std::thread::sleep(EVERY + id.delay());
+        }
+    }
+
+    /// Follows the reports until the watch is closed, or needs a new connection.
+    fn watch(&self, dialogue: &mut Dialogue, id: WatcherId) -> Result<()> {
+        let pool = &self.client.pool;
+        pool.follow_master()?;
+        let mut watcher = Watcher::begin(dialogue, &self.names, id)?;
+        while !self.is_closed() {
+            let news = watcher.step()?;
+            // A former master goes on answering, and has no members.
+            if pool.is_outdated(watcher.dialogue.address()) {
+                let text = "the server may not be the master any more";
+                return Err(Error::new(Status::Disconnected, text));
+            }
+            match news {
+                Some(News::Report(report)) => self.read(report, &mut watcher),
+                Some(News::Gone(connection)) => self.belief.borrow_mut().misses(connection),
+                Some(News::Unsubscribed) => break,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&self, report: Report, watcher: &mut Watcher) {
+        let (mut belief, now) = (self.belief.borrow_mut(), Instant::now());
+        belief.heard_at = Some(now);
+        match report {
+            Report::Leader(leader) => {
+                belief.until = Some(now + leader.holder.reap_after().unwrap_or(PATIENCE));
+                if !belief.leader.as_ref().is_some_and(|shown| shown.is_same_term(&leader)) {
+                    self.show(Ok(Some(leader.holder.clone())));
                 }
-                std::thread::sleep(EVERY + self.delay());
+                belief.leader = Some(*leader);
+            }
+            Report::Nobody => {
+                (belief.leader, belief.until) = (None, Some(now + HAND_OVER));
+                self.show(Ok(None));
+            }
+            Report::Silence if now < *belief.until.get_or_insert(now + PATIENCE) => {
+                if let Some(connection) = belief.leader.as_ref().and_then(|it| it.connection) {
+                    watcher.look_for(connection);
+                }
+            }
+            Report::Silence => {
+                drop(belief);
+                let text = "it is unclear who leads: a member of the lock does not answer";
+                self.fail(Error::new(Status::Unclear, text));
             }
         }
     }
 
-    fn watch(&self, dialogue: &mut Dialogue) -> Result<()> {
-        dialogue.observe(&self.names);
-        let channel = self.names.token_channel(WATCHERS).to_string();
-        let mut commands = Commands::of(&self.names);
-        commands.subscribe(&[(&channel).into()]);
-        commands.count_as_question((&channel).into());
-        dialogue.send(commands);
-        let mut watchers = dialogue.answer()?.pairs().into_iter().filter_map(|(_, n)| n.text());
-        let wait =
-            if watchers.any(|n| n == "1") { Duration::ZERO } else { TAKE_OVER + self.delay() };
-        let now = Instant::now();
-        let mut turn =
-            Turn { asks_at: now + wait, is_reporter: false, believed_until: now + LEADER_LIMIT };
-        while !self.is_closed() {
-            dialogue.set_deadline(Instant::now() + SERVER_LIMIT);
-            match dialogue.next_until(turn.asks_at)? {
-                Some(Frame::Unsubscribed { .. }) => break,
-                Some(frame) => self.read(frame, &channel, &mut turn),
-                None => self.ask(dialogue, &channel, &mut turn)?,
-            }
-        }
-        Ok(())
-    }
-
-    /// Pings the lock, and reports the result to all watchers.
-    fn ask(&self, dialogue: &mut Dialogue, channel: &str, turn: &mut Turn) -> Result<()> {
-        (turn.asks_at, turn.is_reporter) = (Instant::now() + EVERY, true);
-        let read = |frame| self.read(frame, channel, turn);
-        let answers = survey(dialogue, &[&self.names], PATIENCE, read)?.swap_remove(0);
-        let seen = match answers.holders().chain(answers.away()).next() {
-            Some((pong, ..)) => String::from_utf8_lossy(pong),
-            None if answers.silent() > 0 => SILENCE.into(),
-            None => NOBODY.into(),
-        };
-        if turn.is_reporter {
-            let mut commands = Commands::of(&self.names);
-            commands.publish_as_question(channel.into(), &format!("{} {seen}", self.id));
-            dialogue.send(commands);
-        }
-        Ok(())
-    }
-
-    /// Reads a report. Of two watchers that report, the one with the lower id goes on.
-    fn read(&self, frame: Frame, reports: &str, turn: &mut Turn) {
-        let Frame::Message { channel, payload } = frame else { return };
-        let text = String::from_utf8_lossy(&payload);
-        let Some((sender, seen)) = text.split_once(' ').filter(|_| channel == reports.as_bytes())
-        else {
-            return;
-        };
-        let (Some(sender), now) = (HolderId::parse(sender), Instant::now()) else { return };
-        if !turn.is_reporter || sender < self.id {
-            (turn.asks_at, turn.is_reporter) = (now + TAKE_OVER + self.delay(), false);
-        }
-        match seen {
-            SILENCE if now < turn.believed_until => {}
-            SILENCE | NOBODY => self.show(Ok(None)),
-            pong => {
-                let leader = Holder::from(wire::read_pong(pong.as_bytes(), 0));
-                turn.believed_until = now + leader.reap_after().unwrap_or(LEADER_LIMIT);
-                self.show(Ok(Some(leader)));
-            }
-        }
-    }
-
-    /// Its part of [`SPREAD`]. Few watchers have a short one, so that few take over at the same time.
-    fn delay(&self) -> Duration {
-        let share = f64::from((self.id.0 >> 96) as u32) / f64::from(u32::MAX);
-        SPREAD.mul_f64(share.powf(0.2))
+    /// After an error the program does not know the leader any more.
+    fn fail(&self, error: Error) {
+        self.belief.borrow_mut().leader = None;
+        self.show(Err(error));
     }
 
     fn show(&self, latest: Result<Option<Holder>>) {
@@ -224,5 +222,14 @@ impl Watcher {
 
     fn is_closed(&self) -> bool {
         lock(&self.shared.view).is_closed
+    }
+}
+
+impl Belief {
+    /// Notes that a connection has left the lock channel.
+    fn misses(&mut self, connection: u128) {
+        if self.leader.as_ref().is_some_and(|leader| leader.connection == Some(connection)) {
+            self.until = self.until.min(Some(Instant::now() + HAND_OVER));
+        }
     }
 }

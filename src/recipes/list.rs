@@ -1,15 +1,16 @@
 //! The list of all locks that are in use.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use super::question::{accepted, connections, send};
-use super::survey::{Answers, survey};
+use super::semaphore_names::{LOBBY, SemaphoreNames};
+use super::survey::{AT_ONCE, Answers, ping_all};
 use crate::api::{Client, Holder};
 use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
 use crate::base::options::MAX_SPAN;
-use crate::protocol::{HolderId, Names, State};
+use crate::protocol::{HolderId, Mode, Names, State};
 use crate::resp::{Commands, Dialogue, Said, rule};
 use crate::topology::Role;
 
@@ -22,7 +23,7 @@ const SCANS: usize = 10;
 /// How long members have for their answers. A member that has just left needs a second ping.
 const PATIENCE: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 
-/// A lock that has a holder or a waiter.
+/// A lock or a semaphore that has a holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockInUse {
@@ -34,34 +35,63 @@ pub struct LockInUse {
     pub waiters: u64,
     /// How many members do not answer. Each of them may hold the lock.
     pub silent: u64,
+    /// How many permits it has, if it is a semaphore. Each holder then has one of them.
+    pub permits: Option<u32>,
+    /// The name of the semaphore, if it is one of its inner locks.
+    pub part_of: Option<String>,
 }
+
+/// The channels of the locks at one server.
+struct Found {
+    /// Those that fit the pattern.
+    fitting: BTreeSet<String>,
+    /// The semaphores, whatever their names.
+    semaphores: Vec<Semaphore>,
+}
+
+/// The channels of a semaphore.
+struct Semaphore {
+    gate: String,
+    size: String,
+    /// The slots that have members or reservations.
+    slots: Vec<String>,
+    permits: u32,
+    fits: bool,
+}
+
+/// The locks in use, by their channels.
+type Locks = BTreeMap<String, LockInUse>;
 
 impl Client {
     /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all
     /// masters. The pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`. Locks outside the client's prefix or the
     /// user's channels are left out. It pings only channels that have the marks of a lock, and changes nothing.
     ///
+    /// A semaphore has an entry under its name, beside those of its inner locks. `timeout` limits each wait for a
+    /// server, so a long list can take longer.
+    ///
     /// # Errors
     /// * `Invalid`: the pattern is empty.
     /// * `Denied`: the user may not list channels.
-    /// * Any other status says why a server cannot be used within `timeout`.
+    /// * Any other status says why a server cannot be used.
     pub fn list(&self, pattern: &str, timeout: Duration) -> Result<Vec<LockInUse>> {
         self.check_process()?;
         if pattern.is_empty() {
             return Err(Error::new(Status::Invalid, "the pattern is empty; * fits all locks"));
         }
-        let until = Instant::now() + timeout.min(MAX_SPAN);
+        let timeout = timeout.min(MAX_SPAN);
         let mut locks = Vec::new();
         match self.target().cluster() {
             None => {
-                locks = self.converse(None, timeout, |dialogue| self.list_at(dialogue, pattern))?
+                locks = self
+                    .converse(None, timeout, |dialogue| self.list_at(dialogue, pattern, timeout))?
             }
             Some(cluster) => {
                 let nodes = cluster.layout()?.members;
                 for node in nodes.iter().filter(|node| matches!(node.role, Role::Master(_))) {
-                    let left = until.saturating_duration_since(Instant::now());
-                    let list = |mut dialogue: Dialogue| self.list_at(&mut dialogue, pattern);
-                    locks.extend(Dialogue::hold(&node.server, left, list)?);
+                    let list =
+                        |mut dialogue: Dialogue| self.list_at(&mut dialogue, pattern, timeout);
+                    locks.extend(Dialogue::hold(&node.server, timeout, list)?);
                 }
             }
         }
@@ -69,27 +99,86 @@ impl Client {
         Ok(locks)
     }
 
-    fn list_at(&self, dialogue: &mut Dialogue, pattern: &str) -> Result<Vec<LockInUse>> {
-        let found = self.find_locks(dialogue, pattern)?;
-        let mut open = self.count_lines(dialogue, found)?;
+    fn list_at(
+        &self,
+        dialogue: &mut Dialogue,
+        pattern: &str,
+        timeout: Duration,
+    ) -> Result<Vec<LockInUse>> {
+        let Found { fitting, semaphores } = self.find_locks(dialogue, pattern)?;
+        let wanted = semaphores.iter().filter(|semaphore| semaphore.fits);
+        let inner = wanted.flat_map(|it| it.slots.iter().chain([&it.gate, &it.size]));
+        let channels = fitting.iter().chain(inner.filter(|channel| !fitting.contains(*channel)));
+        let names =
+            |channel: &String| self.names_of(channel.strip_prefix(self.pool.prefix())?).ok();
+        let mut locks = self.ask(dialogue, channels.filter_map(names).collect(), timeout)?;
+        let wholes: Vec<_> = semaphores.iter().filter_map(|it| self.join(it, &mut locks)).collect();
+        locks.retain(|channel, _| fitting.contains(channel));
+        locks.extend(wholes);
+        Ok(locks.into_values().collect())
+    }
+
+    /// Pings the locks, and those with silent members once more.
+    fn ask(&self, dialogue: &mut Dialogue, locks: Vec<Names>, timeout: Duration) -> Result<Locks> {
+        let mut open = Vec::new();
+        for batch in locks.chunks(AT_ONCE) {
+            dialogue.set_deadline(Instant::now() + timeout);
+            open.extend(count_lines(dialogue, batch)?);
+        }
         open.first().into_iter().for_each(|(names, _)| dialogue.observe(names));
-        let mut locks = Vec::new();
+        let mut in_use = Locks::new();
         for patience in PATIENCE {
-            let names: Vec<_> = open.iter().map(|(names, _)| names).collect();
-            let all = survey(dialogue, &names, patience.min(dialogue.time_left() / 2), drop)?;
+            let names: Vec<_> = open.iter().map(|(names, _)| *names).collect();
+            dialogue.set_deadline(Instant::now() + timeout);
+            let all = ping_all(dialogue, &names, patience.min(timeout / 2))?;
             for ((names, in_line), answers) in std::mem::take(&mut open).into_iter().zip(all) {
-                match answers.silent() > 0 && patience == PATIENCE[0] {
-                    true => open.push((names, in_line)),
-                    false => locks.extend(self.describe(&names, in_line, &answers)),
+                if answers.silent() > 0 && patience == PATIENCE[0] {
+                    open.push((names, in_line));
+                } else if let Some(lock) = self.describe(names, in_line, &answers) {
+                    in_use.insert(names.channel().to_owned(), lock);
                 }
             }
         }
-        Ok(locks)
+        Ok(in_use)
+    }
+
+    /// Marks the inner locks of a semaphore. Returns its own entry, if its name fits the pattern.
+    fn join(&self, semaphore: &Semaphore, locks: &mut Locks) -> Option<(String, LockInUse)> {
+        let Semaphore { gate, size, slots, permits, fits } = semaphore;
+        // A plain lock can have such a name, too.
+        let mut readers = locks.get(size).into_iter().flat_map(|size| &size.holders);
+        if readers.any(|holder| holder.mode == Some(Mode::Exclusive)) {
+            return None;
+        }
+        let name = gate[self.pool.prefix().len()..].to_owned();
+        for channel in slots.iter().chain([size]) {
+            if let Some(part) = locks.get_mut(channel) {
+                part.part_of = Some(name.clone());
+            }
+        }
+        locks.get(size).filter(|_| *fits)?;
+        let (slots, queue) = (slots.iter().filter_map(|slot| locks.get(slot)), locks.get(gate));
+        let mut holders: Vec<_> = slots.clone().flat_map(|slot| slot.holders.clone()).collect();
+        longest_first(&mut holders);
+        let whole = LockInUse {
+            name,
+            holders,
+            // The holder of the gate is the first waiter.
+            waiters: queue.map_or(0, |queue| queue.waiters + queue.holders.len() as u64),
+            silent: slots
+                .filter(|slot| slot.holders.is_empty())
+                .chain(queue)
+                .map(|it| it.silent.min(1))
+                .sum(),
+            permits: Some(*permits),
+            part_of: None,
+        };
+        Some((gate.clone(), whole))
     }
 
     /// Finds the channels that fit the pattern and are locks. Members of this library follow a channel beside the lock
     /// channel. Those of portalocker have the lock's name in that of their connection.
-    fn find_locks(&self, dialogue: &mut Dialogue, pattern: &str) -> Result<Vec<Names>> {
+    fn find_locks(&self, dialogue: &mut Dialogue, pattern: &str) -> Result<Found> {
         let prefix = self.pool.prefix();
         let pattern = prefix.chars().flat_map(|c| ['\\', c]).collect::<String>() + pattern;
         let (command, rule) = match self.target().cluster() {
@@ -107,52 +196,74 @@ impl Client {
         let foreign =
             subscribed.flat_map(connections).filter_map(|(_, name)| channel_of_member(name));
         let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
-        let locks: HashSet<_> = own.chain(foreign.map(str::as_bytes)).collect();
-        let mut found = reserved_channels(dialogue)?;
-        found.retain(|channel| glob::matches(pattern.as_bytes(), channel.as_bytes()));
-        found.extend(fitting.into_iter().filter(|channel| locks.contains(channel.as_bytes())));
-        let names = |channel: &String| self.names_of(channel.strip_prefix(prefix)?).ok();
-        Ok(found.iter().filter_map(names).collect())
-    }
-
-    /// Counts the line of each lock, and leaves out those whose channels the user may not use.
-    fn count_lines(&self, dialogue: &mut Dialogue, locks: Vec<Names>) -> Result<Vec<(Names, u64)>> {
-        for names in &locks {
-            let mut commands = Commands::of(names);
-            // Nobody follows this channel of the lock.
-            commands.publish_as_question(names.token_channel(0), "");
-            commands.count_as_question(names.line());
-            dialogue.send(commands);
-        }
-        let mut allowed = Vec::new();
-        for names in locks {
-            let (published, line) = (dialogue.answer()?, dialogue.answer()?.pairs());
-            if matches!(&published, Said::Refused { words, .. } if rule::is_about_names(words)) {
-                continue;
+        let own = own.filter_map(|channel| std::str::from_utf8(channel).ok());
+        let reserved = reserved_channels(dialogue)?;
+        let locks: HashSet<_> =
+            own.chain(foreign).chain(reserved.iter().map(String::as_str)).collect();
+        let fits = |channel: &str| glob::matches(pattern.as_bytes(), channel.as_bytes());
+        let subscribed = fitting.into_iter().filter(|channel| locks.contains(channel.as_str()));
+        let fitting = subscribed.chain(reserved.iter().filter(|channel| fits(channel)).cloned());
+        let mut found = Found { fitting: fitting.collect(), semaphores: Vec::new() };
+        for size in &locks {
+            match SemaphoreNames::of_size(self, size) {
+                // Nobody holds anything by it.
+                Some((_, LOBBY)) => drop(found.fitting.remove(*size)),
+                Some((semaphore, permits)) => {
+                    let slots = semaphore.slots(permits).unwrap_or_default();
+                    let slots = slots.iter().map(Names::channel).filter(|it| locks.contains(it));
+                    let (gate, size) = (semaphore.gate.channel().to_owned(), (*size).to_owned());
+                    let (fits, slots) = (fits(&gate), slots.map(str::to_owned).collect());
+                    found.semaphores.push(Semaphore { gate, size, slots, permits, fits });
+                }
+                None => {}
             }
-            let waiters = line.into_iter().find_map(|(_, count)| count.text()?.parse().ok());
-            allowed.push((names, waiters.unwrap_or(0)));
         }
-        Ok(allowed)
+        Ok(found)
     }
 
     /// `None` if the lock is not in use any more.
     fn describe(&self, names: &Names, in_line: u64, answers: &Answers) -> Option<LockInUse> {
         let members = answers.members().chain(answers.away()).map(|(.., member)| member);
         let (mut holders, others): (Vec<_>, _) = members.partition(|one| one.state == State::Held);
-        holders.sort_by_key(|holder| holder.since_ms.unwrap_or(u64::MAX));
+        longest_first(&mut holders);
         let waiters =
             in_line + others.iter().filter(|one| one.state == State::Waiting).count() as u64;
         let name = names.channel()[self.pool.prefix().len()..].to_owned();
-        // The old connection of a holder that is away may still be there.
-        let silent = answers.silent().saturating_sub(answers.away().count() as u64);
+        let silent = answers.unknown();
         (!holders.is_empty() || waiters + silent > 0).then_some(LockInUse {
             name,
             holders,
             waiters,
             silent,
+            permits: None,
+            part_of: None,
         })
     }
+}
+
+fn longest_first(holders: &mut [Holder]) {
+    holders.sort_by_key(|holder| holder.since_ms.unwrap_or(u64::MAX));
+}
+
+/// Counts the line of each lock, and leaves out those whose channels the user may not use.
+fn count_lines<'a>(dialogue: &mut Dialogue, locks: &'a [Names]) -> Result<Vec<(&'a Names, u64)>> {
+    for names in locks {
+        let mut commands = Commands::of(names);
+        // Nobody follows this channel of the lock.
+        commands.publish_as_question(names.token_channel(0), "");
+        commands.count_as_question(names.line());
+        dialogue.send(commands);
+    }
+    let mut allowed = Vec::new();
+    for names in locks {
+        let (published, line) = (dialogue.answer()?, dialogue.answer()?.pairs());
+        if matches!(&published, Said::Refused { words, .. } if rule::is_about_names(words)) {
+            continue;
+        }
+        let waiters = line.into_iter().find_map(|(_, count)| count.text()?.parse().ok());
+        allowed.push((names, waiters.unwrap_or(0)));
+    }
+    Ok(allowed)
 }
 
 /// The channels of the locks that have a reservation: a holder that is away follows no channel. Empty for a user who

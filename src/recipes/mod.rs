@@ -6,16 +6,21 @@
 
 mod election;
 mod evict;
+mod leader_report;
 mod leader_watch;
 mod list;
 mod lock_set;
+mod permits;
 mod question;
 mod semaphore;
+mod semaphore_names;
 mod survey;
+mod watcher;
 
 pub use election::{Election, Term};
 pub use evict::Evicted;
 pub use leader_watch::LeaderWatch;
 pub use list::LockInUse;
 pub use lock_set::MAX_SET_NAMES;
-pub use semaphore::MAX_PERMITS;
+pub use permits::Permits;
+pub use semaphore_names::MAX_PERMITS;

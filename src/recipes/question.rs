@@ -1,13 +1,28 @@
 //! Commands beside the protocol.
 
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Dialogue, Said, refusal};
+use crate::protocol::Names;
+use crate::resp::{Answer, Commands, Dialogue, Frame, Said, refusal};
 
 /// Sends a command, without waiting for its reply.
 pub(super) fn send(dialogue: &mut Dialogue, words: &[&str]) {
     let mut commands = Commands::default();
     commands.question(words);
     dialogue.send(commands);
+}
+
+/// Asks which of these locks have members. In a cluster they have to be in one slot.
+pub(super) fn followed(dialogue: &mut Dialogue, locks: &[Names]) -> Result<Vec<bool>> {
+    let Some(first) = locks.first() else { return Ok(Vec::new()) };
+    let mut commands = Commands::of(first);
+    commands.which(&locks.iter().map(|names| names.channel().into()).collect::<Vec<_>>());
+    dialogue.send(commands);
+    while let Some(frame) = dialogue.next()? {
+        if let Frame::Answer(Answer::Followed(followed)) = frame {
+            return Ok(followed);
+        }
+    }
+    Err(dialogue.silence())
 }
 
 /// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.

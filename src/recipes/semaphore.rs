@@ -5,15 +5,13 @@
 
 use std::time::{Duration, Instant};
 
+use super::semaphore_names::{MAX_PERMITS, SemaphoreNames};
 use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::{LockOptions, Wait};
-use crate::protocol::{Mode, Names};
-
-/// The most permits that a semaphore can have.
-pub const MAX_PERMITS: u32 = 256;
+use crate::protocol::Mode;
 
 /// The parts. The gate comes twice: with the program's options, and for an acquire that does not wait for a permit.
 const GATE: usize = 0;
@@ -44,11 +42,8 @@ impl Client {
         if options.mode == Mode::Shared {
             return Err(Error::new(Status::Invalid, "a semaphore has no shared mode"));
         }
-        let gate = self.names_of(name)?;
-        let beside = |end: String| self.beside(&gate, name, &end);
-        let sizes = (1..=MAX_PERMITS).map(|size| beside(format!("-permits-{size}")));
-        let slots = (0..permits).map(|slot| beside(format!("-permit-{slot}")));
-        let counted = sizes.chain(slots).collect::<Result<Vec<_>>>()?;
+        let names = SemaphoreNames::new(self, name)?;
+        let (counted, gate) = ([names.sizes()?, names.slots(permits)?].concat(), names.gate);
 
         options.check()?;
         let mut unfenced = options.clone();
@@ -71,19 +66,6 @@ impl Client {
         };
         let client = (self.sharing_pool(), &self.events);
         Ok(Lock::new(Composite::new(client, name, options, recipe, parts)))
-    }
-
-    /// The lock with this ending. In a cluster it is in the slot of the gate, so that one command counts all of them.
-    fn beside(&self, gate: &Names, name: &str, end: &str) -> Result<Names> {
-        let has_braces = gate.channel().contains(['{', '}']);
-        let names = match gate.slot() {
-            Some(_) if !has_braces => self.names_of(&format!("{name}{end}{{{}}}", gate.channel())),
-            _ => self.names_of(&format!("{name}{end}")),
-        };
-        let invalid = |text: String| Error::new(Status::Invalid, text);
-        let names = names.map_err(|error| invalid(format!("with {end} behind it, {error}")))?;
-        let text = "in a cluster the name of a semaphore can have braces only as a hash tag";
-        (names.slot() == gate.slot()).then_some(names).ok_or_else(|| invalid(text.to_owned()))
     }
 }
 

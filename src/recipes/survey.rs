@@ -1,6 +1,6 @@
-//! Pings many locks at once, as an observer.
+//! Pings of an observer, many at a time, and their answers.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
@@ -11,16 +11,20 @@ use crate::base::error::Result;
 use crate::protocol::{Asker, Audience, Count, Names, Ping, ReplyTo, State, wire};
 use crate::resp::{Answer, Commands, Dialogue, Frame};
 
-/// How many pings are sent before their replies are read. More would fill the server's buffers for the members.
-const AT_ONCE: usize = 250;
+/// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends.
+pub(super) const AT_ONCE: usize = 250;
+/// How many pings may lack answers before the next ones wait. A member with many locks must not fall behind.
+const UNANSWERED: usize = 1_000;
 
-/// The answers of the members on one lock channel. Waiters in the line are not asked.
+/// The answers to one ping on a lock channel. Waiters in the line are not asked.
 #[derive(Default)]
 pub(super) struct Answers {
     /// The pongs as they came.
     pongs: Vec<Vec<u8>>,
     /// The pongs in the reservations.
     reserved: Vec<Vec<u8>>,
+    /// How many of the two lists of reservations have come. They come behind the count.
+    lists: u8,
     /// How many members got the ping. `None` until the server has said it.
     members: Option<u64>,
 }
@@ -29,9 +33,24 @@ pub(super) struct Answers {
 pub(super) type Seen<'a> = (&'a [u8], wire::Pong, Holder);
 
 impl Answers {
+    /// Whether the server has said who got the ping, and who has a reservation.
+    pub(super) fn is_delivered(&self) -> bool {
+        self.lists == 2
+    }
+
+    /// Whether the server and all members have answered.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_delivered() && self.silent() == 0
+    }
+
     /// How many members have not answered.
     pub(super) fn silent(&self) -> u64 {
         self.members.map_or(1, |members| members.saturating_sub(self.pongs.len() as u64))
+    }
+
+    /// How many members are silent and unknown. The old connection of a holder that is away may still be there.
+    pub(super) fn unknown(&self) -> u64 {
+        self.silent().saturating_sub(self.away().count() as u64)
     }
 
     /// The members that have answered.
@@ -44,10 +63,16 @@ impl Answers {
         self.members().filter(|(.., member)| member.state == State::Held)
     }
 
+    /// The holders that have a reservation.
+    pub(super) fn reserved(&self) -> impl Iterator<Item = Seen<'_>> {
+        read(&self.reserved)
+    }
+
     /// The holders that have a reservation, and have not answered. Readers on a shared connection count once.
     pub(super) fn away(&self) -> impl Iterator<Item = Seen<'_>> {
-        let mut known: BTreeSet<_> = self.members().map(|(_, pong, _)| pong.record.id).collect();
-        read(&self.reserved).filter(move |(_, pong, _)| known.insert(pong.record.id.clone()))
+        let rivals = if self.reserved.is_empty() { &[] } else { &self.pongs[..] };
+        let mut known: BTreeSet<_> = read(rivals).map(|(_, pong, _)| pong.record.id).collect();
+        self.reserved().filter(move |(_, pong, _)| known.insert(pong.record.id.clone()))
     }
 }
 
@@ -58,69 +83,138 @@ fn read(pongs: &[Vec<u8>]) -> impl Iterator<Item = Seen<'_>> {
     })
 }
 
-/// Pings each lock, and waits until all members have answered, or until none has for the time `patience`. Passes other
-/// frames to `other`.
-pub(super) fn survey(
+/// The open pings of one dialogue, by rising numbers. A ping takes answers until it is closed, however late they come.
+#[derive(Default)]
+pub(super) struct Survey<'a> {
+    open: BTreeMap<u32, OpenPing<'a>>,
+    /// The numbers by response channel.
+    numbers: HashMap<Vec<u8>, u32>,
+    /// The ping of each list of reservations that the server still owes.
+    owed_lists: VecDeque<u32>,
+    sent: u32,
+}
+
+struct OpenPing<'a> {
+    names: &'a Names,
+    response: String,
+    answers: Answers,
+}
+
+impl<'a> Survey<'a> {
+    /// Pings a lock, and returns the number of the ping.
+    pub(super) fn ping(&mut self, dialogue: &mut Dialogue, names: &'a Names) -> u32 {
+        let reply_to = ReplyTo::Token(Uuid::now_v7().as_u128());
+        let response = names.response_channel(&reply_to).to_string();
+        let ping = Ping { reply_to, asker: Asker::Observer, audience: Audience::All };
+        let number = self.sent;
+        self.sent = number.wrapping_add(1);
+        let mut commands = Commands::of(names);
+        commands.open_response((&response).into());
+        commands.ping(number, names.channel(), &wire::write_ping(names, &ping));
+        commands.list_reservations(names);
+        dialogue.send(commands);
+        self.owed_lists.extend([number; 2]);
+        self.numbers.insert(response.clone().into_bytes(), number);
+        self.open.insert(number, OpenPing { names, response, answers: Answers::default() });
+        number
+    }
+
+    /// Reads a frame. Returns the number of the open ping that it answers, if there is one.
+    pub(super) fn read(&mut self, frame: &Frame) -> Option<u32> {
+        let number = match frame {
+            Frame::Message { channel, .. } => *self.numbers.get(channel)?,
+            Frame::Answer(Answer::Pinged(number, _)) => *number,
+            Frame::Answer(Answer::Entries(_)) => self.owed_lists.pop_front()?,
+            _ => return None,
+        };
+        let answers = &mut self.open.get_mut(&number)?.answers;
+        match frame {
+            Frame::Message { payload, .. } => answers.pongs.push(payload.clone()),
+            // The receivers include pattern subscribers, and the members those that have come since.
+            Frame::Answer(Answer::Pinged(_, Count::Beside { receivers, members })) => {
+                answers.members = Some(*receivers.min(members));
+            }
+            Frame::Answer(Answer::Entries(pongs)) => {
+                answers.reserved.extend(pongs.iter().map(|pong| pong.clone().into_bytes()));
+                answers.lists += 1;
+            }
+            _ => {}
+        }
+        Some(number)
+    }
+
+    /// The answers to an open ping.
+    pub(super) fn answers(&self, number: u32) -> &Answers {
+        static NONE: Answers =
+            Answers { pongs: Vec::new(), reserved: Vec::new(), lists: 0, members: None };
+        self.open.get(&number).map_or(&NONE, |ping| &ping.answers)
+    }
+
+    /// The numbers of the open pings, the oldest first.
+    pub(super) fn open(&self) -> impl DoubleEndedIterator<Item = u32> + ExactSizeIterator {
+        self.open.keys().copied()
+    }
+
+    /// Stops listening to the answers of a ping, and returns them.
+    pub(super) fn close(&mut self, dialogue: &mut Dialogue, number: u32) -> Answers {
+        let Some(ping) = self.open.remove(&number) else { return Answers::default() };
+        self.numbers.remove(ping.response.as_bytes());
+        let mut commands = Commands::of(ping.names);
+        commands.drop_response((&ping.response).into());
+        dialogue.send(commands);
+        ping.answers
+    }
+
+    /// Waits for the next frame: for the server until the dialogue's deadline, for members until `until`.
+    pub(super) fn next_frame(
+        &self,
+        dialogue: &mut Dialogue,
+        until: Instant,
+    ) -> Result<Option<Frame>> {
+        if self.owed_lists.is_empty() {
+            return dialogue.next_until(until);
+        }
+        dialogue.next()?.ok_or_else(|| dialogue.silence()).map(Some)
+    }
+}
+
+/// Pings each lock, and waits until all members have answered, or until none has for the time `patience`. The server
+/// has the time that is left of the dialogue for each batch of pings.
+pub(super) fn ping_all(
     dialogue: &mut Dialogue,
     locks: &[&Names],
     patience: Duration,
-    mut other: impl FnMut(Frame),
 ) -> Result<Vec<Answers>> {
-    let reply_to = ReplyTo::Token(Uuid::now_v7().as_u128());
-    let ping = Ping { reply_to, asker: Asker::Observer, audience: Audience::All };
-    let mut answers: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
-    let mut places = HashMap::new();
-    // Each lock has two lists of reservations. They come behind its count.
-    let (mut sent, mut lists, mut complete) = (0, 0, 0);
-    let mut until = Instant::now();
-    while complete < locks.len() || lists < 2 * sent {
-        if lists == 2 * sent {
-            for names in locks[sent..].iter().take(AT_ONCE) {
-                let response = names.response_channel(&ping.reply_to);
-                let mut commands = Commands::of(names);
-                commands.open_response(response);
-                commands.ping(sent as u32, names.channel(), &wire::write_ping(names, &ping));
-                commands.list_reservations(names);
-                dialogue.send(commands);
-                places.insert(response.to_string().into_bytes(), sent);
-                sent += 1;
+    let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
+    let (mut survey, mut batches) = (Survey::default(), locks.chunks(AT_ONCE).peekable());
+    let (limit, mut window, mut until) = (dialogue.time_left(), UNANSWERED, Instant::now());
+    while batches.peek().is_some() || !survey.open.is_empty() {
+        let has_room = survey.owed_lists.is_empty() && survey.open.len() < window;
+        if let Some(batch) = batches.next_if(|_| has_room) {
+            dialogue.set_deadline(Instant::now() + limit);
+            for names in batch {
+                survey.ping(dialogue, names);
             }
         }
-        let frame = match lists < 2 * locks.len() {
-            true => Some(dialogue.next()?.ok_or_else(|| dialogue.silence())?),
-            false => dialogue.next_until(until)?,
-        };
-        let (at, pong, members) = match frame {
-            None => break,
-            Some(Frame::Message { channel, payload }) if places.contains_key(&channel) => {
-                (places[&channel], Some(payload), None)
-            }
-            // The receivers include pattern subscribers, and the members those that have come since.
-            Some(Frame::Answer(Answer::Pinged(at, Count::Beside { receivers, members }))) => {
-                (at as usize, None, Some(receivers.min(members)))
-            }
-            Some(Frame::Answer(Answer::Entries(pongs))) => {
-                let at = lists / 2;
-                answers[at].reserved.extend(pongs.into_iter().map(String::into_bytes));
-                lists += 1;
-                (at, None, None)
-            }
+        match survey.next_frame(dialogue, until)? {
             Some(frame) => {
-                other(frame);
-                continue;
+                let Some(number) = survey.read(&frame) else { continue };
+                until = Instant::now() + patience;
+                if survey.answers(number).is_complete() {
+                    all[number as usize] = survey.close(dialogue, number);
+                }
             }
-        };
-        let one = &mut answers[at];
-        let was_complete = one.silent() == 0;
-        one.pongs.extend(pong);
-        one.members = members.or(one.members);
-        complete += usize::from(!was_complete && one.silent() == 0);
-        until = Instant::now() + patience;
+            None if batches.peek().is_none() => break,
+            // Members that stand still do not make room.
+            None => window *= 2,
+        }
     }
-    for names in locks {
-        let mut commands = Commands::of(names);
-        commands.drop_response(names.response_channel(&ping.reply_to));
-        dialogue.send(commands);
+    for (closed, number) in (1..).zip(survey.open().collect::<Vec<_>>()) {
+        all[number as usize] = survey.close(dialogue, number);
+        if closed % UNANSWERED == 0 {
+            dialogue.set_deadline(Instant::now() + limit);
+            dialogue.round_trip()?;
+        }
     }
-    Ok(answers)
+    Ok(all)
 }

@@ -17,6 +17,7 @@ use crate::transport::{Address, OwnSocket, Sockets, Stream, Validity, await_any}
 /// A connection with a deadline.
 pub(crate) struct Dialogue<'a> {
     server: &'a Server,
+    address: Address,
     stream: RespStream<Stream>,
     sockets: Sockets,
     until: Instant,
@@ -32,7 +33,8 @@ impl<'a> Dialogue<'a> {
         let streams = dial(server, address)?;
         let sockets = Sockets::of(&streams.0, streams.1.as_ref());
         let stream = RespStream::new(streams, server, Instant::now());
-        Ok(Self { server, stream, sockets, until, connected_by: until, owner: None })
+        let address = address.clone();
+        Ok(Self { server, address, stream, sockets, until, connected_by: until, owner: None })
     }
 
     /// Opens a dialogue with each address of a server in turn, until `talk` succeeds. Each attempt can take `patience`.
@@ -63,6 +65,11 @@ impl<'a> Dialogue<'a> {
     /// The server at the other end.
     pub(crate) fn server(&self) -> &'a Server {
         self.server
+    }
+
+    /// The address at which it has reached the server.
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
     }
 
     /// How long the server's certificate stays valid. `None` without TLS.

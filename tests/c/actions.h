@@ -334,6 +334,9 @@ static void probe(uint64_t *dice)
     for (size_t i = 0; i < pl_holders_count(holders); i++)
         CHECK(strlen(pl_holders_at(holders, i)->id) == 32);
     pl_holders_free(holders);
+    holders = NULL;
+    ONE_OF(set, pl_probe_permits(any_client(dice), any_name(dice), soon(dice), NULL, &holders, &error));
+    pl_holders_free(holders);
 }
 
 /* Under load this also ends connections of live members. */

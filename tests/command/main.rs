@@ -14,6 +14,7 @@ mod examples;
 mod exclusion;
 mod look;
 mod loss;
+mod observers;
 mod orphans;
 mod pages;
 mod process;

@@ -20,6 +20,13 @@ static void check_semaphore(const portalock::client &client)
     }
     for (std::thread &thread : threads)
         thread.join();
+    portalock::semaphore pool(client, "pool", 3);
+    pool.lock();
+    const portalock::permits found = client.probe_permits("pool", 10s);
+    CHECK(found.total == 3 && found.members.size() == 1 && found.members[0].slot() == 0);
+    const portalock::locks listed = client.list("pool*", 10s);
+    CHECK(listed[0].permits() == 3 && listed[0].part_of().empty() && listed[1].part_of() == "pool");
+    THROWS(invalid, client.evict("pool", 10s));
     THROWS(invalid, portalock::semaphore(client, "gpu", 0));
     THROWS(invalid, portalock::semaphore(client, "gpu", 2).lock_shared());
     CHECK(!portalock::semaphore().slot());

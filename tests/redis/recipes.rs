@@ -1,22 +1,44 @@
 //! Semaphores, lock sets, elections, the list and evictions. `tests/command/recipes.rs` has them with processes.
 
 mod distance;
+mod elections;
+mod evictions;
 mod faults;
+mod observing;
 mod reconnect;
+mod watching;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::task::{Context, Waker};
 use std::thread::{self, sleep};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use portalock::{EventKind, LockOptions, LossReason, Mode, Status, Term, Wait};
+use portalock::{EventKind, Lock, LockOptions, LossReason, Mode, Status, Term, Wait};
 
+use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{census, watch};
 use crate::support::recipes::{GRACE, check_all, options, semaphore, set};
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, status, wait};
+
+fn held(lock: portalock::Result<Lock>) -> Lock {
+    let lock = lock.unwrap();
+    lock.acquire(Wait::For(LONG)).unwrap();
+    lock
+}
+
+fn far_from(server: &Server, round_trip: Duration) -> Proxy {
+    Proxy::delaying(server.port(), Delay { least: round_trip / 2, most: round_trip / 2 })
+}
+
+/// Ends all connections but those of the test itself, as a proxy does that is reloaded.
+fn reset(server: &Server) {
+    for kind in ["normal", "pubsub"] {
+        server.run::<u64>(&["CLIENT", "KILL", "TYPE", kind]);
+    }
+}
 
 #[test]
 fn recipes_keep_exclusion() {
@@ -80,7 +102,7 @@ fn simultaneous_single_attempts_get_all_permits_and_keep_exclusion() {
             });
         }
     });
-    let mut slots: Vec<_> = permits.iter().filter_map(portalock::Lock::slot).collect();
+    let mut slots: Vec<_> = permits.iter().filter_map(Lock::slot).collect();
     slots.sort_unstable();
     assert_eq!(slots, [0, 1, 2, 3]);
 }

@@ -6,7 +6,7 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use portalock::{
-    Client, Election, LeaderWatch, Lock, LockOptions, LossReason, Mode, Status, Term, Wait,
+    Client, Election, LeaderWatch, Lock, LockOptions, LossReason, Mode, State, Status, Term, Wait,
 };
 
 use super::locks::{client, lock, sharing_client, watch};
@@ -40,6 +40,39 @@ pub fn await_leader(watch: &LeaderWatch, label: &str) {
     assert_eq!(leader.unwrap().label.as_deref(), Some(label));
 }
 
+/// Candidates, permits, a set and their observers go on at the new master. `fail_over` moves all names that begin with
+/// `stem`, and the former master stays up.
+pub fn check_failover(url: &str, stem: &str, fail_over: impl FnOnce()) {
+    let (own, operator, name) = (client(url), client(url), |end: &str| format!("{stem}{end}"));
+    let (_election, terms) = candidate(&own, &name("boss"), "only");
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+    let leaders = operator.watch_leader(&name("boss")).unwrap();
+    await_leader(&leaders, "only");
+    let names: Vec<_> = (0..8).map(|number| name(&number.to_string())).collect();
+    let make = |client: &Client| {
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        [semaphore(client, &name("gpu"), 1), set(client, &names)]
+    };
+    let (holders, waiters) = (make(&own), make(&client(url)));
+    let losses = holders.each_ref().map(watch);
+    for (holder, waiter) in holders.iter().zip(&waiters) {
+        holder.acquire(Wait::For(LONG)).unwrap();
+        waiter.start_acquire(None, Wait::Forever, Some(Box::new(|_| {}))).unwrap();
+    }
+
+    fail_over();
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Lost(_))));
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+    // Sentinels leave the former master alone for about 10 s.
+    let is_shown = || leaders.next(Some(Duration::ZERO)).is_ok_and(|leader| leader.is_some());
+    assert!(wait_until(Duration::from_secs(5), is_shown));
+    assert!(losses.iter().all(|losses| losses.recv_timeout(LONG).is_ok()));
+    assert!(wait_until(LONG, || waiters.iter().all(|waiter| waiter.verify(LONG).is_ok())));
+    assert_eq!(operator.permits(&name("gpu"), LONG).unwrap().in_use(), 1);
+    assert_eq!(operator.list(&name("[0-7]"), LONG).unwrap().len(), names.len());
+    assert_eq!(operator.evict(&names[7], LONG).unwrap().holders.len(), 1);
+}
+
 /// Gives the documented user the further rules of the page about recipes.
 pub fn allow_recipes(server: &Server) {
     let mut page = include_str!("../../docs/recipes.md").lines();
@@ -70,6 +103,7 @@ impl Judge {
 /// All names begin with `jobs`. A cluster has them at several masters.
 pub fn check_all(url: &str) {
     check_semaphore(url);
+    check_view_of_semaphore(url);
     check_sets(url);
     check_election(url);
     check_list(url);
@@ -104,6 +138,35 @@ fn check_semaphore(url: &str) {
     three.release_wait(LONG).unwrap();
     two.acquire(Wait::For(LONG)).unwrap();
     two.release_wait(LONG).unwrap();
+}
+
+fn check_view_of_semaphore(url: &str) {
+    let (operator, name) = (client(url), "jobs-pool");
+    assert_eq!(operator.permits(name, LONG).unwrap().members, []);
+    let permits =
+        ["a", "b", "c", "d"].map(|label| client(url).semaphore(name, 2, options(label)).unwrap());
+    let members = || -> Vec<_> {
+        let members = operator.permits(name, LONG).unwrap().members.into_iter();
+        members.map(|one| (one.holder.label.unwrap(), one.slot, one.holder.state)).collect()
+    };
+    let mut expected = Vec::new();
+    for (number, (permit, label)) in (0..).zip(permits.iter().zip(["a", "b", "c", "d"])) {
+        permit.start_acquire(None, Wait::Forever, Some(Box::new(|_| {}))).unwrap();
+        let state = if number < 2 { State::Held } else { State::Waiting };
+        expected.push((label.to_owned(), (number < 2).then_some(number), state));
+        assert!(wait_until(LONG, || members() == expected), "{:?}", members());
+    }
+    assert_eq!(operator.permits(name, LONG).unwrap().total, Some(2));
+    let [whole] = &operator.list(name, LONG).unwrap()[..] else { panic!("not one entry") };
+    assert_eq!((whole.permits, whole.holders.len(), whole.waiters), (Some(2), 2, 2));
+    let inner = operator.list("jobs-pool-*", LONG).unwrap();
+    assert!(inner.iter().map(|lock| lock.part_of.as_deref()).eq([Some(name); 3]), "{inner:?}");
+
+    let error = operator.evict(name, LONG).unwrap_err();
+    assert_eq!(error.status(), Status::Invalid);
+    assert!(inner.iter().all(|lock| error.message().contains(&lock.name)), "{error}");
+    operator.evict(&inner[1].name, LONG).unwrap();
+    assert!(wait_until(LONG, || permits[2].slot() == Some(1)) && permits[0].is_held());
 }
 
 fn check_sets(url: &str) {

@@ -307,7 +307,7 @@ pub struct List {
     /// Print one line of JSON, an array with an object for each lock
     #[arg(long)]
     pub json: bool,
-    /// How long the whole list may take
+    /// How long to wait for each answer of a server
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = positive_seconds)]
     pub timeout: Duration,
 }

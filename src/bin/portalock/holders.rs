@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use portalock::{Candidate, Client, Error, Member, Status, UnknownSubscribers};
+use portalock::{Candidate, Client, Error, Member, Permits, Status, UnknownSubscribers};
 use serde_json::{Value, json};
 
 use crate::arguments::Holders;
@@ -12,6 +12,7 @@ use crate::failure::{Failure, Outcome, code_of};
 use crate::member::{self, now_ms};
 use crate::output::{plain, print, quote, say, stdout_is_interactive};
 use crate::table;
+use crate::wait::awaits_password;
 
 /// The time between two checks with `--watch`.
 const EVERY: Duration = Duration::from_secs(1);
@@ -22,6 +23,8 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 pub struct Look<'a> {
     pub name: &'a str,
     pub members: Result<Vec<Member>, Error>,
+    /// If it is a semaphore: how many permits are in use, and of how many.
+    pub permits: Option<(usize, Option<u32>)>,
     /// The subscribers that are no members. They are looked up only if some members do not answer.
     pub unknown_subscribers: Option<UnknownSubscribers>,
 }
@@ -38,9 +41,18 @@ impl Look<'_> {
 
 /// Prints the holders and waiters of each lock. The exit status says whether there are any.
 pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
+    let mut reached_at = None;
     loop {
         let begun = Instant::now();
         let looks = look(client, arguments)?;
+        let mut errors = looks.iter().filter_map(|look| look.members.as_ref().err());
+        if errors.any(|error| awaits_password(error, reached_at)) {
+            std::thread::sleep(EVERY);
+            continue;
+        }
+        if looks.iter().any(|look| look.members.is_ok()) {
+            reached_at = Some(Instant::now());
+        }
         let shown = show(&looks, arguments)?;
         let mut failed = false;
         for look in &looks {
@@ -59,11 +71,15 @@ pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
 
 /// Checks all locks. An invalid name ends this with an error.
 fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Failure> {
-    let one = |name: &'a String| match client.members(name, arguments.timeout) {
+    let one = |name: &'a String| match client.permits(name, arguments.timeout) {
         Err(error) if error.status() == Status::Invalid => Err(Failure::from(error)),
-        members => {
+        found => {
+            let is_semaphore = |found: &&Permits| found.total.is_some() || found.in_use() > 0;
+            let permits =
+                found.as_ref().ok().filter(is_semaphore).map(|it| (it.in_use(), it.total));
+            let members = found.map(|found| found.members);
             let unknown_subscribers = unknown_subscribers(client, name, &members, arguments);
-            Ok(Look { name, members, unknown_subscribers })
+            Ok(Look { name, members, permits, unknown_subscribers })
         }
     };
     arguments.names.iter().map(one).collect()
@@ -105,7 +121,12 @@ fn as_text(look: &Look) -> String {
     match &look.members {
         Ok(members) if members.is_empty() => format!("{name}: free\n"),
         Ok(members) => {
-            format!("{name}:\n{}{}", table::of(members, now_ms()), of_databases(members))
+            let permits = look.permits.map(|permits| match permits {
+                (in_use, Some(total)) => format!(" {in_use} of {total} permits in use"),
+                (in_use, None) => format!(" {in_use} of its permits in use"),
+            });
+            let (permits, table) = (permits.unwrap_or_default(), table::of(members, now_ms()));
+            format!("{name}:{permits}\n{table}{}", of_databases(members))
         }
         Err(error) => match &look.unknown_subscribers {
             Some(unknown_subscribers) => {
@@ -141,13 +162,17 @@ fn as_json(look: &Look) -> Value {
     let members: Vec<_> = look.members.iter().flatten().map(member_as_json).collect();
     let error = look.members.as_ref().err().map(Error::message);
     let unknown_subscribers = look.unknown_subscribers.as_ref().map(unknown_as_json);
-    json!({
+    let mut fields = json!({
         "name": look.name,
         "state": state,
         "members": members,
         "error": error,
         "unknown_subscribers": unknown_subscribers,
-    })
+    });
+    if let Some((in_use, total)) = look.permits {
+        (fields["permits"], fields["permits_in_use"]) = (json!(total), json!(in_use));
+    }
+    fields
 }
 
 fn unknown_as_json(unknown_subscribers: &UnknownSubscribers) -> Value {
@@ -157,9 +182,10 @@ fn unknown_as_json(unknown_subscribers: &UnknownSubscribers) -> Value {
     json!({"count": unknown_subscribers.count, "candidates": candidates})
 }
 
-fn member_as_json(Member { holder, database, away, .. }: &Member) -> Value {
+fn member_as_json(Member { holder, database, away, slot, .. }: &Member) -> Value {
     let mut fields = member::as_json(holder);
     fields["database"] = json!(database);
     fields["away"] = json!(away);
+    fields["slot"] = json!(slot);
     fields
 }

@@ -1,6 +1,6 @@
 //! `portalock leader`: shows who leads an election.
 
-use portalock::Client;
+use portalock::{Client, Status};
 use serde_json::json;
 
 use crate::arguments::Leader;
@@ -12,20 +12,24 @@ use crate::{exit, member};
 pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
     let watch = client.watch_leader(&arguments.name)?;
     loop {
-        let leader = match watch.next(None) {
+        let (leader, state, status) = match watch.next(None) {
+            Ok(Some(leader)) => (Some(leader), "held", exit::OK),
+            Ok(None) => (None, "nobody", exit::CONFLICT),
+            Err(error) if error.status() == Status::Unclear => (None, "unclear", exit::UNCLEAR),
             Err(error) if arguments.watch && error.is_retryable() => {
                 say(&format!("{}; portalock goes on trying", error.message()));
                 continue;
             }
-            leader => leader?,
+            Err(error) => return Err(error.into()),
         };
-        let line = match arguments.json {
-            true => json!({"name": arguments.name, "leader": leader.as_ref().map(member::as_json)})
-                .to_string(),
-            false => leader.as_ref().map_or_else(|| "nobody".to_owned(), member::who),
+        let line = if arguments.json {
+            let leader = leader.as_ref().map(member::as_json);
+            json!({"name": arguments.name, "state": state, "leader": leader}).to_string()
+        } else {
+            leader.as_ref().map_or_else(|| state.to_owned(), member::who)
         };
         if !print(&format!("{line}\n"))? || !arguments.watch {
-            return Ok(if leader.is_some() { exit::OK } else { exit::CONFLICT });
+            return Ok(status);
         }
     }
 }

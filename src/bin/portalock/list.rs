@@ -1,5 +1,6 @@
 //! `portalock list`: shows all locks that are in use.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use portalock::{Client, LockInUse};
@@ -19,14 +20,24 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
     let now_ms = now_ms();
     print(&match arguments.json {
         true => format!("{}\n", Value::from_iter(locks.iter().map(|lock| as_json(lock, now_ms)))),
-        false => table::aligned("", HEADINGS, locks.iter().map(|lock| row(lock, now_ms))),
+        false => table::aligned("", HEADINGS, wholes(&locks).map(|lock| row(lock, now_ms))),
     })?;
     Ok(exit::OK)
+}
+
+/// Leaves out the inner locks of the semaphores that have a row.
+fn wholes(locks: &[LockInUse]) -> impl Iterator<Item = &LockInUse> {
+    let semaphores: HashSet<_> =
+        locks.iter().filter(|lock| lock.permits.is_some()).map(|lock| &lock.name).collect();
+    locks
+        .iter()
+        .filter(move |lock| !lock.part_of.as_ref().is_some_and(|it| semaphores.contains(it)))
 }
 
 fn row(lock: &LockInUse, now_ms: u64) -> [String; 5] {
     let first = lock.holders.first();
     let mode = first.and_then(|first| first.mode).map(|mode| member::mode(mode).to_owned());
+    let mode = lock.permits.map(|all| format!("{}/{all} permits", lock.holders.len())).or(mode);
     let age = first.and_then(|first| member::age(first, now_ms));
     let age = age.map(|age| span(Duration::from_secs(age.as_secs())));
     let mut who = Vec::from_iter(first.map(member::who));
@@ -45,5 +56,7 @@ fn as_json(lock: &LockInUse, now_ms: u64) -> Value {
         "age_ms": age.map(|age| age.as_millis()),
         "waiters": lock.waiters,
         "silent": lock.silent,
+        "permits": lock.permits,
+        "part_of": lock.part_of,
     })
 }

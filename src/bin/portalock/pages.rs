@@ -153,7 +153,11 @@ pub const LIST: Page = Page {
 
 /// The page of `portalock leader`.
 pub const LEADER: Page = Page {
-    exits: &[(exit::OK, "there is a leader"), (exit::CONFLICT, "nobody leads")],
+    exits: &[
+        (exit::OK, "there is a leader"),
+        (exit::CONFLICT, "nobody leads"),
+        (exit::UNCLEAR, "a member does not answer, and may lead"),
+    ],
     environment: &[URL, LOG],
     examples: &[
         ("portalock leader scheduler", "show who leads"),
@@ -164,7 +168,7 @@ pub const LEADER: Page = Page {
 /// The page of `portalock evict`.
 pub const EVICT: Page = Page {
     exits: &[
-        (exit::OK, "each holder was told, or was silent and is reaped"),
+        (exit::OK, "no hold from before the call is left"),
         (exit::CONFLICT, "nobody holds the lock"),
         (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber stays"),
     ],

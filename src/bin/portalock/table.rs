@@ -10,12 +10,25 @@ use crate::output::{plain, span};
 
 const HEADINGS: [&str; 9] =
     ["STATE", "MODE", "HOST", "PID", "SINCE", "FOR", "DB", "REAP-AFTER", "LABEL"];
+/// The column of the mode.
+const MODE: usize = 1;
 /// The cell for a value that a member does not tell.
 const NONE: &str = "-";
 
 /// The table, in the order of `members`. `now_ms` is the time by this host's clock.
 pub fn of(members: &[Member], now_ms: u64) -> String {
-    aligned("  ", HEADINGS, members.iter().map(|member| row(member, now_ms)))
+    let rows = members.iter().map(|member| row(member, now_ms));
+    if members.iter().all(|member| member.slot.is_none()) {
+        return aligned("  ", HEADINGS, rows);
+    }
+    // All permits have the same mode.
+    let mut headings = HEADINGS;
+    headings[MODE] = "SLOT";
+    let with_slot = |(mut row, member): ([String; 9], &Member)| {
+        row[MODE] = or_none(member.slot.map(|slot| slot.to_string()));
+        row
+    };
+    aligned("  ", headings, rows.zip(members).map(with_slot))
 }
 
 /// Any table. Each line begins with `indent`.

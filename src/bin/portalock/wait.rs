@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Holder, Status};
+use portalock::{Client, Error, Member, Status};
 
 use crate::arguments::Wait;
 use crate::exit;
@@ -15,23 +15,26 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long members have to answer when the time limit is reached.
 const LAST: Duration = Duration::from_millis(100);
+/// How long after the last answer a refused login is tried again.
+const NEW_PASSWORD: Duration = Duration::from_secs(6);
 
-/// Checks again and again until the lock channel has no member, or the time is over.
+/// Checks again and again until the lock or the semaphore has no member, or the time is over.
 pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     let begun = Instant::now();
     let limit = arguments.limit();
     let left = || limit.map(|limit| limit.saturating_sub(begun.elapsed()));
     let mut pause = PAUSE.0;
-    let mut was_reached = false;
+    let mut reached_at = None;
     // Unknown subscribers are reported once for each silence, not with each check.
     let mut is_silent = false;
     loop {
         let patience = answer_limit(limit, left());
-        let seen = client.holders(&arguments.name, patience);
+        let seen = client.permits(&arguments.name, patience).map(|found| found.members);
         let was_silent = std::mem::replace(&mut is_silent, is_unclear(&seen));
         if is_silent && !was_silent {
             report_unknown(client, &arguments.name, answer_limit(limit, left()));
         }
+        let was_reached = reached_at.is_some();
         let is_over = left() == Some(Duration::ZERO);
         match seen {
             Ok(members) if members.is_empty() => return Ok(exit::OK),
@@ -41,8 +44,9 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
                 return Ok(arguments.conflict_exit_code);
             }
             // A server that has answered before may come back.
-            Err(error) if is_over || !may_pass(&error, was_reached) => return Err(error.into()),
-            seen => was_reached |= seen.is_ok(),
+            Err(error) if is_over || !may_pass(&error, reached_at) => return Err(error.into()),
+            Ok(_) => reached_at = Some(Instant::now()),
+            Err(_) => {}
         }
         std::thread::sleep(left().map_or(pause, |left| left.min(pause)));
         pause = (pause * 2).min(PAUSE.1);
@@ -57,7 +61,7 @@ fn answer_limit(limit: Option<Duration>, left: Option<Duration>) -> Duration {
     }
 }
 
-fn is_unclear(seen: &Result<Vec<Holder>, Error>) -> bool {
+fn is_unclear(seen: &Result<Vec<Member>, Error>) -> bool {
     seen.as_ref().is_err_and(|error| error.status() == Status::Unclear)
 }
 
@@ -72,6 +76,13 @@ fn is_silence(error: &Error) -> bool {
     matches!(error.status(), Status::Unclear | Status::Unresponsive)
 }
 
-fn may_pass(error: &Error, was_reached: bool) -> bool {
-    error.status() == Status::Unclear || (was_reached && error.is_retryable())
+fn may_pass(error: &Error, reached_at: Option<Instant>) -> bool {
+    error.status() == Status::Unclear
+        || (reached_at.is_some() && error.is_retryable())
+        || awaits_password(error, reached_at)
+}
+
+/// Whether the server has accepted the login a moment ago, and refuses it now. The new password may still come.
+pub fn awaits_password(error: &Error, reached_at: Option<Instant>) -> bool {
+    error.status() == Status::Auth && reached_at.is_some_and(|at| at.elapsed() < NEW_PASSWORD)
 }

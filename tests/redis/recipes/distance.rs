@@ -4,19 +4,15 @@ use std::thread;
 
 use portalock::{LockOptions, Mode, Status, Wait};
 
-use crate::proxy::{Delay, Proxy};
+use super::far_from;
 use crate::support::Server;
 use crate::support::locks::sharing_client;
 use crate::{LONG, client, ms, status};
 
-fn far_from(server: &Server) -> Proxy {
-    Proxy::delaying(server.port(), Delay { least: ms(20), most: ms(20) })
-}
-
 #[test]
 fn single_attempts_get_all_permits_that_are_free() {
     let server = Server::with(&[]);
-    let proxy = far_from(&server);
+    let proxy = far_from(&server, ms(40));
     let permits: Vec<_> = (0..18)
         .map(|_| client(&proxy.url()).semaphore("gpu", 16, LockOptions::new()).unwrap())
         .collect();
@@ -33,7 +29,7 @@ fn single_attempts_get_all_permits_that_are_free() {
 #[test]
 fn a_large_set_keeps_its_timeout_and_is_released_in_one_go() {
     let server = Server::with(&[]);
-    let proxy = far_from(&server);
+    let proxy = far_from(&server, ms(40));
     let names = (0..64).map(|number| (format!("{number}"), Mode::Exclusive));
     let set = sharing_client(&proxy.url()).lock_set(names, LockOptions::new()).unwrap();
     // 64 round trips take more than 2.5 s.

@@ -3,8 +3,9 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, LockOptions, LossReason, Mode, Status, Wait};
+use portalock::{LockOptions, LossReason, Mode, Status, Wait};
 
+use super::{held, reset};
 use crate::proxy::Proxy;
 use crate::support::locks::watch;
 use crate::support::recipes::await_leader;
@@ -23,19 +24,6 @@ fn patient(label: &str) -> LockOptions {
     options().label(label).unwrap().session_timeout(Duration::from_secs(60)).unwrap().clone()
 }
 
-fn held(lock: portalock::Result<Lock>) -> Lock {
-    let lock = lock.unwrap();
-    lock.acquire(Wait::For(LONG)).unwrap();
-    lock
-}
-
-/// Ends all connections but those of the test itself, as a proxy does that is reloaded.
-fn reset(server: &Server) {
-    for kind in ["normal", "pubsub"] {
-        server.run::<u64>(&["CLIENT", "KILL", "TYPE", kind]);
-    }
-}
-
 #[test]
 fn holders_that_are_away_are_shown_and_keep_exclusion() {
     let server = settled();
@@ -47,9 +35,17 @@ fn holders_that_are_away_are_shown_and_keep_exclusion() {
     reset(&server);
 
     let listed = own.list("*", LONG).unwrap();
-    assert!(listed.iter().map(|lock| &lock.name).eq(["gpu-permit-0", "gpu-permits-2", "leader"]));
+    assert!(listed.iter().map(|lock| &lock.name).eq([
+        "gpu",
+        "gpu-permit-0",
+        "gpu-permits-2",
+        "leader"
+    ]));
     assert!(listed.iter().all(|lock| (lock.holders.len(), lock.waiters, lock.silent) == (1, 0, 0)));
-    assert_eq!(own.list("l*", LONG).unwrap(), listed[2..]);
+    assert_eq!(own.list("l*", LONG).unwrap(), listed[3..]);
+    let permits = own.permits("gpu", LONG).unwrap();
+    assert_eq!((permits.total, permits.in_use(), permits.members[0].away), (Some(2), 1, true));
+    assert_eq!(status(own.evict("gpu", LONG)), Status::Invalid);
     assert_eq!(status(own.evict("leader", LONG)), Status::Unclear);
 
     // This waiter is alone on the lock channel, and still does not lead.

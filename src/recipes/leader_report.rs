@@ -1,0 +1,82 @@
+//! What one watcher tells the others about the leader.
+
+use serde_json::Value;
+
+use crate::api::Holder;
+use crate::protocol::{HolderId, MemberId, wire};
+
+const NOBODY: &str = "nobody";
+const SILENCE: &str = "silence";
+/// The field that a report adds to the leader's pong.
+const RESERVATION: &str = "reservation";
+
+pub(super) enum Report {
+    /// This member holds the lock, or has its reservation.
+    Leader(Box<Leader>),
+    /// All members have answered, none holds, and there is no reservation.
+    Nobody,
+    /// No holder has answered so far, but some member has not answered either.
+    Silence,
+}
+
+pub(super) struct Leader {
+    pub(super) holder: Holder,
+    /// The id in the name of its connection. `None` for a foreign member, which has no presence channel.
+    pub(super) connection: Option<u128>,
+    /// The id of its reservation. Unlike its own id, this stays when it returns.
+    reservation: Option<String>,
+}
+
+impl Report {
+    pub(super) fn nobody() -> String {
+        NOBODY.to_owned()
+    }
+
+    pub(super) fn silence() -> String {
+        SILENCE.to_owned()
+    }
+
+    /// The report of the leader with this pong.
+    pub(super) fn of(pong: &[u8], reservation: Option<HolderId>) -> String {
+        if let (Some(id), Ok(Value::Object(mut fields))) =
+            (reservation, serde_json::from_slice(pong))
+        {
+            fields.insert(RESERVATION.to_owned(), id.to_string().into());
+            return Value::Object(fields).to_string();
+        }
+        String::from_utf8_lossy(pong).into_owned()
+    }
+
+    pub(super) fn read(text: &str) -> Self {
+        match text {
+            NOBODY => Self::Nobody,
+            SILENCE => Self::Silence,
+            pong => Self::Leader(Box::new(Leader::read(pong))),
+        }
+    }
+}
+
+impl Leader {
+    fn read(text: &str) -> Self {
+        let pong = wire::read_pong(text.as_bytes(), 0);
+        let connection = match (pong.record.shared_id, &pong.record.id) {
+            (Some(shared), _) => Some(shared.0),
+            (None, MemberId::Hex(id)) => Some(id.0),
+            _ => None,
+        };
+        let fields = serde_json::from_str::<Value>(text).unwrap_or_default();
+        let reservation = fields[RESERVATION].as_str().map(str::to_owned);
+        let holder = Holder::from(pong);
+        Self { connection: connection.filter(|_| !holder.foreign), holder, reservation }
+    }
+
+    /// Whether both are reports of one term. Locks on a shared connection pass their id on to each other.
+    pub(super) fn is_same_term(&self, other: &Self) -> bool {
+        let (one, two) = (&self.holder, &other.holder);
+        let is_reserved = self.reservation.is_some() || other.reservation.is_some();
+        let grant = |it: &Self| it.reservation.clone().unwrap_or_else(|| it.holder.id.clone());
+        (&one.host, one.pid, &one.label) == (&two.host, two.pid, &two.label)
+            && ((&one.id, one.since_ms) == (&two.id, two.since_ms)
+                || is_reserved && grant(self) == grant(other))
+    }
+}

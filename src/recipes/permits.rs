@@ -1,0 +1,132 @@
+//! A semaphore as an observer sees it: who holds its permits, and who waits.
+
+use std::time::Duration;
+
+use super::question::{accepted, followed, send};
+use super::semaphore_names::{MAX_PERMITS, SemaphoreNames};
+use super::survey::{Answers, Seen, ping_all};
+use crate::api::{Client, Holder, Member, holders};
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::{Mode, Names, State};
+use crate::resp::{Dialogue, Said};
+
+/// How long holders have for the first ping. The time doubles with each further one.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+/// The result of [`permits`](Client::permits).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Permits {
+    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one.
+    pub total: Option<u32>,
+    /// The holders in the order of their [slots](Member::slot), and then the waiters in theirs.
+    pub members: Vec<Member>,
+}
+
+impl Permits {
+    /// Returns how many permits are held.
+    pub fn in_use(&self) -> usize {
+        self.members.iter().filter(|member| member.slot.is_some()).count()
+    }
+}
+
+impl Client {
+    /// Returns who holds the permits of a semaphore, and who waits for one. If none is held, the members are those of
+    /// the plain lock with this name. So the call also suits a name whose kind is not known. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`holders`](Self::holders).
+    pub fn permits(&self, name: &str, timeout: Duration) -> Result<Permits> {
+        let semaphore = SemaphoreNames::new(self, name)?;
+        self.converse(semaphore.gate.slot(), timeout, |dialogue| {
+            dialogue.observe(&semaphore.gate);
+            let Some(InUse { total, slots }) = in_use(dialogue, &semaphore)? else {
+                let members = holders::members(dialogue, &semaphore.gate)?;
+                return Ok(Permits { total: None, members });
+            };
+            let mut members = holders_of(dialogue, &slots)?;
+            members.extend(holders::members(dialogue, &semaphore.gate)?.into_iter().map(waiting));
+            Ok(Permits { total, members })
+        })
+    }
+}
+
+/// A semaphore that has holders.
+pub(super) struct InUse {
+    /// `None` if slots are only reserved, and nothing says of how many.
+    pub(super) total: Option<u32>,
+    /// The slots up to the last one that may be held.
+    pub(super) slots: Vec<Names>,
+}
+
+/// Finds out whether the name is that of a semaphore with holders.
+pub(super) fn in_use(dialogue: &mut Dialogue, semaphore: &SemaphoreNames) -> Result<Option<InUse>> {
+    // Otherwise no semaphore can have this name.
+    let (Ok(sizes), Ok(mut slots)) = (semaphore.sizes(), semaphore.slots(MAX_PERMITS)) else {
+        return Ok(None);
+    };
+    let mut size = followed(dialogue, &sizes)?.iter().position(|is_read| *is_read);
+    let mut last_slot = size;
+    if size.is_none() && is_reserved(dialogue, &sizes, &slots)? {
+        let mut last_reserved = |locks: &[Names]| -> Result<_> {
+            let all = ping_all(dialogue, &Vec::from_iter(locks), Duration::ZERO)?;
+            Ok(all.iter().rposition(|answers| answers.reserved().next().is_some()))
+        };
+        size = last_reserved(&sizes)?;
+        last_slot = size.max(last_reserved(&slots)?);
+    }
+    Ok(last_slot.map(|last| {
+        slots.truncate(last + 1);
+        InUse { total: size.map(|at| at as u32 + 1), slots }
+    }))
+}
+
+/// Whether a holder that is away has one of these locks. A user who may not ask cannot see such holders.
+fn is_reserved(dialogue: &mut Dialogue, sizes: &[Names], slots: &[Names]) -> Result<bool> {
+    let sizes = sizes.iter().map(|size| size.reservation_key(Mode::Shared).to_string());
+    let slots = slots.iter().map(|slot| slot.reservation_key(Mode::Exclusive).to_string());
+    let keys: Vec<_> = sizes.chain(slots).collect();
+    let words = ["EXISTS"].into_iter().chain(keys.iter().map(String::as_str));
+    send(dialogue, &Vec::from_iter(words));
+    match accepted(dialogue.answer()?, "+exists") {
+        Err(error) if matches!(error.status(), Status::Denied | Status::Unsupported) => Ok(false),
+        said => Ok(matches!(said?, Said::Number(1..))),
+    }
+}
+
+/// Pings the slots until the holder of each is known.
+fn holders_of(dialogue: &mut Dialogue, slots: &[Names]) -> Result<Vec<Member>> {
+    let mut patience = PATIENCE;
+    loop {
+        let all = ping_all(dialogue, &Vec::from_iter(slots), patience)?;
+        let is_unclear = |one: &Answers| one.unknown() > 0 && one.holders().next().is_none();
+        let Some(slot) = all.iter().position(is_unclear) else {
+            return Ok((0..).zip(&all).filter_map(|(slot, one)| holder_of(slot, one)).collect());
+        };
+        if dialogue.time_left() <= patience {
+            let text = format!("a member of slot {slot} does not answer, and may hold a permit");
+            return Err(Error::new(Status::Unclear, text));
+        }
+        patience *= 2;
+    }
+}
+
+fn holder_of(slot: u32, answers: &Answers) -> Option<Member> {
+    let member = |(_, pong, holder): Seen, away| Member {
+        database: pong.holder_info.db,
+        away,
+        slot: Some(slot),
+        ..holder.into()
+    };
+    let present = answers.holders().next().map(|seen| member(seen, false));
+    present.or_else(|| answers.away().next().map(|seen| member(seen, true)))
+}
+
+/// The holder of the gate is the first waiter for a permit.
+fn waiting(member: Member) -> Member {
+    let state = match member.holder.state {
+        State::Held => State::Waiting,
+        state => state,
+    };
+    Member { holder: Holder { state, mode: None, ..member.holder }, ..member }
+}

@@ -1,0 +1,198 @@
+//! A watcher of a leader on one connection. All watchers of a lock follow one channel. One of them pings the lock and
+//! reports there, so the leader's work does not grow with their number. If its reports stop, another one takes over.
+
+use std::time::{Duration, Instant};
+
+use uuid::Uuid;
+
+use super::leader_report::Report;
+use super::survey::Survey;
+use crate::base::error::Result;
+use crate::protocol::{HolderId, Mode, Names};
+use crate::resp::{Answer, Commands, Dialogue, Frame, Said};
+
+/// The token of the watchers' channel. No ping has it.
+const WATCHERS: u128 = u128::MAX;
+/// The time between two pings.
+pub(super) const EVERY: Duration = Duration::from_millis(250);
+/// How many pings stay open for late answers.
+const OPEN_PINGS: usize = 16;
+/// The others take over after this silence, and a part of [`SPREAD`] that their ids decide.
+const TAKE_OVER: Duration = Duration::from_millis(500);
+const SPREAD: Duration = Duration::from_millis(300);
+/// How long the server may be silent.
+pub(super) const SERVER_LIMIT: Duration = Duration::from_secs(4);
+
+/// The id of a watcher.
+#[derive(Clone, Copy)]
+pub(super) struct WatcherId(HolderId);
+
+impl WatcherId {
+    pub(super) fn draw() -> Self {
+        // The random half comes first.
+        Self(HolderId(Uuid::now_v7().as_u128().swap_bytes()))
+    }
+
+    /// Its part of [`SPREAD`]. Few watchers have a short one, so that few take over at the same time.
+    pub(super) fn delay(self) -> Duration {
+        let share = f64::from((self.0.0 >> 96) as u32) / f64::from(u32::MAX);
+        SPREAD.mul_f64(share.powf(0.2))
+    }
+}
+
+/// What a watcher learns.
+pub(super) enum News {
+    Report(Report),
+    /// The connection that [`Watcher::look_for`] was given last has left the lock channel.
+    Gone(u128),
+    /// The server has ended the subscription.
+    Unsubscribed,
+}
+
+pub(super) struct Watcher<'a, 'b> {
+    pub(super) dialogue: &'a mut Dialogue<'b>,
+    names: &'a Names,
+    id: WatcherId,
+    /// The channel of the reports.
+    channel: String,
+    survey: Survey<'a>,
+    /// When it pings, unless another watcher reports before.
+    asks_at: Instant,
+    /// Whether the latest report is its own.
+    is_reporter: bool,
+    /// Since when the server has said nothing to its pings.
+    owed_since: Option<Instant>,
+    /// The id of the writer's reservation at the latest ping.
+    reservation: Option<HolderId>,
+    /// The connection whose presence is being counted.
+    sought: Option<u128>,
+}
+
+impl<'a, 'b> Watcher<'a, 'b> {
+    /// Joins the other watchers.
+    pub(super) fn begin(
+        dialogue: &'a mut Dialogue<'b>,
+        names: &'a Names,
+        id: WatcherId,
+    ) -> Result<Self> {
+        dialogue.observe(names);
+        let channel = names.token_channel(WATCHERS).to_string();
+        let mut commands = Commands::of(names);
+        commands.subscribe(&[(&channel).into()]);
+        commands.count_as_question((&channel).into());
+        dialogue.send(commands);
+        let mut watchers = dialogue.answer()?.pairs().into_iter().filter_map(|(_, n)| n.text());
+        let wait = if watchers.any(|n| n == "1") { Duration::ZERO } else { TAKE_OVER + id.delay() };
+        Ok(Self {
+            dialogue,
+            names,
+            id,
+            channel,
+            survey: Survey::default(),
+            asks_at: Instant::now() + wait,
+            is_reporter: false,
+            owed_since: None,
+            reservation: None,
+            sought: None,
+        })
+    }
+
+    /// Handles one frame, or pings. Returns within a second.
+    pub(super) fn step(&mut self) -> Result<Option<News>> {
+        self.dialogue.set_deadline(Instant::now() + SERVER_LIMIT);
+        let Some(frame) = self.dialogue.next_until(self.asks_at)? else {
+            return self.ping().map(|()| None);
+        };
+        self.owed_since = None;
+        if let Some(ping) = self.survey.read(&frame) {
+            self.conclude(ping);
+        }
+        Ok(match frame {
+            Frame::Message { channel, payload } if channel == self.channel.as_bytes() => {
+                self.read_report(&String::from_utf8_lossy(&payload)).map(News::Report)
+            }
+            Frame::Answer(Answer::Said(entries)) => {
+                let id = |(id, _): (Said, Said)| HolderId::parse(&id.text()?);
+                self.reservation = entries.pairs().into_iter().find_map(id);
+                None
+            }
+            Frame::Answer(Answer::Followed(is_there)) => {
+                self.sought.take().filter(|_| is_there == [false]).map(News::Gone)
+            }
+            Frame::Unsubscribed { .. } => Some(News::Unsubscribed),
+            _ => None,
+        })
+    }
+
+    /// Asks the server whether a silent leader is still on the lock channel. `connection` is the id in its name.
+    pub(super) fn look_for(&mut self, connection: u128) {
+        if self.sought.is_none() {
+            self.sought = Some(connection);
+            let mut commands = Commands::of(self.names);
+            commands.which(&[self.names.token_channel(connection)]);
+            self.dialogue.send(commands);
+        }
+    }
+
+    /// Reports what is known of a ping that lacks answers, and pings again.
+    fn ping(&mut self) -> Result<()> {
+        if self.owed_since.get_or_insert_with(Instant::now).elapsed() > SERVER_LIMIT {
+            return Err(self.dialogue.silence());
+        }
+        let open = self.survey.open().map(|ping| self.survey.answers(ping));
+        let latest = open.rev().find(|answers| answers.is_delivered());
+        if let Some(answers) = latest {
+            let away = answers.away().next().map(|(pong, ..)| pong);
+            self.publish(&away.map_or_else(Report::silence, |it| Report::of(it, self.reservation)));
+        }
+        (self.asks_at, self.is_reporter) = (Instant::now() + EVERY, true);
+        let mut commands = Commands::of(self.names);
+        commands.question(&["HGETALL", &self.names.reservation_key(Mode::Exclusive).to_string()]);
+        self.dialogue.send(commands);
+        self.survey.ping(self.dialogue, self.names);
+        let outdated = self.survey.open().rev().nth(OPEN_PINGS);
+        if let Some(outdated) = outdated {
+            self.close_through(outdated);
+        }
+        Ok(())
+    }
+
+    /// Reports as soon as a holder has answered this ping, or all members have.
+    fn conclude(&mut self, ping: u32) {
+        let answers = self.survey.answers(ping);
+        let away = || answers.away().next().filter(|_| answers.is_complete());
+        let report = match answers.holders().next().or_else(away) {
+            Some((pong, ..)) => Report::of(pong, self.reservation),
+            None if answers.is_complete() => Report::nobody(),
+            None => return,
+        };
+        self.publish(&report);
+        // What earlier pings can still prove is out of date.
+        self.close_through(ping);
+    }
+
+    fn close_through(&mut self, last: u32) {
+        for ping in self.survey.open().filter(|ping| *ping <= last).collect::<Vec<_>>() {
+            self.survey.close(self.dialogue, ping);
+        }
+    }
+
+    fn publish(&mut self, report: &str) {
+        if self.is_reporter {
+            let mut commands = Commands::of(self.names);
+            commands.ask_members(&self.channel, format!("{} {report}", self.id.0).as_bytes());
+            self.dialogue.send(commands);
+        }
+    }
+
+    /// Of two watchers that report, the one with the lower id goes on.
+    fn read_report(&mut self, message: &str) -> Option<Report> {
+        let (sender, report) = message.split_once(' ')?;
+        if HolderId::parse(sender)? < self.id.0 || !self.is_reporter {
+            (self.asks_at, self.is_reporter) =
+                (Instant::now() + TAKE_OVER + self.id.delay(), false);
+            self.close_through(u32::MAX);
+        }
+        Some(Report::read(report))
+    }
+}

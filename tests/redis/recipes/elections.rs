@@ -1,0 +1,69 @@
+//! Candidates go on, whatever other callbacks do.
+
+use std::sync::mpsc::channel;
+use std::sync::{Arc, Barrier, OnceLock};
+
+use portalock::{Election, LockOptions, Term, Wait};
+
+use super::{held, reset};
+use crate::support::recipes::{candidate, options};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client};
+
+#[test]
+fn callbacks_that_resign_each_other_return() {
+    let server = Server::with(&[]);
+    let (own, (returned, returns)) = (client(&server.url()), channel());
+    let (all, together) = (Arc::new(OnceLock::<Vec<Election>>::new()), Arc::new(Barrier::new(3)));
+    let campaign = |name| {
+        let (all, together, returned) = (all.clone(), together.clone(), returned.clone());
+        let tell = move |term: &Term| {
+            if let Term::Lost(_) = term {
+                together.wait();
+                all.wait().iter().for_each(Election::resign);
+            }
+            returned.send(()).unwrap();
+        };
+        own.campaign(name, LockOptions::new(), Wait::Forever, tell).unwrap()
+    };
+    all.set(["a", "b", "c"].map(campaign).into()).unwrap();
+    let await_all = || (0..3).for_each(|_| returns.recv_timeout(LONG).unwrap());
+    await_all();
+    reset(&server);
+    await_all();
+}
+
+#[test]
+fn the_end_of_a_term_does_not_wait_for_the_callback_of_another_lock() {
+    let server = Server::with(&[]);
+    let own = client(&server.url());
+    let other = held(own.lock("other", options("other")));
+    let ((entered, entries), (_go_on, blocked)) = (channel(), channel::<()>());
+    other.on_lost(Some(Box::new(move |_| {
+        entered.send(()).unwrap();
+        let _ = blocked.recv();
+    })));
+    own.evict("other", LONG).unwrap();
+    entries.recv_timeout(LONG).unwrap();
+
+    let (_election, terms) = candidate(&own, "boss", "only");
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+    own.evict("boss", LONG).unwrap();
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Lost(_))));
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+}
+
+#[test]
+fn a_former_leader_waits_for_a_password_that_comes_late() {
+    let server = Server::with(&[]);
+    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
+    let own = client(&server.tcp_url().replace("://", "://app:old@"));
+    let (_election, terms) = candidate(&own, "boss", "only");
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+    server.run::<()>(&["ACL", "SETUSER", "app", "resetpass", ">new"]);
+    reset(&server);
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Lost(_))));
+    assert!(wait_until(LONG, || !server.run::<Vec<redis::Value>>(&["ACL", "LOG"]).is_empty()));
+    own.set_credentials(None, "new").unwrap();
+    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+}

@@ -1,0 +1,87 @@
+//! An eviction succeeds only if no hold from before it is left.
+
+use std::thread::{self, sleep};
+use std::time::Instant;
+
+use portalock::{Lock, LockOptions, Mode, Status, Wait};
+
+use super::{far_from, held};
+use crate::proxy::Proxy;
+use crate::support::locks::watch;
+use crate::support::recipes::{GRACE, options};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, failure, lock, ms, status};
+
+fn reader(url: &str, options: &mut LockOptions) -> Lock {
+    held(client(url).lock("cache", options.mode(Mode::Shared).clone()))
+}
+
+#[test]
+fn a_reader_that_pauses_is_evicted_and_one_that_comes_later_is_not() {
+    let server = Server::with(&[]);
+    let proxy = Proxy::before(server.port());
+    let prompt = reader(&server.url(), &mut options("prompt"));
+    let paused = reader(&proxy.url(), options("paused").session_timeout(LONG).unwrap());
+    proxy.hold();
+    thread::scope(|scope| {
+        let evicting = scope.spawn(|| client(&server.url()).evict("cache", LONG).unwrap());
+        assert!(wait_until(LONG, || !prompt.is_held()));
+        let later = reader(&server.url(), &mut options("later"));
+        proxy.resume();
+        let labels = evicting.join().unwrap().holders.into_iter().map(|one| one.label.unwrap());
+        assert_eq!(labels.collect::<Vec<_>>(), ["prompt", "paused"]);
+        assert!(!paused.is_held());
+        later.verify(LONG).unwrap();
+    });
+}
+
+#[test]
+fn a_silent_subscriber_makes_the_eviction_of_readers_unclear() {
+    let server = Server::with(&[]);
+    let _reader = reader(&server.url(), &mut options("reader"));
+    let mut connection = server.connection();
+    let mut silent = connection.as_pubsub();
+    silent.subscribe("cache").unwrap();
+    let error = failure(client(&server.url()).evict("cache", ms(1_000)));
+    assert_eq!(error.status(), Status::Unclear, "{error}");
+}
+
+#[test]
+fn a_far_operator_evicts_a_far_holder_with_one_list_in_flight() {
+    let server = Server::with(&[]);
+    let proxy = far_from(&server, ms(200));
+    let holder = held(client(&proxy.url()).lock("job", options("far")));
+    let begun = Instant::now();
+    assert_eq!(client(&proxy.url()).evict("job", LONG).unwrap().holders.len(), 1);
+    assert_eq!(status(holder.check()), Status::Lost);
+    let lists = server.command_counts().get("client|list").copied().unwrap_or(0);
+    assert!(u128::from(lists) <= begun.elapsed().as_millis() / 200, "{lists} lists");
+}
+
+#[test]
+fn a_holder_with_an_outdated_password_is_evicted_and_exclusion_holds_for_its_grace() {
+    let server = Server::with(&[]);
+    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
+    let outdated = client(&server.tcp_url().replace("://", "://app:old@"));
+    let holder =
+        held(outdated.lock("job", options("old").session_timeout(ms(1_500)).unwrap().clone()));
+    let permit = held(outdated.semaphore("gpu", 1, options("old")));
+    let losses = watch(&holder);
+    server.run::<()>(&["ACL", "SETUSER", "app", "resetpass", ">new"]);
+    let operator = client(&server.url());
+    thread::scope(|scope| {
+        let waiter = scope.spawn(|| {
+            lock(&operator, "job").acquire(Wait::For(LONG)).unwrap();
+            Instant::now()
+        });
+        // The other locks of a shared connection would get no grace.
+        let shared = scope.spawn(|| failure(operator.evict("gpu-permit-0", ms(3_500))));
+        sleep(ms(50));
+        assert_eq!(operator.evict("job", LONG).unwrap().holders.len(), 1);
+        let (lost, _) = losses.recv_timeout(LONG).unwrap();
+        assert!(waiter.join().unwrap() >= lost + GRACE);
+        let error = shared.join().unwrap();
+        assert!(error.status() == Status::Unclear && error.message().contains("log in"), "{error}");
+    });
+    permit.verify(LONG).unwrap();
+}
