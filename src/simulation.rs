@@ -12,10 +12,11 @@ use crate::base::options::ClientOptions;
 pub use crate::machine::{
     Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
 };
-pub use crate::memory::call::{ScriptHost, run_call};
+pub use crate::memory::call::{ScriptHost, run_call, run_call_strays};
 pub use crate::memory::{Master, MemoryConnection, Reservations};
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
+pub use crate::resp::{CALL, CALL_STRAYS};
 use crate::session::{self, Ask, RequestObserver};
 pub use crate::session::{AttemptId, RequestEvent, Stopped, Usage};
 use crate::topology::Target;

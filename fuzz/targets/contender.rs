@@ -151,8 +151,12 @@ fn joined(u: &mut Unstructured) -> Result<Input> {
 
 /// Returns an input about the line, or from it.
 fn of_the_line(u: &mut Unstructured) -> Result<Input> {
-    Ok(match u.int_in_range(0..=7u8)? {
+    Ok(match u.int_in_range(0..=8u8)? {
         0 => Input::Drawn(some_ticket(u)?),
+        8 => Input::Counter(portalock::protocol::Counter {
+            latest: some_ticket(u)?.unwrap_or_default(),
+            waiters: u.arbitrary()?,
+        }),
         7 => Input::Alive,
         2 => Input::Follows(id(u)?),
         3 => Input::Called(None),
@@ -446,6 +450,9 @@ impl Watch {
                 assert!(!self.gone_off, "the contender must go into the line only once");
                 assert!(!self.leaving && self.contender.ticket().is_some());
                 (self.gone_off, self.in_line) = (true, true);
+            }
+            Output::MoveInLine { from } => {
+                assert!(self.in_line && self.contender.ticket().is_some_and(|own| own < from));
             }
             Output::LeaveLine { confirm } | Output::DropSeat { confirm } => {
                 let was_in_line = std::mem::take(&mut self.in_line);

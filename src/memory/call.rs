@@ -1,6 +1,6 @@
-//! The script that calls a waiter from the line (`src/resp/call.rs`), for servers without Lua.
+//! The scripts of the line (`src/resp/call.lua` and `src/resp/call_strays.lua`), for servers without Lua.
 
-/// The commands that the script uses.
+/// The commands that the scripts use.
 pub trait ScriptHost {
     /// `PUBSUB NUMSUB`
     fn subscribers(&self, channel: &[u8]) -> u64;
@@ -14,24 +14,23 @@ pub trait ScriptHost {
 const TOP: u64 = 4;
 const REACH: u64 = 4;
 
-/// Runs the script with the words that follow it in `EVAL`. Returns `None` if they are not those of a call.
+/// Runs `call.lua` with the words that follow it in `EVAL`. Returns `None` if they are not those of a call.
 pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>> {
     let (key, arguments) = match words {
         [b"1", key, arguments @ ..] => (Some(key), arguments),
         [b"0", arguments @ ..] => (None, arguments),
         _ => return None,
     };
-    let [line, seats, channel, come, numbers @ .., before, wait, longest] = arguments else {
+    let [line, seats, channel, before, come, wait, numbers @ ..] = arguments else {
         return None;
     };
-    let number = |word: &&[u8]| std::str::from_utf8(word).ok()?.parse().ok();
-    let numbers: Vec<u64> = numbers.iter().map(number).collect::<Option<_>>()?;
-    let [most_seats, count, own, passed, until] = numbers[..] else { return None };
+    let numbers: Vec<u64> = numbers.iter().copied().map(number).collect::<Option<_>>()?;
+    let [most_seats, longest, count, own, passed, until] = numbers[..] else { return None };
     let mut reply = [line, seats, channel].map(|channel| host.subscribers(channel)).to_vec();
     let is_over = |count, most| count > most && count < 1 << 22;
     let is_full = most_seats == 0 || is_over(reply[1], most_seats - 1);
     if reply[0] == 0
-        || is_over(reply[0], number(longest)?)
+        || is_over(reply[0], longest)
         || host.subscribers(before) > 0
         || is_full && wait.is_empty()
     {
@@ -41,9 +40,7 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     if own >= 1 << 52 {
         return Some(reply);
     }
-    let stem = seats.get(..seats.len().checked_sub(16)?)?;
-    let name =
-        |level: u64, block: u64| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat();
+    let name = block_names(seats)?;
     let middle = own >> (4 * TOP);
     let first = |host: &_, from| {
         let has_waiter = |level, block| ScriptHost::subscribers(host, &name(level, block)) > 0;
@@ -67,6 +64,37 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     }
     reply.extend([head, start, last]);
     Some(reply)
+}
+
+/// Runs `call_strays.lua` with the words that follow it in `EVAL`. Returns whether it has told the line.
+pub fn run_call_strays(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<bool> {
+    let &[b"1", key, line, seats, drawn] = words else { return None };
+    let (drawn, waiters, name) = (number(drawn)?, host.subscribers(line), block_names(seats)?);
+    if waiters == 0 || drawn / 16 % waiters.div_ceil(16) > 0 {
+        return Some(false);
+    }
+    let blocks = (1..=TOP).flat_map(|level| {
+        let own = (drawn + waiters + 32) >> (4 * level);
+        let first = if level < TOP { own - own % 16 } else { own.saturating_sub(REACH) };
+        (first..own).map(move |block| (level, block))
+    });
+    if blocks.map(|(level, block)| host.subscribers(&name(level, block))).sum::<u64>() >= waiters {
+        return Some(false);
+    }
+    let latest = host.draw(key);
+    let message = format!(r#"{{"line":"counter","ticket":{latest},"waiters":{waiters}}}"#);
+    host.send(line, message.as_bytes());
+    Some(true)
+}
+
+fn number(word: &[u8]) -> Option<u64> {
+    std::str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// Returns a function that names the channel of a block, by its level and its number.
+fn block_names(seats: &[u8]) -> Option<impl Fn(u64, u64) -> Vec<u8>> {
+    let stem = seats.get(..seats.len().checked_sub(16)?)?;
+    Some(move |level, block| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat())
 }
 
 /// Returns the lowest ticket of a block that has a waiter, from the ticket `from` on.

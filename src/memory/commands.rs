@@ -2,12 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::call::{ScriptHost, run_call};
+use super::call::{ScriptHost, run_call, run_call_strays};
 use super::frame::{Frame, bulk};
 use super::reservations::Master;
 use super::state::{Session, State};
 use crate::base::glob;
-use crate::resp::{CALL, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
+use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
 
 impl State {
     /// Executes one command atomically.
@@ -77,6 +77,9 @@ impl State {
             (b"EVAL", [script, words @ ..]) if *script == CALL.as_bytes() => {
                 let numbers = run_call(self, words).unwrap_or_default();
                 Frame::List(numbers.into_iter().map(|n| Frame::Number(n as usize)).collect())
+            }
+            (b"EVAL", [script, words @ ..]) if *script == CALL_STRAYS.as_bytes() => {
+                Frame::Number(run_call_strays(self, words).unwrap_or_default().into())
             }
             (b"EXPIRE", [_, _]) => Frame::Number(1),
             (b"CLIENT", [b"SETNAME", name]) => {

@@ -1,5 +1,7 @@
 //! The messages between members, without their form on the wire.
 
+use std::num::NonZeroU32;
+
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 
 /// The mode in which a member wants or holds a lock.
@@ -191,6 +193,16 @@ pub struct Passed {
     pub head: Ticket,
     /// The first ticket that is not left out.
     pub until: Ticket,
+}
+
+/// Where a counter of tickets stands. The line is told if it has tickets of another counter: of one
+/// that was lost, or of one in another database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Counter {
+    /// The latest ticket.
+    pub latest: Ticket,
+    /// The number of waiters in the line.
+    pub waiters: NonZeroU32,
 }
 
 /// What a [`Call`] has found.

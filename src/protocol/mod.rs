@@ -28,8 +28,8 @@ pub use deadline::{Deadline, Due, Stake};
 pub use id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 pub use lookout::Lookout;
 pub use message::{
-    Answer, Asker, Audience, Call, Called, Cause, Come, Count, Event, ForeignStanding, Front, Mode,
-    Passed, Ping, Record, Standing, State,
+    Answer, Asker, Audience, Call, Called, Cause, Come, Count, Counter, Event, ForeignStanding,
+    Front, Mode, Passed, Ping, Record, Standing, State,
 };
 pub use mutant::{Mutant, Mutation};
 pub use name::Name;

@@ -46,6 +46,10 @@ pub enum Mutant {
     NeverPassOver,
     /// Stays on the lock channel although others wait in the line.
     JumpLine,
+    /// Keeps a ticket that calls never reach, because it is of another counter.
+    IgnoreCounter,
+    /// Takes another ticket without a call, although one to the former ticket may be on its way.
+    MoveUnseen,
     /// Reports a grant without looking for reservations at the join.
     NoLookAtJoin,
     /// Does not look for reservations behind a ping.

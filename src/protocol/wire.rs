@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use super::contender::{KnownBy, Suspect};
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 use super::message::{
-    Answer, Asker, Audience, Come, Event, ForeignStanding, Mode, Passed, Ping, Record, Standing,
-    State,
+    Answer, Asker, Audience, Come, Counter, Event, ForeignStanding, Mode, Passed, Ping, Record,
+    Standing, State,
 };
 use super::name::Name;
 use super::names::Names;
@@ -332,6 +332,13 @@ pub fn write_wait(after: HolderId) -> Vec<u8> {
 pub fn read_wait(payload: &[u8]) -> Option<HolderId> {
     let fields = object(payload).filter(|fields| text(fields, "line") == Some("wait"))?;
     text(&fields, "after").and_then(HolderId::parse)
+}
+
+/// Reads a message on the channel of the line. Returns `None` if it does not tell a counter.
+pub fn read_counter(payload: &[u8]) -> Option<Counter> {
+    let fields = object(payload).filter(|fields| text(fields, "line") == Some("counter"))?;
+    let waiters = u32::try_from(fields.get("waiters")?.as_u64()?).ok()?.try_into().ok()?;
+    Some(Counter { latest: read_ticket(&fields, "ticket")?, waiters })
 }
 
 fn object(payload: &[u8]) -> Option<Map<String, Value>> {

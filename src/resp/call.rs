@@ -1,69 +1,63 @@
-//! The script that calls a waiter from the line. `src/memory/call.rs` has the same in Rust.
+//! The commands of the line: tickets and calls. `src/memory/call.rs` has their scripts in Rust.
 
-/// Carries out a [`Call`](crate::protocol::Call). The arguments are the line, the seats, the lock channel, the message, the
-/// numbers of seats and of waiters to call, the own ticket, the two tickets of the waiters to leave out, a channel whose
-/// subscriber makes the call needless, the message if no seat is free, and the longest line in which to call.
-/// A missing ticket is 0, a missing message empty.
-///
-/// `lowest` counts blocks of tickets, and goes down into the first one that has a waiter. The first waiter is mostly near
-/// the own ticket, so the blocks around that are split at once, and one count is enough. A caller without a ticket draws
-/// one, only to know where to search, and gives the counter its expiry as any draw does. With a counter near 2^53 the loops
-/// would never end. A count that is wrong (2^22 or more) must not keep a waiter in the line.
-pub(crate) const CALL: &str = "\
-    local counts = redis.call('PUBSUB', 'NUMSUB', ARGV[1], ARGV[2], ARGV[3], ARGV[10]) \
-    local reply = {counts[2], counts[4], counts[6]} \
-    local function over(count, most) return count > most and count < 4194304 end \
-    local full = ARGV[5] == '0' or over(counts[4], ARGV[5] - 1) \
-    if counts[2] == 0 or over(counts[2], ARGV[12] + 0) or counts[8] > 0 then return reply end \
-    if full and ARGV[11] == '' then return reply end \
-    local own, floor, max, min = ARGV[7] + 0, math.floor, math.max, math.min \
-    if own == 0 then \
-      own = redis.call('INCR', KEYS[1]) \
-      if own % 16 == 1 then redis.pcall('EXPIRE', KEYS[1], 604800) end \
-      if own < 1 or own >= 2 ^ 52 then return reply end \
-    end \
-    local stem = string.sub(ARGV[2], 1, -17) \
-    local digits = {[0] = '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f'} \
-    local function lowest(level, from, to) \
-      local names, n = {}, 0 \
-      local function add(level, from, to) \
-        local size, prefix = 16 ^ level \
-        local mine = level > 0 and floor(own / size) \
-        for block = floor(from / size), floor(to / size) do \
-          local digit = block % 16 \
-          if digit == 0 or not prefix then \
-            prefix = stem .. string.format('%02x%013x', level, floor(block / 16)) end \
-          if block == mine then add(level - 1, max(from, block * size), min(to, block * size + size - 1)) \
-          else n = n + 1 names[n] = prefix .. digits[digit] end \
-        end \
-      end \
-      if from > to then return end \
-      add(level, from, to) \
-      local counts = redis.call('PUBSUB', 'NUMSUB', unpack(names)) \
-      for i = 1, n do \
-        if counts[2 * i] > 0 then \
-          local level, block = string.sub(names[i], -16, -15) + 0, tonumber(string.sub(names[i], -14), 16) \
-          if level == 0 then return block end \
-          local size = 16 ^ level \
-          local found = lowest(level - 1, max(from, block * size), min(to, block * size + size - 1)) \
-          if found then return found end \
-        end \
-      end \
-    end \
-    local function first(from) \
-      from = max(from, (floor(own / 65536) - 4) * 65536) \
-      local near = own - own % 16 + 15 \
-      return lowest(4, from, near) or lowest(4, max(from, near + 1), own + 262144) \
-    end \
-    local head = first(1) \
-    local ticket = head \
-    if head == ARGV[8] + 0 then ticket = first(ARGV[9] + 0) end \
-    for left = max(ARGV[6] - 1, 0), 0, -1 do \
-      if not ticket then break end \
-      local to = stem .. string.format('%016x', ticket) \
-      if full then redis.call('PUBLISH', to, ARGV[11]) break end \
-      if ARGV[6] ~= '0' then redis.call('PUBLISH', to, ARGV[4]) end \
-      reply[4], reply[5], reply[6] = head, reply[5] or ticket, ticket \
-      ticket = left > 0 and ticket ~= own and first(ticket + 1) \
-    end \
-    return reply";
+use super::answer::Expect;
+use super::commands::{Commands, words};
+use super::script::lua;
+use super::writer::Word;
+use crate::protocol::{Call, Cause, Names, Ticket, wire};
+
+/// Carries out a [`Call`].
+pub const CALL: &str = lua!("call.lua");
+/// Tells the line the [`Counter`](crate::protocol::Counter), if it has tickets of another one.
+pub const CALL_STRAYS: &str = lua!("call_strays.lua");
+
+/// The time in seconds after which the server deletes an unused counter of tickets.
+pub(super) const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
+/// The first ticket is a reason to tend the counter, and then one ticket in this many.
+const TEND_EVERY: u64 = 16;
+
+impl Commands {
+    /// Draws a ticket.
+    pub(crate) fn draw_ticket(&mut self, names: &Names) {
+        self.push(Expect::Ticket, words!["INCR", names.ticket_key()]);
+    }
+
+    /// Lets the counter of tickets expire about a week after the last draws: tickets only order clients that wait at the
+    /// same time. Also looks for waiters with tickets of another counter, which calls would never reach.
+    pub(crate) fn keep_counter(&mut self, names: &Names, drawn: Ticket) {
+        if drawn.0 % TEND_EVERY != 1 {
+            return;
+        }
+        let (key, script) = (names.ticket_key(), self.script(CALL_STRAYS));
+        self.push(Expect::BestEffort, words!["EXPIRE", key, TICKETS_EXPIRE_AFTER]);
+        let eval = words!["EVAL", &*script, "1", key, names.line(), names.seats(), drawn.0];
+        self.push(Expect::BestEffort, eval);
+    }
+
+    /// Calls the first waiter in the line if a seat is free, in one atomic step.
+    pub(crate) fn call(&mut self, names: &Names, own: Option<Ticket>, call: Call) {
+        let (script, come) = (self.script(CALL), wire::write_come(call.come));
+        let (passed, resume) = call.come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
+        let own = own.map_or(0, |ticket| ticket.0);
+        let wait = if call.cause == Cause::Joined {
+            wire::write_wait(call.come.after)
+        } else {
+            Vec::new()
+        };
+        let longest = if call.cause == Cause::Entered { Cause::NEW_LINE } else { Ticket::LIMIT };
+        // No waiter has the last ticket.
+        let before =
+            Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
+        // A cluster refuses a script whose key has left a moving slot, and waiters that are refused leave the line.
+        let keys: &[_] = if own == 0 { words!["1", names.ticket_key()] } else { words!["0"] };
+        let eval = [
+            words!["EVAL", &*script],
+            keys,
+            words![names.line(), names.seats(), names.channel(), names.ticket_channel(before)],
+            words![&*come, &*wait],
+            words![u64::from(call.seats), longest, u64::from(call.count)],
+            words![own, passed, resume],
+        ];
+        self.push(Expect::Called, &eval.concat());
+    }
+}

@@ -4,18 +4,19 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
-use super::call::CALL;
+use super::call::TICKETS_EXPIRE_AFTER;
 use super::hello::Product;
 use super::login::Login;
 use super::script::lua;
 use super::usual::Usual;
 use super::writer::{self, Word};
-use crate::protocol::{Call, Cause, Mode, Name, Names, Ticket, wire};
+use crate::protocol::{Mode, Name, Names, wire};
 
 /// Turns values into words of a command.
 macro_rules! words {
     ($($word:expr),+ $(,)?) => { &[$(Word::from($word)),+] };
 }
+pub(super) use words;
 
 pub(crate) const EXACT_PING: &str = lua!("exact_ping.lua");
 pub(crate) const WRITERS_PING: &str = lua!("writers_ping.lua");
@@ -26,11 +27,6 @@ const NOTE: &str = lua!("note.lua");
 const TURNS_EVERY: u64 = 2;
 /// How often a turn is offered. A member that joins at that moment misses an offer, gets the lock, and repeats it.
 const OFFERS_PER_TURN: u64 = 4;
-
-/// The time in seconds after which the server deletes an unused counter of tickets.
-const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
-/// The first ticket sets the time at which the counter expires, and then one ticket in this many.
-const TICKETS_PER_EXPIRY: u64 = 16;
 
 /// The time in seconds after which the server deletes a note. A weekly job still finds it.
 const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;
@@ -84,7 +80,7 @@ impl Commands {
     }
 
     /// A script. In a cluster, it uses sharded channels, as the commands do.
-    fn script(&self, plain: &'static str) -> Cow<'static, str> {
+    pub(super) fn script(&self, plain: &'static str) -> Cow<'static, str> {
         if self.guard.is_none() {
             return plain.into();
         }
@@ -242,54 +238,6 @@ impl Commands {
         let eval =
             words!["EVAL", &*script, "0", names.channel(), readers, writers, payload, response];
         self.push(Expect::ExactWriters(number), eval);
-    }
-
-    /// Draws a ticket.
-    pub(crate) fn draw_ticket(&mut self, names: &Names) {
-        self.push(Expect::Ticket, words!["INCR", names.ticket_key()]);
-    }
-
-    /// Lets the counter of tickets expire about a week after the last draws: tickets only order clients that wait at the
-    /// same time.
-    pub(crate) fn keep_counter(&mut self, names: &Names, drawn: Ticket) {
-        if drawn.0 % TICKETS_PER_EXPIRY == 1 {
-            let expire = words!["EXPIRE", names.ticket_key(), TICKETS_EXPIRE_AFTER];
-            self.push(Expect::BestEffort, expire);
-        }
-    }
-
-    /// Calls the first waiter in the line if a seat is free, in one atomic step.
-    pub(crate) fn call(&mut self, names: &Names, own: Option<Ticket>, call: Call) {
-        let (script, come) = (self.script(CALL), wire::write_come(call.come));
-        let (head, until) = call.come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
-        let (seats, count) = (u64::from(call.seats), u64::from(call.count));
-        let own = own.map_or(0, |ticket| ticket.0);
-        let wait = if call.cause == Cause::Joined {
-            wire::write_wait(call.come.after)
-        } else {
-            Vec::new()
-        };
-        let longest = if call.cause == Cause::Entered { Cause::NEW_LINE } else { Ticket::LIMIT };
-        // No waiter has the last ticket.
-        let before =
-            Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
-        // A cluster refuses a script whose key has left a moving slot, and waiters that are refused leave the line.
-        let keys: &[_] = if own == 0 { words!["1", names.ticket_key()] } else { words!["0"] };
-        let arguments = words![
-            names.line(),
-            names.seats(),
-            names.channel(),
-            &*come,
-            seats,
-            count,
-            own,
-            head,
-            until,
-            names.ticket_channel(before),
-            &*wait,
-            longest
-        ];
-        self.push(Expect::Called, &[words!["EVAL", &*script], keys, arguments].concat());
     }
 
     /// Publishes ping `number` of an observer to the waiters in the line, and counts them.

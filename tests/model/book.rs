@@ -5,10 +5,12 @@
 //! to each contender runs the real code once. After that the book has the result. Contenders with
 //! the same [`std::hash::Hash`] count as one (see `Contender`).
 
+use std::num::NonZeroU32;
+
 use portalock::protocol::{
-    Audience, Call, Called, Cause, Come, Contender, Count, Event, ForeignStanding, Front, HolderId,
-    Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo, Standing, State, Stop,
-    Suspect, Ticket, Time, Timer, Timing,
+    Audience, Call, Called, Cause, Come, Contender, Count, Counter, Event, ForeignStanding, Front,
+    HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo, Standing, State,
+    Stop, Suspect, Ticket, Time, Timer, Timing,
 };
 
 use crate::case::Case;
@@ -191,9 +193,10 @@ impl<'a> Book<'a> {
         }
         let before = &self.contenders[actor as usize];
         let is_open = before.phase() == Phase::Waiting && !before.is_resolved();
-        let input = self.input(before, who, stimulus);
         let mut after = before.clone();
-        after.handle(Time::ZERO, input);
+        if !is_for_a_former_ticket(before, stimulus) {
+            after.handle(Time::ZERO, self.input(before, who, stimulus));
+        }
         let reaction = self.enter(after, who, is_open);
         self.reactions.insert(key, reaction);
         reaction
@@ -203,7 +206,7 @@ impl<'a> Book<'a> {
         let resolves = is_open && (after.is_resolved() || after.phase() == Phase::Held);
         let from = self.effects.len() as u32;
         while let Some(output) = after.next_output() {
-            let effect = self.effect_of(output, who, after.phase());
+            let effect = self.effect_of(output, who, &after);
             self.effects.extend(effect);
         }
         let effects = (from, self.effects.len() as u32);
@@ -235,7 +238,7 @@ impl<'a> Book<'a> {
             after.handle(Time::ZERO, self.input(contender, me, stimulus));
             let mut effects = Vec::new();
             while let Some(output) = after.next_output() {
-                effects.extend(self.effect_of(output, me, after.phase()));
+                effects.extend(self.effect_of(output, me, &after));
             }
             (effects, TIMERS.map(|timer| after.due(timer).is_some()), of_value(&after))
         };
@@ -310,6 +313,9 @@ impl<'a> Book<'a> {
             Kind::Left => Input::Event(Event::Left(self.case.plan(who).id)),
             Kind::Unsubscribed => Input::Unsubscribed,
             Kind::Alive => Input::Alive,
+            Kind::Counter => {
+                Input::Counter(Counter { latest: Ticket(1 + (n << 20)), waiters: NonZeroU32::MIN })
+            }
             command => unreachable!("{command:?} is never delivered"),
         }
     }
@@ -372,8 +378,9 @@ impl<'a> Book<'a> {
         Record { id: MemberId::Legacy(0), shared_id: None, ticket: None, standing }
     }
 
-    /// `phase` is that of the contender after the input.
-    fn effect_of(&self, output: Output, who: u8, phase: Phase) -> Option<Effect> {
+    /// `after` is the contender after the input.
+    fn effect_of(&self, output: Output, who: u8, after: &Contender) -> Option<Effect> {
+        let phase = after.phase();
         let has_seats = self.case.may_have_line() && self.case.plan(who).wants == Mode::Exclusive;
         let line = |kind, n: bool| Effect::Line(Message::new(kind, who).count(n.into()));
         Some(match output {
@@ -388,6 +395,9 @@ impl<'a> Book<'a> {
             Output::DropSeat { confirm } => line(Kind::DropSeat, confirm),
             Output::DrawTicket => line(Kind::Draw, false),
             Output::EnterLine => line(Kind::EnterLine, false),
+            Output::MoveInLine { .. } => {
+                Effect::Line(Message::new(Kind::MoveInLine, who).count(after.ticket()?.0 as u8))
+            }
             Output::LeaveLine { confirm } => line(Kind::LeaveLine, confirm),
             Output::AskAlive => line(Kind::AskAlive, false),
             Output::Call(Call { seats, count, cause, come }) => {
@@ -449,6 +459,12 @@ impl<'a> Book<'a> {
         let who = self.case.who_is(HolderId(token >> 63 << 63));
         (who, *token == self::token(self.id_of(who), true))
     }
+}
+
+/// The session drops what comes on the channel of another ticket than the own one.
+fn is_for_a_former_ticket(contender: &Contender, stimulus: Stimulus) -> bool {
+    matches!(stimulus, Stimulus::Delivery(Message { kind: Kind::Come, n, .. })
+        if contender.ticket() != Some(Ticket(n.into())))
 }
 
 /// Returns a contender whose acquire is over. It stands for all of them, because late replies may

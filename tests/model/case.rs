@@ -32,6 +32,8 @@ pub struct Case {
     pub premature: u8,
     /// The number of times that another client may publish garbage, or publish a ping again.
     pub noise: u8,
+    /// Whether the noise is the news of another counter of tickets instead.
+    pub other_counter: bool,
     /// The number of pattern subscribers. They receive pings and never answer.
     pub patterns: u8,
     /// Whether the node runs a pipeline in one step.
@@ -99,6 +101,7 @@ impl Case {
             timeouts: 0,
             premature: 0,
             noise: 0,
+            other_counter: false,
             patterns: 0,
             one_pipeline: false,
             reply_first: false,
@@ -156,6 +159,11 @@ impl Case {
 
     pub fn noise(self, noise: u8) -> Self {
         Self { noise, ..self.named(&format!("{noise} noise messages")) }
+    }
+
+    /// A waiter in the line learns so many times of a counter that its ticket is not from.
+    pub fn other_counter(self, noise: u8) -> Self {
+        Self { noise, other_counter: true, ..self.named(&format!("{noise} other counters")) }
     }
 
     pub fn patterns(self, patterns: u8) -> Self {
@@ -251,7 +259,7 @@ impl Case {
             Some(only) => only == property,
             // Garbage may look like an answer. That is allowed, as long as no other property
             // breaks.
-            None => property != Property::Heard || self.noise == 0,
+            None => property != Property::Heard || self.noise == 0 || self.other_counter,
         }
     }
 

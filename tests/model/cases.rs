@@ -269,3 +269,13 @@ fn members_that_expect_a_line_are_safe_and_served() {
 fn replies_and_calls_may_pass_each_other() {
     holds(Case::new(&["W", "W", "W"]).on_channel(1).two_streams().one_pipeline(), 20_000);
 }
+
+/// A waiter may learn at any moment that its ticket is of another counter, also while a call is on its way to it.
+#[test]
+fn waiters_with_tickets_of_another_counter_are_safe_and_served() {
+    let case = || Case::new(&["W", "W", "W"]).on_channel(0).one_pipeline();
+    holds(case().other_counter(2).timerless(), 5_000);
+    holds(case().other_counter(1).timeouts(1).timerless(), 5_000);
+    holds(case().other_counter(1).crashes(1), 5_000);
+    holds(case().other_counter(1).two_streams(), 5_000);
+}

@@ -50,6 +50,8 @@ pub enum Kind {
     EnterLine,
     /// Unsubscribes from them. `n` is 1 if the member waits for the confirmation.
     LeaveLine,
+    /// Follows ticket `n` in place of the former one.
+    MoveInLine,
     /// Subscribes to the seats.
     TakeSeat,
     /// Unsubscribes from the seats. `n` is as for the line.
@@ -89,15 +91,17 @@ pub enum Kind {
     Unsubscribed,
     /// Ticket `n` is drawn.
     Drawn,
-    /// The member is called. `m` and `t` are those of the call.
+    /// Ticket `n` is called. `m` and `t` are those of the call.
     Come,
     /// `n` seats are taken. The tickets `m` to `t` were called, and `who` is the lowest one.
     Called,
     /// A member on the lock channel is alive.
     Alive,
+    /// Another counter stands at the first ticket. If `n` is 1, it stands far above all tickets.
+    Counter,
 }
 
-const KINDS: [Kind; 39] = [
+const KINDS: [Kind; 41] = [
     Kind::Subscribe,
     Kind::CountJoin,
     Kind::SubscribeReply,
@@ -116,6 +120,7 @@ const KINDS: [Kind; 39] = [
     Kind::Draw,
     Kind::EnterLine,
     Kind::LeaveLine,
+    Kind::MoveInLine,
     Kind::TakeSeat,
     Kind::DropSeat,
     Kind::Call,
@@ -137,6 +142,7 @@ const KINDS: [Kind; 39] = [
     Kind::Come,
     Kind::Called,
     Kind::Alive,
+    Kind::Counter,
 ];
 
 /// Returns the messages that a member can receive.

@@ -130,6 +130,13 @@ fn forget_to_call_is_found() {
     breaks_reduced(Property::Progress, Mutant::ForgetToCall, case);
 }
 
+/// The call to the former ticket is dropped, and no other one follows.
+#[test]
+fn move_unseen_is_found() {
+    let case = Case::new(&["W", "W", "W"]).on_channel(0).other_counter(1).one_pipeline();
+    breaks_reduced(Property::Progress, Mutant::MoveUnseen, case.timerless());
+}
+
 /// All members ahead have stopped, and their connections still stand.
 #[test]
 fn never_visit_is_found() {

@@ -50,6 +50,7 @@ impl Rules<'_> {
                 self.deliver(world, who, Message::new(Kind::Drawn, who).count(world.tickets));
             }
             Kind::EnterLine => world.at_mut(who).in_line = true,
+            Kind::MoveInLine => world.at_mut(who).ticket = command.n,
             Kind::TakeSeat => world.at_mut(who).seated = true,
             Kind::LeaveLine | Kind::DropSeat => {
                 self.leave_line(world, who);
@@ -97,6 +98,7 @@ impl Rules<'_> {
             Kind::Publish,
             Kind::Unsubscribe,
             Kind::EnterLine,
+            Kind::MoveInLine,
             Kind::LeaveLine,
             Kind::TakeSeat,
             Kind::DropSeat,
@@ -115,12 +117,13 @@ impl Rules<'_> {
         line.retain(|who| calls && (head != call.m || world.at(*who).ticket >= call.t));
         let own = line.iter().position(|other| *other == who);
         line.truncate(if call.stale { own.map_or(line.len(), |at| at + 1) } else { 1 });
-        for whom in &line {
-            self.deliver(
-                world,
-                *whom,
-                Message::new(Kind::Come, *whom).beside(call.m).third(call.t),
-            );
+        // Waiters with the same ticket share its channel.
+        for whom in self.case.acquires() {
+            let ticket = world.at(whom).ticket;
+            if world.at(whom).in_line && line.iter().any(|who| world.at(*who).ticket == ticket) {
+                let come = Message::new(Kind::Come, whom).count(ticket);
+                self.deliver(world, whom, come.beside(call.m).third(call.t));
+            }
         }
         let [first, last] =
             [line.first(), line.last()].map(|it| it.map_or(0, |who| world.at(*who).ticket));

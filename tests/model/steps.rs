@@ -57,6 +57,8 @@ pub enum Step {
     Garbage(u8),
     /// Another client publishes the ping of this acquire again.
     PingAgain(u8),
+    /// This waiter in the line learns of a counter that is lower (0) or far higher (1).
+    Counter(u8, u8),
     /// The foreign member does its next step.
     Foreign(Act),
 }
@@ -76,6 +78,7 @@ impl Step {
             Self::Foreign(act) => (9, act as u8, 0),
             Self::Garbage(who) => (10, who, 0),
             Self::PingAgain(who) => (11, who, 0),
+            Self::Counter(who, which) => (12, who, which),
         };
         kind | u16::from(who) << 4 | u16::from(timer) << 7
     }
@@ -94,6 +97,7 @@ impl Step {
             8 => Self::ReadReply(who),
             10 => Self::Garbage(who),
             11 => Self::PingAgain(who),
+            12 => Self::Counter(who, (bits >> 7) as u8),
             _ => Self::Foreign(ACTS[usize::from(who)]),
         }
     }
@@ -232,6 +236,10 @@ impl<'a> Rules<'a> {
         if world.noise == 0 {
             return;
         }
+        if self.case.other_counter {
+            let steps = [0, 1].map(|which| (Step::Counter(who, which), false));
+            return choices.extend(steps.into_iter().filter(|_| world.at(who).in_line));
+        }
         if world.at(who).subscribed {
             choices.push((Step::Garbage(who), false));
         }
@@ -313,6 +321,11 @@ impl<'a> Rules<'a> {
             Step::PingAgain(who) => {
                 world.noise -= 1;
                 self.publish(world, Message::new(Kind::Ping, who));
+                Ok(())
+            }
+            Step::Counter(who, which) => {
+                world.noise -= 1;
+                self.deliver(world, who, Message::new(Kind::Counter, who).count(which));
                 Ok(())
             }
             Step::Foreign(act) => self.act_foreign(world, act),

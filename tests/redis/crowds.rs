@@ -3,6 +3,7 @@
 
 mod congestion;
 mod costs;
+mod counters;
 mod deaths;
 mod gaps;
 mod readers;

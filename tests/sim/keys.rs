@@ -13,6 +13,8 @@ struct Counter {
 pub struct Keys {
     counters: BTreeMap<Vec<u8>, Counter>,
     now_ms: u64,
+    /// When a counter reaches the first value of such a pair, it is set to the second one. That happens once.
+    pub jumps: Vec<(i64, i64)>,
 }
 
 impl Keys {
@@ -30,6 +32,9 @@ impl Keys {
         let mut counter = self.find(key).map(std::mem::take).unwrap_or_default();
         counter.value += 1;
         let value = counter.value;
+        if let Some(at) = self.jumps.iter().position(|(from, _)| *from == value) {
+            counter.value = self.jumps.remove(at).1;
+        }
         self.counters.insert(key.to_vec(), counter);
         value
     }

@@ -14,6 +14,7 @@
 mod acts;
 mod agenda;
 mod clock;
+mod counters;
 #[path = "../support/dice.rs"]
 mod dice;
 mod driver;

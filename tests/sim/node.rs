@@ -6,7 +6,9 @@ use std::io::{self, Read};
 use std::mem::take;
 
 use portalock::protocol::wire::NOTED;
-use portalock::simulation::{Master, Reservations, ScriptHost, run_call};
+use portalock::simulation::{
+    CALL, CALL_STRAYS, Master, Reservations, ScriptHost, run_call, run_call_strays,
+};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
@@ -197,7 +199,11 @@ impl Node {
             [b"EVAL", _, b"0", channel, readers, writers, payload, response] => {
                 self.ping_writers(conn, channel, [readers, writers], payload, response);
             }
-            [b"EVAL", script, words @ ..] if script.starts_with(b"local counts") => {
+            [b"EVAL", script, words @ ..] if *script == CALL_STRAYS.as_bytes() => {
+                let has_told = run_call_strays(&mut Script(self, conn), words);
+                self.reply(conn, |out| int(out, has_told.expect("the words are right").into()));
+            }
+            [b"EVAL", script, words @ ..] if *script == CALL.as_bytes() => {
                 let numbers =
                     run_call(&mut Script(self, conn), words).expect("the script is a call");
                 self.reply(conn, |out| {
@@ -213,8 +219,7 @@ impl Node {
                 let exists = self.keys.expire(key, number(seconds));
                 self.reply(conn, |out| int(out, exists.into()));
             }
-            [b"EVAL", script, b"0", channel, payload] => {
-                assert!(String::from_utf8_lossy(script).contains("'PUBLISH', ARGV[1], ARGV[2]"));
+            [b"EVAL", _, b"0", channel, payload] => {
                 self.publish_from(conn, channel, payload);
                 self.count(conn, &[channel]);
             }

@@ -1,6 +1,8 @@
 //! The inputs and outputs of a [`Contender`](super::Contender).
 
-use crate::protocol::message::{Answer, Audience, Call, Come, Count, Event, Front, Ping, Record};
+use crate::protocol::message::{
+    Answer, Audience, Call, Come, Count, Counter, Event, Front, Ping, Record,
+};
 use crate::protocol::terms::{announced_in, drift_in};
 use crate::protocol::{HolderId, ReplyTo, SharedConnectionId, Ticket, Time};
 
@@ -23,6 +25,8 @@ pub enum Input {
     Come(Come),
     /// The contender is first in the line, and has to take its place after the member with this id.
     Follows(HolderId),
+    /// The line has tickets that are not of this counter.
+    Counter(Counter),
     /// A member on the lock channel has answered [`Output::AskAlive`].
     Alive,
     /// The reply to [`Output::Call`]. It is `None` if the server refuses the call.
@@ -125,7 +129,12 @@ pub enum Output {
     DrawTicket,
     /// Subscribe to the line, and to the channels of the own ticket and of its blocks.
     EnterLine,
-    /// Unsubscribe from these channels.
+    /// The own ticket has changed. Follow its channels, in place of those of the former one.
+    MoveInLine {
+        /// The former ticket.
+        from: Ticket,
+    },
+    /// Unsubscribe from the channels of [`EnterLine`](Self::EnterLine).
     LeaveLine {
         /// Whether [`Input::Unsubscribed`] has to follow.
         confirm: bool,

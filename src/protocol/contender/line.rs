@@ -13,7 +13,7 @@ use std::hash::{Hash, Hasher};
 use super::io::{Output, Timer};
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
-use crate::protocol::message::{Call, Called, Cause, Come, Front, Passed};
+use crate::protocol::message::{Call, Called, Cause, Come, Counter, Front, Passed};
 
 /// How long a called waiter has to come, and the members have to give a sign of life.
 const PATIENCE: Time = Time::from_millis(100);
@@ -29,6 +29,8 @@ const LOOK_EVERY: Time = Time::from_secs(1);
 const SHORT: u32 = 32;
 /// Each call that passes over waiters goes to twice as many as the one before, up to this number.
 const WIDEST: u32 = 256;
+/// A call searches at least so many tickets below the caller's own.
+const REACH: u64 = 4 << 16;
 
 type Outputs = VecDeque<Output>;
 
@@ -317,6 +319,25 @@ impl Line {
             }
         }
         stays.is_none()
+    }
+
+    /// Makes sure that calls reach a waiter whose ticket is not of this counter.
+    pub(super) fn on_counter(&mut self, now: Time, counter: Counter, out: &mut Outputs) {
+        let Some(own) = self.ticket.filter(|_| self.is_standing()) else { return };
+        let (latest, waiters) = (counter.latest.0, u64::from(counter.waiters.get()));
+        if own.0 >= latest.saturating_add(waiters) {
+            // Every newcomer would come first. Tickets only ever fall, so two counters cannot move a
+            // waiter back and forth. The remainder keeps neighbours apart.
+            self.ticket = Some(Ticket(latest + own.0 % waiters));
+            // Its own calls might leave out the new ticket.
+            (self.call.come.passed, self.awaited) = (None, None);
+            out.push_back(Output::MoveInLine { from: own });
+            self.call(now, Cause::Other, out);
+        } else if latest.saturating_sub(own.0) > REACH {
+            // The writers with seats may all search too far above. One more seat begins a chain of
+            // calls down here.
+            self.send(now, self.one_for(self.seats.saturating_mul(2)), out);
+        }
     }
 
     /// Handles a sign of life from the lock channel.

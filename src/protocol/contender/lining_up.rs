@@ -6,7 +6,7 @@ use super::stage::Stage;
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::id::Ticket;
-use crate::protocol::message::{Come, Mode};
+use crate::protocol::message::{Come, Counter, Mode};
 use crate::protocol::mutant::Mutant;
 
 impl Contender {
@@ -62,6 +62,13 @@ impl Contender {
         self.stage = Stage::InLine;
         self.line.enter(now, waiter, &mut self.outputs);
         self.forget_call_if(Mutant::EnterLineUnseen);
+    }
+
+    pub(super) fn on_counter(&mut self, now: Time, counter: Counter) {
+        if !self.is_mutant(Mutant::IgnoreCounter) {
+            self.line.on_counter(now, counter, &mut self.outputs);
+            self.forget_call_if(Mutant::MoveUnseen);
+        }
     }
 
     /// Takes a seat, joins the lock channel, and calls the next waiter.

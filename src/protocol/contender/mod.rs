@@ -58,6 +58,7 @@ impl Contender {
             Input::Come(_) => {}
             Input::Called(_) if self.phase() == Phase::Gone => {}
             Input::Follows(id) => self.line.note_member(id),
+            Input::Counter(counter) => self.on_counter(now, counter),
             Input::Alive => self.line.on_alive(now, &mut self.outputs),
             Input::Called(front) => {
                 let come = self.line.on_reply(now, front, &mut self.outputs);

@@ -211,6 +211,9 @@ impl Membership {
             return wire::read_ping(names, payload).map(Input::Ping).or_else(event);
         }
         if Names::is_line(token) {
+            if let Some(counter) = wire::read_counter(payload) {
+                return Some(Input::Counter(counter));
+            }
             let ping = wire::read_ping(names, payload)?;
             return (ping.asker == Asker::Observer).then_some(Input::Ping(ping));
         }

@@ -70,6 +70,10 @@ impl Membership {
             }
             Output::DrawTicket => commands.draw_ticket(names),
             Output::EnterLine => commands.subscribe(&self.line_channels()),
+            Output::MoveInLine { from } => {
+                commands.leave_line(&names.line_channels(from), false);
+                commands.subscribe(&self.line_channels());
+            }
             Output::LeaveLine { confirm } => commands.leave_line(&self.line_channels(), confirm),
             Output::Call(call) => commands.call(names, self.contender.ticket(), call),
             Output::AskAlive => self.ask_alive_channel(commands),

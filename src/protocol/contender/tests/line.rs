@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::super::line::{Line, Waiter};
 use super::*;
+use crate::protocol::Counter;
 
 const OWN: Ticket = Ticket(80);
 const LEAVES: Output = Output::LeaveLine { confirm: false };
@@ -289,4 +290,20 @@ fn a_first_short_acquire_enters_a_long_line_after_it_has_waited_in_its_client() 
     bench.on(full(100));
     bench.on(joined(5, 100));
     assert_eq!(bench.on(Input::Unsubscribed)[0], Output::EnterLine);
+}
+
+#[test]
+fn only_a_waiter_with_a_ticket_of_another_counter_heeds_it() {
+    let told = |latest| {
+        let (mut bench, waiters) = (in_line(None), 30.try_into().unwrap());
+        let outputs = bench.on(Input::Counter(Counter { latest: Ticket(latest), waiters }));
+        (outputs, bench.contender.ticket().unwrap())
+    };
+    let moves = vec![Output::MoveInLine { from: OWN }, calls(4)];
+    assert_eq!(told(2), (moves.clone(), Ticket(22)));
+    assert_eq!(told(50), (moves, Ticket(70)));
+    for near in [51, OWN.0, OWN.0 + (4 << 16)] {
+        assert_eq!(told(near), (vec![], OWN));
+    }
+    assert_eq!(told(9_000_000), (vec![calls(8)], OWN));
 }
