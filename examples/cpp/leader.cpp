@@ -2,7 +2,7 @@
 //
 //   leader URL NAME ROUNDS MILLISECONDS
 //
-// Waits for the lock, leads for MILLISECONDS, and steps down. Does this ROUNDS times.
+// Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the campaign goes on.
 //
 // A leader that is cut off from the server learns of it after the session timeout. The next one starts no sooner than
 // the grace after that, so the work has to stop within the grace (500 ms by default).
@@ -10,6 +10,7 @@
 #include <iostream>
 #include <mutex>
 #include <portalock.hpp>
+#include <stdexcept>
 #include <string>
 #include <unistd.h>
 
@@ -18,40 +19,59 @@ static void say(const std::string &what)
     std::cout << "leader " << getpid() << ' ' << what << std::endl;
 }
 
-// Wakes the leader when the lock is lost. A thread of the library calls ring().
-class alarm_bell {
+// What the thread of the election has told the program.
+class office {
 public:
-    void ring(std::string_view why)
+    // Start and stop the work of the leader here.
+    void tell(const portalock::term &term)
     {
-        std::lock_guard guard(mutex_);
-        why_ = why;
+        const std::lock_guard guard(mutex_);
+        switch (term.type) {
+        case portalock::term_type::began:
+            say("leads");
+            break;
+        case portalock::term_type::lost:
+            say("lost it: " + std::string(term.message));
+            break;
+        case portalock::term_type::resigned:
+            say("steps down");
+            break;
+        case portalock::term_type::failed:
+            failure_ = term.message;
+            break;
+        }
+        leads_ = term.type == portalock::term_type::began;
+        news_++;
         changed_.notify_all();
     }
 
-    // Waits for a loss. Returns its message, or an empty string after the time.
-    std::string wait_for(std::chrono::milliseconds span)
+    // Returns when a term has lasted for this time.
+    void serve(std::chrono::milliseconds span)
     {
         std::unique_lock guard(mutex_);
-        changed_.wait_for(guard, span, [&] { return !why_.empty(); });
-        return why_;
+        for (;;) {
+            changed_.wait(guard, [&] { return leads_ || !failure_.empty(); });
+            if (!failure_.empty())
+                throw std::runtime_error(failure_);
+            if (!changed_.wait_for(guard, span, [&, seen = news_] { return news_ != seen; }))
+                return;
+        }
     }
 
 private:
     std::mutex mutex_;
     std::condition_variable changed_;
-    std::string why_;
+    bool leads_ = false;
+    unsigned news_ = 0;
+    std::string failure_;
 };
 
-// Each term has its own lock object, because the callback for a loss can come after the end of the term.
-static void lead(const portalock::client &client, const std::string &name, std::chrono::milliseconds term)
+static void campaign(const portalock::client &client, const std::string &name, std::chrono::milliseconds span)
 {
-    alarm_bell bell;
-    portalock::lock lock(client, name);
-    lock.on_lost([&bell](const portalock::loss &loss) { bell.ring(loss.message); });
-    std::lock_guard leading(lock);
-    say("leads");
-    const std::string lost = bell.wait_for(term);
-    say(lost.empty() ? "steps down" : "lost it: " + lost);
+    office own;
+    // Its destructor resigns.
+    const portalock::election election(client, name, {}, [&own](const portalock::term &term) { own.tell(term); });
+    own.serve(span);
 }
 
 int main(int argc, char **argv)
@@ -63,7 +83,7 @@ int main(int argc, char **argv)
     try {
         const portalock::client client(argv[1]);
         for (long rounds = std::stol(argv[3]); rounds > 0; rounds--)
-            lead(client, argv[2], std::chrono::milliseconds(std::stol(argv[4])));
+            campaign(client, argv[2], std::chrono::milliseconds(std::stol(argv[4])));
     } catch (const std::exception &error) {
         std::cerr << "leader " << getpid() << ": " << error.what() << '\n';
         return 1;
