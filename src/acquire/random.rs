@@ -4,10 +4,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use uuid::Uuid;
-
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
+use crate::base::random::{fill, unique_id};
 use crate::machine::Arrival;
 
 /// How many numbers to get from the system at once.
@@ -40,15 +39,14 @@ pub(super) fn random() -> u64 {
         }
         unused.pop()
     });
-    number.unwrap_or_else(|| Uuid::now_v7().as_u128() as u64)
+    number.unwrap_or_else(|| unique_id() as u64)
 }
 
 fn refill(unused: &mut Vec<u64>) {
     let mut bytes = [0; BLOCK * 8];
-    if getrandom::fill(&mut bytes).is_ok() {
-        let (numbers, _) = bytes.as_chunks();
-        unused.extend(numbers.iter().copied().map(u64::from_ne_bytes));
-    }
+    fill(&mut bytes);
+    let (numbers, _) = bytes.as_chunks();
+    unused.extend(numbers.iter().copied().map(u64::from_ne_bytes));
 }
 
 #[cfg(test)]

@@ -11,4 +11,5 @@ pub(crate) mod log_entry;
 pub(crate) mod loss;
 pub(crate) mod mutex;
 pub(crate) mod options;
+pub(crate) mod random;
 pub(crate) mod stats;

@@ -3,11 +3,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use uuid::Uuid;
-
 use super::connection::Connection;
 use crate::base::error::Result;
 use crate::base::mutex::lock;
+use crate::base::random::unique_id;
 use crate::protocol::{SharedConnectionId, Terms};
 use crate::session::Usage;
 
@@ -45,7 +44,7 @@ impl SharedConnections {
         if let Some(connection) = pick(&connections, terms, &is_wanted) {
             return Ok(connection);
         }
-        let connection = open(SharedConnectionId(terms.0.announce_in(Uuid::now_v7().as_u128())))?;
+        let connection = open(SharedConnectionId(terms.0.announce_in(unique_id())))?;
         let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.is_open()).collect();
         let surplus =
             connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TERMS);

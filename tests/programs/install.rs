@@ -459,6 +459,32 @@ fn a_static_pie_starts_with_the_default_flags_of_pkg_config() {
     assert_holds(&compile_with_pkg_config(&prefix, "c", "--static", &flags), &Server::start());
 }
 
+#[test]
+fn a_static_program_works_in_a_root_without_dev() {
+    let flags = format!("-static '{}'", linker());
+    let program = compile_with_pkg_config(&prefix(), "c", "--static", &flags);
+    let (server, bare) = (Server::start(), tempfile::tempdir().unwrap());
+    std::fs::copy(program, bare.path().join("program")).unwrap();
+    let mut inside = Command::new("unshare");
+    inside.args(["--map-root-user", "--root"]).arg(bare.path());
+    assert_eq!(run(inside.arg("/program").arg(server.tcp_url())), "holds\n");
+}
+
+#[test]
+fn pkg_config_names_the_static_libgcc_only_for_a_compiler_that_takes_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let refusing = dir.path().join("cc");
+    let script = "#!/bin/sh\ncase \"$*\" in *-static-libgcc*) exit 1;; esac\nexec cc \"$@\"\n";
+    std::fs::write(&refusing, script).unwrap();
+    run(Command::new("chmod").arg("+x").arg(&refusing));
+    for (compiler, takes_it) in [(Path::new("cc"), true), (&refusing, false)] {
+        let build = dir.path().join(takes_it.to_string());
+        run(&mut cmake(&[&"-S", &root(), &"-B", &build, &setting("CMAKE_C_COMPILER", compiler)]));
+        let flags = std::fs::read_to_string(build.join("portalock-static.pc")).unwrap();
+        assert_eq!(flags.contains("-static-libgcc"), takes_it, "{flags}");
+    }
+}
+
 /// Builds the Go program with this installation.
 fn build_in_go(prefix: &Path, how: &str) -> PathBuf {
     let _guard = lock_folders();

@@ -1,0 +1,27 @@
+//! Random numbers from the system, and ids that are made of them.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use uuid::Builder;
+
+/// Fills the bytes with random values.
+pub(crate) fn fill(bytes: &mut [u8]) {
+    if getrandom::fill(bytes).is_ok() {
+        return;
+    }
+    // In a static program with glibc, getrandom does not find the system call, and needs /dev/urandom. The standard library
+    // makes the call itself, for the keys of its hashers. A forked child has the same keys, so the process and the time count.
+    let (keys, moment) = (RandomState::new(), (std::process::id(), SystemTime::now()));
+    for (number, part) in bytes.chunks_mut(8).enumerate() {
+        part.copy_from_slice(&keys.hash_one((moment, number)).to_ne_bytes()[..part.len()]);
+    }
+}
+
+/// A new UUIDv7: the time in milliseconds, and 74 random bits. Unlike `Uuid::now_v7`, this works without /dev.
+pub(crate) fn unique_id() -> u128 {
+    let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let mut rest = [0; 10];
+    fill(&mut rest);
+    Builder::from_unix_timestamp_millis(millis as u64, &rest).into_uuid().as_u128()
+}
