@@ -193,3 +193,24 @@ fn a_run_follows_the_credentials_in_its_file() {
     }
     assert_eq!(server.command_counts()["auth"], 2);
 }
+
+#[test]
+fn spaces_at_the_end_of_a_password_file_count_and_are_named_after_a_refusal() {
+    let (server, _) = guarded();
+    let file = server.dir().join("password");
+    let run = |line: &str| {
+        std::fs::write(&file, format!("{line}\n")).unwrap();
+        // The hint is part of the error, so that programs without a log get it too.
+        let mut program = with_url(&format!("redis://127.0.0.1:{}", server.port()));
+        program.env("PORTALOCK_LOG", "off");
+        program.arg("--password-file").arg(&file).args(&["run", "x", "true"]).run()
+    };
+    let spaced = format!("{PASSWORD}  ");
+    let refused = run(&spaced);
+    assert!(refused.code() == 77 && refused.err.contains("ends with white space"), "{refused:?}");
+    assert!(!refused.err.contains(PASSWORD) && !run("wrong").err.contains("white space"));
+    let mut admin = redis::Client::open(format!("redis://:{PASSWORD}@127.0.0.1:{}", server.port()));
+    let mut set = redis::cmd("CONFIG");
+    set.arg(&["SET", "requirepass", &spaced]).exec(admin.as_mut().unwrap()).unwrap();
+    assert_eq!(run(&spaced).code(), 0);
+}

@@ -297,6 +297,12 @@ fn login_failure(
     .to_owned();
     text.push_str(": ");
     text.push_str(&refusal::shown_at_login(error, login));
+    let password = login.and_then(|login| login.password.as_deref()).unwrap_or_default();
+    if status == Status::Auth && password.trim() != password {
+        text.push_str(
+            " (the password begins or ends with white space, which counts as part of it)",
+        );
+    }
     if status == Status::Denied {
         text.push_str(&missing_rule(expect, words, false));
     }
