@@ -5,6 +5,7 @@
 mod support;
 
 mod abi;
+mod asio;
 mod c_api;
 mod c_process;
 mod cpp_api;
