@@ -10,6 +10,7 @@ mod blocked;
 mod compatibility;
 mod crowd;
 mod doctor;
+mod escapes;
 mod examples;
 mod exclusion;
 mod look;
@@ -24,6 +25,8 @@ mod run;
 mod secrets;
 mod setup;
 mod signals;
+#[cfg(target_os = "linux")]
+mod systemd;
 mod terminal;
 #[cfg(feature = "tls")]
 mod tls;

@@ -90,7 +90,7 @@ fn refuse(error: clap::Error) -> u8 {
         _ => format!("portalock: {}", without_secrets(error).render()),
     };
     // An error here changes nothing: the exit status reports the wrong usage.
-    let _ = std::io::stderr().lock().write_all(text.as_bytes());
+    let _ = std::io::stderr().lock().write_all(output::escaped(&text).as_bytes());
     exit::USAGE
 }
 

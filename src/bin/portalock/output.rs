@@ -9,11 +9,17 @@ use rustix::termios::tcgetwinsize;
 use crate::failure::Failure;
 use crate::{exit, secret, voice};
 
-/// Writes to standard output. Returns `false` if the reader has closed the pipe, which is no error.
+/// Clears the screen, and goes to its first line. The scrollback of the terminal stays.
+pub const CLEAR: &str = "\x1b[H\x1b[2J";
+
+/// Writes lines of text or of JSON to standard output. Only [`CLEAR`] at their beginning can control the terminal. Returns
+/// `false` if the reader has closed the pipe, which is no error.
 ///
 /// # Errors
 /// Standard output cannot be written to, for example because the disk is full.
 pub fn print(text: &str) -> Result<bool, Failure> {
+    let lines = text.strip_prefix(CLEAR).unwrap_or(text);
+    let text = text[..text.len() - lines.len()].to_owned() + &escaped(lines);
     let mut out = io::stdout().lock();
     is_read(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
@@ -67,6 +73,20 @@ fn is_dumb() -> bool {
 /// Other hosts choose labels and names, and must not control this terminal.
 pub fn plain(text: &str) -> String {
     text.chars().map(|c| if is_odd(c) { '\u{fffd}' } else { c }).collect()
+}
+
+/// Writes the characters that [`plain`] would replace as the escapes of JSON, but keeps the ends of lines. JSON has them only
+/// in its strings, so it keeps its meaning.
+pub fn escaped(lines: &str) -> String {
+    let mut text = String::with_capacity(lines.len());
+    for c in lines.chars() {
+        if c == '\n' || !is_odd(c) {
+            text.push(c);
+        } else {
+            text.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        }
+    }
+    text
 }
 
 fn is_odd(c: char) -> bool {

@@ -94,6 +94,10 @@ pub const RUN: Page = Page {
             "PORTALOCK_SLOT",
             "set for the command with --permits: its slot, from 0; otherwise removed",
         ),
+        (
+            "NOTIFY_SOCKET",
+            "set by systemd: portalock shows its status there, and passes on what the command sends",
+        ),
         ("SHELL", "the shell for -c; the default is /bin/sh"),
         LOG,
     ],

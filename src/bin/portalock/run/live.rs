@@ -14,7 +14,7 @@ use unicode_width::UnicodeWidthChar;
 use crate::arguments::Run;
 use crate::member;
 use crate::news::{Inbox, News, Outbox};
-use crate::output::{is_interactive, quote, span};
+use crate::output::{is_interactive, plain, quote, span};
 use crate::voice;
 
 /// The line appears after this time, so that a short wait shows nothing.
@@ -155,7 +155,7 @@ fn whole(time: Duration) -> String {
 fn trouble(error: &Error) -> String {
     match error.status() {
         Status::Unclear => "some members do not answer".to_owned(),
-        Status::Server | Status::Denied | Status::Auth => error.message().to_owned(),
+        Status::Server | Status::Denied | Status::Auth => plain(error.message()),
         _ => "the server does not answer".to_owned(),
     }
 }

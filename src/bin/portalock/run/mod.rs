@@ -5,6 +5,7 @@ mod deadline;
 mod guard;
 mod job;
 mod live;
+mod notify;
 mod orphans;
 mod processes;
 mod release;
@@ -70,9 +71,12 @@ fn run_once(
     arguments: &Run,
 ) -> Result<End, Failure> {
     let begun = Instant::now();
+    let standby = guard.manager.standby("waiting for", arguments);
     if let WaitEnd::GivenUp(code) = waiting::wait_for_lock(client, lock, inbox, arguments)? {
         return Ok(End::Status(code));
     }
+    drop(standby);
+    guard.manager.start_job(arguments);
     let granted = Instant::now();
     if arguments.verbose {
         say(&format!("{} acquired after {}", quote(&arguments.name), span(begun.elapsed())));
@@ -93,6 +97,7 @@ fn run_once(
     {
         // What the command has left in the background is not under the lock.
         guard.socket.order(Order::RunUntil(None));
+        let _standby = guard.manager.standby("keeps", arguments);
         afterwards::keep_until(granted + span, &arguments.name, inbox);
         release_lock(lock, inbox, arguments);
         return Ok(End::Status(*code));

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use rustix::process::Pid;
 
+use super::notify::Manager;
 use crate::arguments::Run;
 use crate::secret;
 use crate::server::URL_VARIABLE;
@@ -25,6 +26,7 @@ pub struct Setup<'a> {
     pub url: &'a str,
     /// Whether the command stays in the process group of its parent. Otherwise it gets its own.
     pub shares_group: bool,
+    pub manager: &'a Manager,
 }
 
 /// Starts the command, with this fencing token and this slot.
@@ -34,6 +36,7 @@ pub struct Setup<'a> {
 pub fn spawn(setup: &Setup, token: Option<u64>, slot: Option<u32>) -> io::Result<Pid> {
     let mut command = words(setup.arguments);
     set_environment(&mut command, setup.arguments, setup.url, token);
+    setup.manager.introduce_to(&mut command);
     match slot {
         Some(slot) => command.env(SLOT_VARIABLE, slot.to_string()),
         None => command.env_remove(SLOT_VARIABLE),

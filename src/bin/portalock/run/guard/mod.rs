@@ -10,6 +10,7 @@ use std::io;
 
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 
+use super::notify::Manager;
 use super::orphans;
 use super::spawn::Setup;
 use super::tree::Tree;
@@ -27,6 +28,8 @@ pub struct Guard {
     pub shares_group: bool,
     /// The processes of the job if the guard is killed: portalock adopts them.
     pub adopted: Tree,
+    /// The guard gives the job the way to it.
+    pub manager: Manager,
 }
 
 impl Guard {
@@ -43,7 +46,7 @@ impl Guard {
         // On a terminal the shell controls jobs by their process groups, so the command has to stay in that of portalock.
         let shares_group = std::fs::File::open("/dev/tty").is_ok();
         let (socket, other) = Socket::pair().map_err(failed)?;
-        let portalock = getpid();
+        let (portalock, manager) = (getpid(), Manager::find());
         let mut adopted = Tree::below(portalock);
         // A shell that has become portalock by exec may have children.
         if orphans::reap() {
@@ -57,14 +60,16 @@ impl Guard {
         }
         let Some(pid) = Pid::from_raw(forked) else {
             drop(socket);
-            if let Err(error) =
-                process::run(portalock, &other, &Setup { arguments, url, shares_group })
-            {
+            if let Err(error) = process::run(
+                portalock,
+                &other,
+                &Setup { arguments, url, shares_group, manager: &manager },
+            ) {
                 other.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
             }
             std::process::exit(0);
         };
-        Ok(Self { pid, socket, shares_group, adopted })
+        Ok(Self { pid, socket, shares_group, adopted, manager })
     }
 
     /// Continues the guard if somebody has stopped it.
@@ -88,6 +93,7 @@ impl Drop for Guard {
         // After a panic the job may still run, and the guard has to end it.
         if !std::thread::panicking() {
             self.end();
+            self.manager.finish();
         }
     }
 }

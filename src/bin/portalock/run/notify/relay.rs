@@ -1,0 +1,143 @@
+//! Passes the job's notifications on as those of portalock. By default the manager listens only to the main process.
+
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::net::Shutdown;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use rustix::cmsg_space;
+use rustix::io::retry_on_intr;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketAddrUnix, UCred, bind, recvmsg, sendmsg_addr, sockopt,
+};
+use rustix::process::{geteuid, getpid};
+
+use super::{Socket, has_watchdog};
+use crate::run::tree::Tree;
+
+/// The most bytes that the manager accepts in one message, and the most descriptors that Linux passes.
+const MAX_BYTES: usize = 4096;
+const MAX_FILES: usize = 253;
+
+/// The socket to which the job sends.
+pub struct Relay {
+    socket: Arc<UnixDatagram>,
+    name: OsString,
+    manager: Arc<Socket>,
+    has_watchdog: bool,
+    thread: Cell<Option<JoinHandle<()>>>,
+}
+
+impl Relay {
+    pub(super) fn open(manager: Arc<Socket>) -> io::Result<Self> {
+        let socket = UnixDatagram::unbound()?;
+        sockopt::set_socket_passcred(&socket, true)?;
+        // The system chooses an abstract name, so no file is left after a kill.
+        bind(&socket, &SocketAddrUnix::new_unnamed())?;
+        let address = socket.local_addr()?;
+        let name = address.as_abstract_name().ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let name = format!("@{}", String::from_utf8_lossy(name)).into();
+        let (socket, has_watchdog) = (Arc::new(socket), has_watchdog());
+        Ok(Self { socket, name, manager, has_watchdog, thread: Cell::new(None) })
+    }
+
+    /// The address, as `NOTIFY_SOCKET` has it.
+    pub fn name(&self) -> &OsString {
+        &self.name
+    }
+
+    /// Whether the watchdog is that of portalock. The guard cannot tell that by itself.
+    pub fn has_watchdog(&self) -> bool {
+        self.has_watchdog
+    }
+
+    pub fn start(&self) {
+        let (socket, manager) = (self.socket.clone(), self.manager.clone());
+        let pass_on = move || {
+            while let Some(message) = Message::receive(&socket) {
+                if message.is_from_the_job() {
+                    let _ = message.send(&manager);
+                }
+            }
+        };
+        self.thread.set(thread::Builder::new().spawn(pass_on).ok());
+    }
+
+    /// Waits until the messages that have arrived are passed on.
+    pub fn finish(&self) {
+        if let (Some(thread), Ok(())) = (self.thread.take(), self.socket.shutdown(Shutdown::Read)) {
+            let _ = thread.join();
+        }
+    }
+}
+
+struct Message {
+    text: Vec<u8>,
+    /// Descriptors for the manager to store, or to close as a barrier.
+    files: Vec<OwnedFd>,
+    sender: UCred,
+}
+
+impl Message {
+    /// Returns `None` after the shutdown.
+    fn receive(socket: &UnixDatagram) -> Option<Self> {
+        let mut text = vec![0; MAX_BYTES];
+        let mut space =
+            [MaybeUninit::uninit(); cmsg_space!(ScmRights(MAX_FILES), ScmCredentials(1))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let receive = || {
+            recvmsg(
+                socket,
+                &mut [IoSliceMut::new(&mut text)],
+                &mut control,
+                RecvFlags::CMSG_CLOEXEC,
+            )
+        };
+        let length = retry_on_intr(receive).ok()?.bytes;
+        text.truncate(length);
+        let (mut files, mut sender) = (Vec::new(), None);
+        for part in control.drain() {
+            match part {
+                RecvAncillaryMessage::ScmRights(more) => files.extend(more),
+                RecvAncillaryMessage::ScmCredentials(credentials) => sender = Some(credentials),
+                _ => {}
+            }
+        }
+        Some(Self { text, files, sender: sender? })
+    }
+
+    /// Every user can send to an abstract name. One that may signal this process can do worse, and may have ended by now.
+    fn is_from_the_job(&self) -> bool {
+        let UCred { pid, uid, .. } = self.sender;
+        uid.is_root()
+            || uid == geteuid()
+            || Tree::below(getpid()).all().iter().any(|one| one.pid == pid)
+    }
+
+    fn send(&self, to: &Socket) -> io::Result<usize> {
+        // portalock has to stay the main process: it holds the lock, and its signals end the job.
+        let lines = self.text.split_inclusive(|byte| *byte == b'\n');
+        let text = lines.filter(|line| !line.starts_with(b"MAINPID")).collect::<Vec<_>>().concat();
+        let address = match (to.manager.as_pathname(), to.manager.as_abstract_name()) {
+            (Some(path), _) => SocketAddrUnix::new(path)?,
+            (None, name) => SocketAddrUnix::new_abstract_name(name.unwrap_or_default())?,
+        };
+        let files: Vec<_> = self.files.iter().map(AsFd::as_fd).collect();
+        let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(MAX_FILES))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        if !files.is_empty() {
+            control.push(SendAncillaryMessage::ScmRights(&files));
+        }
+        let text = [IoSlice::new(&text)];
+        Ok(retry_on_intr(|| {
+            sendmsg_addr(&to.own, &address, &text, &mut control, SendFlags::empty())
+        })?)
+    }
+}
