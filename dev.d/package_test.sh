@@ -131,8 +131,10 @@ test_packages() {
     in_system bookworm-amd64 gem
     in_system bookworm-amd64 musl
     in_system bookworm-amd64 go
-    prepare "Debian 13, which has Ruby 3.3" need_system trixie-amd64 ruby ruby-ffi redis-server
+    prepare "Debian 13, which has Ruby 3.3 and log/slog" need_system trixie-amd64 \
+        gcc pkg-config golang-go musl-tools ruby ruby-ffi redis-server
     in_system trixie-amd64 gem
+    in_system trixie-amd64 go
     prepare "Debian 12 for aarch64" need_system bookworm-arm64 \
         gcc g++ cmake make pkg-config ruby ruby-ffi redis-server
     in_system bookworm-arm64 archive

@@ -130,6 +130,8 @@ type Holder struct {
 	// Away is true for a holder with [WithReconnect] that does not answer. Its reservation keeps the lock until it
 	// returns, or until the reservation expires.
 	Away bool
+	// Slot is the slot of a holder in [Permits], and -1 everywhere else.
+	Slot int
 }
 
 // askAbout is ask for a function of the client that takes a text and a timeout.
@@ -190,6 +192,6 @@ func holderOf(raw *C.pl_holder) Holder {
 		holder.Since = time.UnixMilli(int64(raw.since_ms))
 	}
 	holder.ReapAfter, _ = duration(raw.reap_after_ms)
-	holder.Away = bool(raw.away)
+	holder.Away, holder.Slot = bool(raw.away), int(raw.slot)
 	return holder
 }

@@ -26,7 +26,8 @@ func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) er
 }
 
 // WatchLeader calls f with the holder of the lock, at first and within a second of each change, until ctx ends. The
-// holder is nil if nobody leads. While the server cannot be used, f gets the reason in err, and the watch goes on.
+// holder is nil without an error only if nobody leads. While the leader is not known, f gets the reason in err, and the
+// watch goes on: [ErrUnclear] if members do not answer, or why the server cannot be used.
 //
 // WatchLeader returns the error of ctx, [ErrClosed], or an error that a retry cannot help with. It uses a connection
 // and two threads of the operating system.

@@ -17,11 +17,15 @@ type LockInUse struct {
 	Holder *Holder
 	// These count who holds it, who waits, and the members that do not answer, which may hold it.
 	Holders, Waiters, Silent int
+	// Permits is the number of permits if this is a semaphore, and else 0. Holders then counts those in use.
+	Permits int
+	// PartOf is the name of the semaphore if this is one of its inner locks, and else empty.
+	PartOf string
 }
 
 // List returns the locks in use whose names fit a pattern of Redis, such as "*", in the order of their names. In a
 // cluster it asks all masters. It fails with [ErrDenied] if the user may not list channels. If ctx has no deadline,
-// List gives up after about 10 s.
+// List gives up when the server is silent for about 10 s.
 func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) {
 	defer runtime.KeepAlive(c)
 	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) ([]LockInUse, error) {
@@ -34,7 +38,10 @@ func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) 
 		locks := make([]LockInUse, C.pl_locks_count(list))
 		for i := range locks {
 			raw := C.pl_locks_at(list, C.size_t(i))
-			locks[i] = LockInUse{C.GoString(raw.name), nil, int(raw.holders), int(raw.waiters), int(raw.silent)}
+			locks[i] = LockInUse{
+				Name: C.GoString(raw.name), Holders: int(raw.holders), Waiters: int(raw.waiters), Silent: int(raw.silent),
+				Permits: int(raw.permits), PartOf: C.GoString(raw.part_of),
+			}
 			if raw.holder != nil {
 				holder := holderOf(raw.holder)
 				locks[i].Holder = &holder
@@ -49,7 +56,8 @@ func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) 
 // next grant, and keeps its other locks. Members that do not answer are reaped.
 //
 // It fails with [ErrDenied] if the user may not end connections, with [ErrUnsupported] if the holder is portalocker,
-// and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s for that.
+// and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s for that. For a
+// semaphore it fails with [ErrInvalid], and names the slots that can be evicted.
 func (c *Client) Evict(ctx context.Context, name string) (int, error) {
 	defer runtime.KeepAlive(c)
 	return askAbout(ctx, c.core, name, 5*time.Second, func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {

@@ -3,6 +3,8 @@ package portalock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -172,5 +174,50 @@ func TestTheLossOfAnotherLockEndsACampaignLikeAnyError(t *testing.T) {
 	})
 	if terms != 1 || !errors.Is(err, ErrLost) || len(client.core.mutexes) != 1 {
 		t.Fatal(terms, err, client.core.mutexes)
+	}
+}
+
+func TestASemaphoreIsOneThingToItsUser(t *testing.T) {
+	client := start(t).client(t)
+	patient, cancel := context.WithTimeout(background, 20*time.Second)
+	defer cancel()
+	gpus, err := client.NewSemaphore("gpu", 1, WithLabel("trainer"))
+	must(t, err)
+	permit, err := gpus.Acquire(background)
+	must(t, err)
+	defer permit.Release()
+	go gpus.WithPermit(patient, func(context.Context, int) error { return nil })
+	var use Permits
+	eventually(t, "a waiter", func() bool { use, _ = client.Permits(patient, "gpu"); return len(use.Waiters) == 1 })
+	if use.Total != 1 || len(use.Holders) != 1 || use.Holders[0].Slot != 0 || use.Holders[0].Label != "trainer" {
+		t.Fatal(use)
+	}
+	locks, err := client.List(patient, "gpu*")
+	if len(locks) < 2 || locks[0].Permits != 1 || locks[0].Holders != 1 || locks[1].PartOf != "gpu" {
+		t.Fatal(locks, err)
+	}
+	if _, err := client.Evict(patient, "gpu"); !errors.Is(err, ErrInvalid) || !permit.Held() {
+		t.Fatal(err)
+	}
+}
+
+func TestAWatchDoesNotTakeSilenceForNobody(t *testing.T) {
+	s := start(t)
+	silent, err := net.Dial("unix", s.socket())
+	must(t, err)
+	defer silent.Close()
+	fmt.Fprint(silent, "SUBSCRIBE boss\r\n")
+	eventually(t, "the member", func() bool { return s.members(t, "boss") == 1 })
+	watching, cancel := context.WithTimeout(background, 30*time.Second)
+	defer cancel()
+	var reports []error
+	s.client(t).WatchLeader(watching, "boss", func(leader *Holder, err error) {
+		if reports = append(reports, err); err == nil {
+			cancel()
+		}
+		silent.Close()
+	})
+	if len(reports) != 2 || !errors.Is(reports[0], ErrUnclear) || reports[1] != nil {
+		t.Fatal(reports)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"time"
 	"unsafe"
 )
 
@@ -95,6 +96,38 @@ func (s *Semaphore) WithPermit(ctx context.Context, f func(ctx context.Context, 
 		}
 		return f(ctx, slot)
 	})
+}
+
+// Permits says who uses a semaphore. Later versions may add fields.
+type Permits struct {
+	// Total is the number of permits that the holders have set; 0 if there is no holder.
+	Total int
+	// Holders are in the order of their slots, and Waiters in the order of the queue.
+	Holders, Waiters []Holder
+}
+
+// Permits returns who uses the semaphore with this name. It asks as [Client.Holders] does, and fails in the same ways.
+func (c *Client) Permits(ctx context.Context, name string) (Permits, error) {
+	defer runtime.KeepAlive(c)
+	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (Permits, error) {
+		var total C.uint32_t
+		var list *C.pl_holders
+		var e *C.pl_error
+		if err := failure(C.pl_probe_permits(handle, text, limit, &total, &list, &e), e); err != nil {
+			return Permits{}, err
+		}
+		defer C.pl_holders_free(list)
+		permits := Permits{Total: int(total)}
+		for _, member := range holderList(list) {
+			if member.Slot >= 0 {
+				permits.Holders = append(permits.Holders, member)
+			} else {
+				permits.Waiters = append(permits.Waiters, member)
+			}
+		}
+		return permits, nil
+	}
+	return askAbout(ctx, c.core, name, time.Second, call)
 }
 
 func (m *Mutex) slot() (int, error) {

@@ -22,6 +22,33 @@ class RecipesTest < PortalockTest
     held.each(&:release)
   end
 
+  def test_a_semaphore_is_one_thing_to_its_user
+    own = client(prefix: lock_name)
+    gpus = own.semaphore("gpu", 2, label: "trainer")
+    assert_equal [nil, [], []], own.permits("gpu", timeout: LONG).to_a
+    held = Array.new(2) { gpus.locked?(timeout: LONG) ? flunk : gpus.acquire }
+    assert gpus.locked?(timeout: LONG) && held.first.locked?(timeout: LONG) && own.locked?("gpu", timeout: LONG)
+    waiting = Thread.new { gpus.synchronize(timeout: LONG) { nil } }
+    use = eventually { own.permits("gpu", timeout: LONG).then { _1 if _1.waiters.size == 1 } }
+    assert_equal [2, [0, 1], "trainer"], [use.total, use.holders.map(&:slot), use.holders.first.label]
+    whole, part = own.list
+    assert_equal ["gpu", 2, 2, nil, "gpu"], [whole.name, whole.permits, whole.holders, whole.part_of, part.part_of]
+    assert_raises(Portalock::Invalid) { own.evict("gpu") }
+    held.each(&:release)
+    waiting.join
+  end
+
+  def test_a_watch_does_not_take_silence_for_nobody
+    silent = UNIXSocket.new(server.url.delete_prefix("unix://")) << "SUBSCRIBE #{lock_name}\r\n"
+    await_members 1
+    reports = []
+    client.watch_leader(lock_name) do |leader, error|
+      reports << [leader, error.class]
+      error ? silent.close : break
+    end
+    assert_equal [[nil, Portalock::Unclear], [nil, NilClass]], reports
+  end
+
   def test_wrong_arguments_are_refused
     [0, 257, 2**40].each { |permits| assert_raises(Portalock::Invalid) { client.semaphore("a", permits) } }
     [[], { "a" => :both }, ["a\0"]].each { |locks| assert_raises(Portalock::Invalid) { client.lock_set(locks) } }

@@ -145,12 +145,13 @@ module Portalock
       Holder.probe(pointer, name, timeout)
     end
 
-    # Returns whether somebody holds a lock, in any mode. It asks as {#holders} does, and raises the same errors. The
-    # answer may be outdated at once: to act on it, use {Lock#try_acquire}.
+    # Returns whether somebody holds a lock in any mode, or a permit of a semaphore with this name. It asks as
+    # {#holders} does, and raises the same errors. The answer may be outdated at once: to act on it, use
+    # {Lock#try_acquire}.
     #
     # @return [Boolean]
     def locked?(name, timeout: 1)
-      holders(name, timeout: timeout).any?(&:held?)
+      permits(name, timeout: timeout).then { |use| use.holders.any? || use.waiters.any?(&:held?) }
     end
 
     # Returns the statistics of the client and its locks. Sends nothing, and does not wait.

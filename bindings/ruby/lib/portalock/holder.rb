@@ -15,8 +15,9 @@ module Portalock
   #   grace. It is nil if the member announces no time.
   # - +away+ is true for a holder with +reconnect+ that does not answer. Its reservation keeps the lock until it
   #   returns, or until the reservation expires.
+  # - +slot+ is the slot of a holder in {Permits}, and nil everywhere else.
   Holder = Struct.new(:id, :mode, :wants, :state, :host, :pid, :label, :since, :foreign, :legacy, :reap_after,
-                      :away, keyword_init: true) do
+                      :away, :slot, keyword_init: true) do
     # @return [Boolean] whether it holds the lock
     def held?
       state == :held
@@ -62,7 +63,7 @@ module Portalock
           label: Native.text(record[:label]), pid: (pid unless pid.negative?),
           since: (Time.at(0, since, :millisecond) unless since.negative?),
           foreign: record[:foreign], legacy: record[:legacy], reap_after: Native.seconds(record[:reap_after_ms]),
-          away: record[:away]
+          away: record[:away], slot: (record[:slot] unless record[:slot].negative?)
         ).freeze
       end
     end

@@ -18,7 +18,9 @@ module Portalock
         raise Invalid, "a semaphore has 1 to 256 permits, not #{permits}" unless permits.between?(1, 256)
 
         name = Arguments.text(name, "the name")
-        new(name, :pl_semaphore_new, name, permits) { raise Unsupported, "a permit cannot say whether it is locked" }
+        new(name, :pl_semaphore_new, name, permits) do |client, timeout|
+          client.permits(name, timeout:).holders.size >= permits
+        end
       end
 
       def set(locks)

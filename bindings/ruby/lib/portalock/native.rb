@@ -36,12 +36,13 @@ module Portalock
     class HolderRecord < FFI::Struct
       layout :id, :string, :mode, :int32, :wants, :int32, :state, :int32, :elected, :int32,
              :legacy, :bool, :foreign, :bool, :host, :string, :label, :string, :pid, :int64,
-             :since_ms, :int64, :reap_after_ms, :int64, :away, :bool
+             :since_ms, :int64, :reap_after_ms, :int64, :away, :bool, :slot, :int32
     end
 
     # The pl_lock_in_use of the C library.
     class LockRecord < FFI::Struct
-      layout :name, :string, :holder, :pointer, :holders, :uint64, :waiters, :uint64, :silent, :uint64
+      layout :name, :string, :holder, :pointer, :holders, :uint64, :waiters, :uint64, :silent, :uint64,
+             :permits, :uint32, :part_of, :string
     end
 
     # Attaches a function that can fail. Functions that block release the GVL.
@@ -134,6 +135,7 @@ module Portalock
     attach_function :pl_holders_free, [:pointer], :void
 
     fallible :pl_semaphore_new, %i[pointer string uint32 pointer pointer]
+    fallible :pl_probe_permits, %i[pointer string int64 pointer pointer], blocking: true
     attach_function :pl_lock_slot, [:pointer], :int32
     fallible :pl_lockset_new, %i[pointer pointer pointer size_t pointer pointer]
     fallible :pl_lock_fencing_token_of, %i[pointer string pointer]

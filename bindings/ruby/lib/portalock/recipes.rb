@@ -3,7 +3,14 @@
 module Portalock
   # A lock that has a holder or a waiter. +holder+ is the {Holder} that has held it longest, or nil. +holders+ and
   # +waiters+ are numbers, and +silent+ counts the members that do not answer, which may hold the lock.
-  LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, keyword_init: true)
+  #
+  # For a semaphore, +permits+ is its number of permits, and +holders+ counts those in use. For its inner locks,
+  # +part_of+ is its name. Both are nil otherwise.
+  LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, :permits, :part_of, keyword_init: true)
+
+  # Who uses a semaphore. +total+ is the number of permits that the holders have set, or nil if there is no holder.
+  # +holders+ are in the order of their slots, and +waiters+ in the order of the queue. Both are arrays of {Holder}.
+  Permits = Struct.new(:total, :holders, :waiters, keyword_init: true)
 
   # The methods of a {Client} for what is built on locks. +options+ are those of {Client#lock}, without +shared+.
   module Recipes
@@ -19,6 +26,17 @@ module Portalock
     def semaphore(name, permits, **options, &block)
       made = Semaphore.new(self, Maker.permit(name, permits), options)
       block ? made.synchronize(&block) : made
+    end
+
+    # Returns who uses the semaphore with this name. It asks as {Client#holders} does, and raises the same errors.
+    #
+    # @return [Permits]
+    def permits(name, timeout: 1)
+      total = FFI::MemoryPointer.new(:uint32)
+      arguments = [pointer, Arguments.text(name, "the name"), Arguments.milliseconds(timeout), total]
+      members = Native.aside { Holder.take(Native.fetch(:pl_probe_permits, :pointer, *arguments)) }
+      holders, waiters = members.partition(&:slot)
+      Permits.new(total: total.read_uint32.nonzero?, holders:, waiters:).freeze
     end
 
     # Like {Client#lock}, for several locks: all or none, under one timeout. Sets never deadlock with each other,
@@ -52,8 +70,9 @@ module Portalock
 
     # Yields the holder of a lock, at first and within a second of each change, until the block breaks or raises.
     #
-    # @yieldparam leader [Holder, nil] nil if nobody leads, or if it is not known
-    # @yieldparam error [Error, nil] why the server cannot be used. The watch goes on
+    # @yieldparam leader [Holder, nil] nil if nobody leads, or with an error
+    # @yieldparam error [Error, nil] why the leader is not known: {Unclear} if members do not answer, or why the server
+    #   cannot be used. The watch goes on
     # @raise [Error] a retry cannot help, or the client is closed
     def watch_leader(name)
       name = Arguments.text(name, "the name")
@@ -66,7 +85,7 @@ module Portalock
     # Returns the locks in use, in the order of their names. In a cluster it asks all masters.
     #
     # @param pattern [String] a pattern of Redis for the names
-    # @param timeout [Numeric] the limit for the call, in seconds
+    # @param timeout [Numeric] the limit for each wait for the server, in seconds
     # @return [Array<LockInUse>]
     # @raise [Denied] the user may not list channels
     def list(pattern = "*", timeout: 10)
@@ -87,6 +106,7 @@ module Portalock
     # @raise [Denied] the user may not end connections
     # @raise [Unsupported] the holder is portalocker
     # @raise [Unclear] a holder has not confirmed
+    # @raise [Invalid] the name is that of a semaphore. The message names the slots that can be evicted
     def evict(name, timeout: 5)
       arguments = [pointer, Arguments.text(name, "the name"), Arguments.milliseconds(timeout)]
       Native.aside { Native.fetch(:pl_evict, :uint32, *arguments) }
@@ -106,7 +126,8 @@ module Portalock
     def lock_in_use(record)
       holder = Holder.from(Native::HolderRecord.new(record[:holder])) unless record[:holder].null?
       counts = %i[holders waiters silent].to_h { |field| [field, record[field]] }
-      LockInUse.new(name: Native.text(record[:name]), holder:, **counts).freeze
+      semaphore = { permits: record[:permits].nonzero?, part_of: Native.text(record[:part_of]) }
+      LockInUse.new(name: Native.text(record[:name]), holder:, **counts, **semaphore).freeze
     end
   end
 end

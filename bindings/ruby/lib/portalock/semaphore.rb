@@ -52,5 +52,10 @@ module Portalock
     ensure
       own&.close unless kept
     end
+
+    # Returns whether all permits are held. See {Client#locked?}.
+    #
+    # @return [Boolean]
+    def locked?(timeout: 1) = @maker.locked?(@client, timeout)
   end
 end
