@@ -13,10 +13,12 @@ pub use crate::machine::{
     Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
 };
 pub use crate::memory::call::{ScriptHost, run_call, run_call_strays};
-pub use crate::memory::{Master, MemoryConnection, Reservations};
+pub use crate::memory::pings::run_ping;
+pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
-pub use crate::resp::{CALL, CALL_STRAYS};
+pub use crate::resp::catalog::{SCRIPTS, script_of};
+pub use crate::resp::{Ballot, Office, VOUCHES_FOR, Vote};
 use crate::session::{self, Ask, RequestObserver};
 pub use crate::session::{AttemptId, RequestEvent, Stopped, Usage};
 use crate::topology::Target;

@@ -10,7 +10,7 @@ use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, Service, Task, Waiter, Waker};
 use crate::machine::{Action, Call, HoldId, Input, Job, Join, Remedy};
-use crate::protocol::{Entry, Names, reservation_life};
+use crate::protocol::{Entry, Names};
 use crate::session::{Ask, AttemptId, Membership, Stopped, Usage};
 use crate::transport::Address;
 
@@ -204,8 +204,8 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
         Usage::Returning => {}
     }
     let entry = |id, mode| {
-        let master_key = target.master_key(core.names.slot(), connection.address());
-        Entry { id, mode, life: reservation_life(terms, target.overlap()), master_key }
+        let master_key = target.master_key(core.names.slot());
+        Entry { id, mode, life: target.reservation_life(terms, &core.handle.options), master_key }
     };
     core.change(&mut core.inner(), |machine, now| {
         machine.joins_on(plan, connection.clone());

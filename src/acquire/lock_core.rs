@@ -149,7 +149,7 @@ impl LockCore {
     }
 
     fn terms(&self) -> Terms {
-        self.handle.options.terms()
+        self.pool.target().terms(&self.handle.options)
     }
 
     fn schedule_upkeep(&self, inner: &mut Inner) {

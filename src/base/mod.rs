@@ -13,3 +13,4 @@ pub(crate) mod mutex;
 pub(crate) mod options;
 pub(crate) mod random;
 pub(crate) mod stats;
+pub(crate) mod threads;

@@ -208,7 +208,8 @@ pub struct LockOptions {
     pub(crate) health_check_interval: Duration,
     /// Whether the program has set `unavailable_timeout` or `health_check_interval`.
     has_older_times: bool,
-    session_timeout: Option<Duration>,
+    pub(crate) session_timeout: Option<Duration>,
+    least_session_timeout: Duration,
     grace: Option<Duration>,
     pub(crate) hold_at_least: Duration,
     pub(crate) fencing: bool,
@@ -231,6 +232,7 @@ impl Default for LockOptions {
             health_check_interval: Duration::from_secs(10),
             has_older_times: false,
             session_timeout: None,
+            least_session_timeout: SESSION_TIMEOUT,
             grace: None,
             hold_at_least: Duration::ZERO,
             fencing: false,
@@ -264,13 +266,20 @@ impl LockOptions {
 
     /// Sets how long a holder believes in its lock without a confirmation of the server: 100 ms to a year. The
     /// default is 4 s. The lock survives a pause of holder, network or server of less than three quarters of
-    /// this time.
+    /// this time. With [`reconnect`](Self::reconnect), the default outlasts a failover of the sentinels or the cluster.
     pub fn session_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         if span < Duration::from_millis(100) {
             return Err(invalid("session_timeout must be at least 100 ms"));
         }
         self.session_timeout = Some(bounded("session_timeout", span)?);
         Ok(self)
+    }
+
+    /// Replaces the default of 4 s, for the command. Unlike a session timeout that is set, it can grow with the topology.
+    #[doc(hidden)]
+    pub fn least_session_timeout(&mut self, span: Duration) -> &mut Self {
+        self.least_session_timeout = span.clamp(SESSION_TIMEOUT, MAX_SPAN);
+        self
     }
 
     /// Sets how long the program has to stop its work after the session timeout, before another client can get
@@ -282,12 +291,17 @@ impl LockOptions {
 
     /// The times by which the lock is held.
     pub(crate) fn terms(&self) -> Terms {
+        self.terms_with_default(Duration::ZERO)
+    }
+
+    /// The same, if a session timeout that is not set is at least `default`.
+    pub(crate) fn terms_with_default(&self, default: Duration) -> Terms {
         let every = self.health_check_interval;
         let has_session = self.session_timeout.is_some() || self.grace.is_some() || self.reconnect;
         if self.has_older_times && !has_session {
             return Terms::Checks { every, unavailable: self.unavailable_timeout };
         }
-        let timeout = self.session_timeout.unwrap_or(SESSION_TIMEOUT);
+        let timeout = self.session_timeout.unwrap_or(self.least_session_timeout.max(default));
         let every = if every.is_zero() { timeout / 4 } else { every.min(timeout / 4) };
         Terms::Session { timeout, grace: self.grace.unwrap_or(GRACE), every }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Instant;
 
 use polling::{Event, Events, PollMode, Poller};
@@ -16,21 +15,8 @@ use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
+pub(crate) use crate::base::threads::spawn;
 use crate::transport::Sockets;
-
-/// Starts a thread of the library. All signals are blocked on it, because they belong to the application.
-pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-    // SAFETY: plain calls on local signal sets. The old mask is restored at once.
-    unsafe {
-        let mut all = std::mem::zeroed();
-        let mut old = std::mem::zeroed();
-        libc::sigfillset(&mut all);
-        libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut old);
-        let started = thread::Builder::new().name(name.to_owned()).spawn(work);
-        libc::pthread_sigmask(libc::SIG_SETMASK, &old, std::ptr::null_mut());
-        started.map(drop)
-    }
-}
 
 fn no_thread(error: std::io::Error) -> Error {
     descriptors::failure(&error, Status::Internal, "no keep-alive thread")

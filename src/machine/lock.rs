@@ -15,7 +15,7 @@ use super::settings::{Settings, time_left};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
-use crate::protocol::{Entry, HolderId, Mode, Terms, Tokens};
+use crate::protocol::{Entry, HolderId, Mode, Terms};
 use crate::session::{AttemptId, Comeback, RequestEvent, Usage};
 
 /// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
@@ -490,7 +490,7 @@ impl<C: Clone> Machine<C> {
     fn step_return(&mut self, left: Duration, now: Instant) -> Option<Action<C>> {
         let State::Suspended(hold, returning) = &mut self.state else { return None };
         let (settings, member) = (&self.settings, &mut self.member);
-        let token = hold.token.filter(|_| matches!(settings.tokens, Some(Tokens::Counted)));
+        let token = hold.token.zip(self.settings.tokens);
         let comeback = Comeback { confirmed: member.confirmed, since: hold.since, token };
         Some(returning.step(left, now, |entry, limit| {
             Action::Join(Join {

@@ -4,10 +4,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::call::{ScriptHost, run_call, run_call_strays};
 use super::frame::{Frame, bulk};
-use super::reservations::Master;
+use super::pings::run_ping;
 use super::state::{Session, State};
 use crate::base::glob;
-use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, EXACT_PING, WRITERS_PING};
+use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK};
 
 impl State {
     /// Executes one command atomically.
@@ -29,15 +29,8 @@ impl State {
 
     /// Executes a command that is about reservations. This server never forgets one.
     fn reserve(&mut self, words: &[&[u8]]) -> Option<Frame> {
-        let master = Master { now: unix_time().as_millis() as u64, epoch: 0, age: u64::MAX };
-        if let [b"HGETALL", key] = words {
-            let pairs = self.reservations.list(key, master.now).into_iter();
-            return Some(Frame::List(
-                pairs.flat_map(|(id, entry)| [bulk(id), bulk(entry)]).collect(),
-            ));
-        }
         let count = |channel: &[u8]| self.channels.get(channel).map_or(0, |all| all.len());
-        self.reservations.execute(words, master, count).map(Frame::Signed)
+        self.reservations.serve(words, unix_time().as_millis() as u64, count)
     }
 
     fn reply(&mut self, id: u64, name: &[u8], arguments: &[&[u8]]) -> Frame {
@@ -58,22 +51,6 @@ impl State {
                 *counter = (*counter + 1).max(unix_time().as_micros() as usize);
                 bulk(counter.to_string())
             }
-            (b"EVAL", [script, b"0", channel, payload]) if *script == EXACT_PING.as_bytes() => {
-                self.publish(channel, payload);
-                self.count(&[channel])
-            }
-            (b"EVAL", [script, b"0", channel, readers, writers, payload, response])
-                if *script == WRITERS_PING.as_bytes() =>
-            {
-                let alone =
-                    self.followers(channel) == self.followers(readers) + self.followers(writers);
-                let to: &[&[u8]] = if alone { &[writers, response] } else { &[channel] };
-                let counts = self.count(&[channel, readers]);
-                to.iter().for_each(|channel| {
-                    self.publish(channel, payload);
-                });
-                counts
-            }
             (b"EVAL", [script, words @ ..]) if *script == CALL.as_bytes() => {
                 let numbers = run_call(self, words).unwrap_or_default();
                 Frame::List(numbers.into_iter().map(|n| Frame::Number(n as usize)).collect())
@@ -81,6 +58,8 @@ impl State {
             (b"EVAL", [script, words @ ..]) if *script == CALL_STRAYS.as_bytes() => {
                 Frame::Number(run_call_strays(self, words).unwrap_or_default().into())
             }
+            (b"EVAL", [script, words @ ..]) => run_ping(self, script, words)
+                .map_or(Frame::Error("ERR unknown script for a memory server"), Frame::from),
             (b"EXPIRE", [_, _]) => Frame::Number(1),
             (b"CLIENT", [b"SETNAME", name]) => {
                 if let Some(session) = self.sessions.get_mut(&id) {

@@ -12,6 +12,7 @@ mod commands;
 mod connection;
 mod frame;
 mod known;
+pub(crate) mod pings;
 mod reservations;
 mod state;
 
@@ -26,7 +27,7 @@ pub use connection::MemoryConnection;
 use state::State;
 
 #[cfg(feature = "simulation")]
-pub use self::reservations::{Master, Reservations};
+pub use self::reservations::{Hash, Reply, Reservations};
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::{Generation, PerProcess};
 use crate::base::mutex::lock;

@@ -1,116 +1,294 @@
-//! The reservations at a server that is not Redis: what the script in `src/resp/reservations.rs` does, in Rust. The
-//! simulator uses it, too.
+//! The reservations at a server that is not Redis: what the scripts of `src/resp/reservations.rs` do, in Rust. The
+//! simulator compares the two.
 
 use std::collections::BTreeMap;
 
-use crate::resp::{RESERVE, RESERVE_HASH};
+use super::frame::{Frame, bulk};
+use crate::resp::{RESERVE, RESERVE_HASH, UNRESERVE_READER};
 
-/// What the script finds out about its server. Times are in milliseconds.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Master {
-    /// The time by the server's clock.
-    pub now: u64,
-    /// Changes with each start and each promotion.
-    pub epoch: u64,
-    /// For how long the server is known to be the master.
-    pub age: u64,
+/// The reply to `INFO replication` of a server that is its only master for ever, and its master's key.
+const REPLICATION: &str = "master_replid:1\r\n";
+const MASTER_KEY: (&[u8], &[u8]) = (b"portalock-master", b"1 0");
+
+const PERIOD: &[u8] = b"period";
+const PAUSE: &[u8] = b"pause";
+/// The term in the fields that are not holders.
+const NO_TERM: &str = "0";
+const MOST_VISITED: usize = 64;
+
+/// The keys of reservations. Times are in milliseconds, by the server's clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reservations {
+    /// The entries, by their keys.
+    pub hashes: BTreeMap<Vec<u8>, Hash>,
+    /// The master's keys.
+    pub texts: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-/// The keys with reservations.
-#[derive(Clone, Debug, Default)]
-pub struct Reservations(BTreeMap<Vec<u8>, Key>);
-
-#[derive(Clone, Debug, Default)]
-struct Key {
-    expires: u64,
-    entries: BTreeMap<Vec<u8>, Entry>,
+/// A key with entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hash {
+    /// The last moment of the key.
+    pub expires: u64,
+    /// `<term> <expiry> <pong>`, by the id of the holder.
+    pub fields: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-#[derive(Clone, Debug)]
-struct Entry {
-    epoch: u64,
-    expires: u64,
-    pong: Vec<u8>,
+/// The reply to a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// A number.
+    Number(i64),
+    /// A text.
+    Text(Vec<u8>),
+    /// A list.
+    List(Vec<Reply>),
+}
+
+/// The arguments of a claim, and what the script finds out.
+struct Claim<'a> {
+    own: &'a [u8],
+    other: &'a [u8],
+    kind: &'a [u8],
+    id: &'a [u8],
+    is_reader: bool,
+    life: u64,
+    pause: u64,
+    term: String,
+    wait: u64,
+    now: u64,
 }
 
 impl Reservations {
-    /// Executes a command that has a number as its reply, if it is about reservations. `count` returns the number of
-    /// subscribers of a channel.
+    /// Executes a command at a server in memory, if it is about reservations. That server never forgets one.
+    pub(super) fn serve(
+        &mut self,
+        words: &[&[u8]],
+        now: u64,
+        count: impl Fn(&[u8]) -> usize,
+    ) -> Option<Frame> {
+        if self.texts.is_empty() {
+            self.texts.insert(MASTER_KEY.0.to_vec(), MASTER_KEY.1.to_vec());
+        }
+        match words {
+            [b"INFO", b"replication"] => Some(bulk(REPLICATION)),
+            [b"PEXPIRE", key, b"0"] => {
+                Some(Frame::Number(self.texts.remove(*key).is_some().into()))
+            }
+            _ => self.execute(words, now, count).map(Frame::from),
+        }
+    }
+
+    /// Executes a command, if it is about reservations. `count` returns the number of subscribers of a channel.
     pub fn execute(
         &mut self,
         words: &[&[u8]],
-        master: Master,
+        now: u64,
         count: impl Fn(&[u8]) -> usize,
-    ) -> Option<i64> {
-        match words {
+    ) -> Option<Reply> {
+        let is_claim =
+            |script: &[u8]| script == RESERVE.as_bytes() || script == RESERVE_HASH.as_bytes();
+        Some(match words {
             [b"EXISTS", keys @ ..] => {
-                Some(keys.iter().filter(|key| self.find(key, master.now).is_some()).count() as i64)
+                Reply::Number(keys.iter().filter(|key| self.hash(key, now).is_some()).count() as i64)
             }
-            [b"HDEL", key, id] => Some(
-                self.find(key, master.now).and_then(|key| key.entries.remove(*id)).is_some().into(),
-            ),
-            [b"EVAL" | b"EVALSHA", script, b"1", arguments @ ..]
-                if [RESERVE, RESERVE_HASH.as_str()].map(str::as_bytes).contains(script) =>
-            {
-                self.claim(arguments, master, count)
+            [b"HDEL", key, id] => Reply::Number(self.remove(key, id, now).into()),
+            [b"HGETALL", key] => {
+                let fields = self.hash(key, now).into_iter().flat_map(|hash| hash.fields.clone());
+                Reply::List(
+                    fields.flat_map(|(id, entry)| [Reply::Text(id), Reply::Text(entry)]).collect(),
+                )
             }
-            _ => None,
-        }
+            [b"EVAL", script, b"1", key, id] if *script == UNRESERVE_READER.as_bytes() => {
+                Reply::Number(self.remove_reader(key, id, now).into())
+            }
+            [b"EVAL" | b"EVALSHA", script, _, words @ ..] if is_claim(script) => {
+                self.claim(words, now, count)?
+            }
+            _ => return None,
+        })
     }
 
-    /// Returns the fields and the values of a key.
-    pub fn list(&mut self, key: &[u8], now: u64) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let entries = self.find(key, now).into_iter().flat_map(|key| &key.entries);
-        let value = |Entry { epoch, expires, pong }: &Entry| {
-            [format!("{epoch:x} {expires} ").as_bytes(), pong].concat()
+    /// Returns a key, unless it has expired or is empty.
+    pub fn hash(&mut self, name: &[u8], now: u64) -> Option<&mut Hash> {
+        if self.hashes.get(name).is_some_and(|hash| hash.expires < now || hash.fields.is_empty()) {
+            self.hashes.remove(name);
+        }
+        self.hashes.get_mut(name)
+    }
+
+    /// Returns a key that lives at least until this time.
+    pub(super) fn hash_until(&mut self, name: &[u8], now: u64, expires: u64) -> &mut Hash {
+        self.hash(name, now);
+        let hash = self.hashes.entry(name.to_vec()).or_default();
+        hash.expires = hash.expires.max(expires);
+        hash
+    }
+
+    fn remove(&mut self, key: &[u8], id: &[u8], now: u64) -> bool {
+        let is_removed = self.hash(key, now).and_then(|hash| hash.fields.remove(id)).is_some();
+        self.hash(key, now);
+        is_removed
+    }
+
+    fn remove_reader(&mut self, key: &[u8], id: &[u8], now: u64) -> bool {
+        let is_removed = self.remove(key, id, now);
+        if let Some(hash) = self.hash(key, now).filter(|hash| hash.fields.len() <= MOST_VISITED) {
+            let expiry = |entry: &Vec<u8>| parts(entry).map_or(u64::MAX, |(_, expiry, _)| expiry);
+            let latest = hash.fields.values().map(expiry).max().unwrap_or(0);
+            if latest < hash.expires {
+                hash.expires = if latest > now { latest } else { 0 };
+            }
+        }
+        is_removed
+    }
+
+    fn term_and_age(
+        &mut self,
+        key: &[u8],
+        term: &str,
+        is_sure: bool,
+        proven: u64,
+        now: u64,
+    ) -> (String, u64) {
+        let noted = self.texts.get(key).and_then(|text| parts(text));
+        let (term, proven) = match noted {
+            Some((noted, ..)) if noted != term && !is_sure => (noted.to_owned(), 0),
+            _ if term.is_empty() => return (String::new(), 0),
+            _ => (term.to_owned(), proven),
         };
-        entries.map(|(id, entry)| (id.clone(), value(entry))).collect()
-    }
-
-    fn find(&mut self, name: &[u8], now: u64) -> Option<&mut Key> {
-        if self.0.get(name).is_some_and(|key| key.expires < now || key.entries.is_empty()) {
-            self.0.remove(name);
+        let age = noted
+            .filter(|(noted, ..)| *noted == term)
+            .and_then(|(_, since, _)| now.checked_sub(since));
+        if age.is_none_or(|age| proven > age + 1_000) {
+            self.texts
+                .insert(key.to_vec(), format!("{term} {}", now.saturating_sub(proven)).into());
         }
-        self.0.get_mut(name)
+        (term, proven.max(age.unwrap_or(0)))
     }
 
     fn claim(
         &mut self,
-        arguments: &[&[u8]],
-        Master { now, epoch, age }: Master,
+        words: &[&[u8]],
+        now: u64,
         count: impl Fn(&[u8]) -> usize,
-    ) -> Option<i64> {
-        let &[own, claim, id, life, pong, other, reads, _, ref early @ ..] = arguments else {
+    ) -> Option<Reply> {
+        let &[
+            own,
+            other,
+            master,
+            kind,
+            id,
+            pong,
+            mode,
+            life,
+            pause,
+            term,
+            sureness,
+            proven,
+            ref early @ ..,
+        ] = words
+        else {
             return None;
         };
-        let life: u64 = std::str::from_utf8(life).ok()?.parse().ok()?;
-        if !self.find(own, now).is_some_and(|key| key.entries.contains_key(id)) {
-            let (wait, reads) = (life.saturating_sub(age), reads == b"1");
-            let rivals = if reads { &[other][..] } else { &[other, own] };
-            let counts =
-                |key: &mut Key| wait == 0 || key.entries.values().any(|entry| entry.epoch == epoch);
-            if rivals.iter().any(|name| self.find(name, now).is_some_and(counts)) {
-                return Some(-1);
-            }
-            match (claim, wait, early) {
-                (b"renewal", 0, _) => return Some(-2),
-                (b"renewal", ..) => rivals.iter().for_each(|name| drop(self.0.remove(*name))),
-                (_, 1.., _) => return Some(wait as i64),
-                (_, _, [_, members, readers, line])
-                    if count(members) + count(line) > count(readers) * usize::from(reads) =>
-                {
-                    return Some(-3);
+        if kind != b"renewal" {
+            self.remove(own, id, now);
+        }
+        let is_there = self.hash(own, now).is_some_and(|hash| hash.fields.contains_key(id));
+        let (life, pause, is_reader) = (number(life)?, number(pause)?, mode == b"shared");
+        let (term, age) = self.term_and_age(
+            master,
+            str::from_utf8(term).ok()?,
+            sureness == b"sure",
+            number(proven)?,
+            now,
+        );
+        let wait = pause.saturating_sub(age);
+        let claim = Claim { own, other, kind, id, is_reader, life, pause, term, wait, now };
+        let is_crowded = matches!(early, [_, members, readers, line]
+            if count(members) + count(line) > count(readers) * usize::from(is_reader));
+        let objection = match () {
+            () if claim.term.is_empty() => Some("no-term"),
+            () if is_there => None,
+            () => self.objection(&claim, is_crowded),
+        };
+        if objection.is_none() {
+            self.write_entry(&claim, pong);
+        }
+        let texts = [objection.unwrap_or("kept"), &claim.term].map(|text| Reply::Text(text.into()));
+        let numbers = [age, wait].map(|number| Reply::Number(number as i64));
+        Some(Reply::List([texts, numbers].concat()))
+    }
+
+    fn objection(&mut self, claim: &Claim<'_>, is_crowded: bool) -> Option<&'static str> {
+        let Claim { own, other, now, wait, .. } = *claim;
+        let rivals = if claim.is_reader { &[other][..] } else { &[other, own] };
+        let counts = |hash: &mut Hash| {
+            wait == 0 || hash.fields.values().any(|entry| entry.starts_with(claim.term.as_bytes()))
+        };
+        if rivals.iter().any(|key| self.hash(key, now).is_some_and(counts)) {
+            return Some("taken");
+        }
+        match (claim.kind, wait) {
+            (b"renewal", 0) => Some("gone"),
+            (b"renewal", _) => {
+                for key in rivals {
+                    self.hash(key, now).into_iter().for_each(|hash| {
+                        hash.fields
+                            .retain(|field, _| field == PERIOD || claim.is_reader && field == PAUSE)
+                    });
                 }
-                _ => {}
+                None
+            }
+            (_, 0) => is_crowded.then_some("crowded"),
+            _ => {
+                let (writer, end) = (if claim.is_reader { other } else { own }, now + wait);
+                if claim.pause > claim.life
+                    && self.hash(writer, now).is_none_or(|hash| hash.expires < end)
+                {
+                    let fields = &mut self.hash_until(writer, now, end).fields;
+                    fields.insert(PAUSE.to_vec(), format!("{NO_TERM} {end}").into());
+                }
+                Some("too-new")
             }
         }
-        let key = self.0.entry(own.to_vec()).or_default();
-        key.expires = key.expires.max(now + life);
-        for entry in key.entries.values_mut().filter(|entry| entry.epoch != epoch) {
-            (entry.epoch, entry.expires) = (epoch, key.expires);
+    }
+
+    fn write_entry(&mut self, claim: &Claim<'_>, pong: &[u8]) {
+        let Claim { now, life, ref term, .. } = *claim;
+        let Hash { expires, fields } = self.hash_until(claim.own, now, now + life);
+        fields.retain(|_, entry| match parts(entry) {
+            Some((its, expiry, _)) if its == term || its == NO_TERM => expiry >= now,
+            found => {
+                let rest = found.map_or(&[][..], |(.., rest)| rest);
+                *entry = [format!("{term} {expires}").as_bytes(), rest].concat();
+                true
+            }
+        });
+        fields.insert(
+            claim.id.to_vec(),
+            [format!("{term} {} ", now + life).as_bytes(), pong].concat(),
+        );
+    }
+}
+
+/// Splits an entry or a master's key into its term, its time and the rest.
+pub(super) fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
+    let mut words = entry.splitn(3, |byte| *byte == b' ');
+    let (term, time) = (words.next()?, words.next()?);
+    Some((str::from_utf8(term).ok()?, number(time)?, &entry[term.len() + 1 + time.len()..]))
+}
+
+fn number(word: &[u8]) -> Option<u64> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+impl From<Reply> for Frame {
+    fn from(reply: Reply) -> Self {
+        match reply {
+            Reply::Number(number) => Self::Signed(number),
+            Reply::Text(text) => bulk(text),
+            Reply::List(items) => Self::List(items.into_iter().map(Self::from).collect()),
         }
-        key.entries.retain(|_, entry| entry.expires >= now);
-        key.entries.insert(id.to_vec(), Entry { epoch, expires: now + life, pong: pong.to_vec() });
-        Some(0)
     }
 }

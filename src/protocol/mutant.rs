@@ -72,6 +72,24 @@ pub enum Mutant {
     NeverReplace,
     /// Keeps a grant that waits for a reservation, although its holder has returned.
     IgnoreReturn,
+    /// Takes the result of a claim, whatever term the script has gone by.
+    TermUnchecked,
+    /// Takes a server at a plain address for the master since its start.
+    UptimeIsAge,
+    /// Takes a master that the sentinels name again for the same one as before.
+    TermWithoutEpoch,
+    /// Goes by the time for which the sentinels have named a master, although it has restarted.
+    RestartKeepsAge,
+    /// Goes by the sentinel that has named the master for the longest time.
+    OldestVoteCounts,
+    /// Lets one sentinel speak for the majority.
+    OneSentinelVouches,
+    /// Believes a sentinel that knows of no others, although the URL names them.
+    SentinelMayBeAlone,
+    /// Lets the answers of sentinels count for ever.
+    VotesNeverAge,
+    /// Lets a new master pause for the own time, although another member has a longer one.
+    OwnTimeOnly,
     /// Reports no loss at the deadline.
     NoDeadline,
     /// Counts the session timeout from the arrival of an answer.

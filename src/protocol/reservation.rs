@@ -42,8 +42,10 @@ pub enum Verdict {
     Gone,
     /// The server has started, or has become master, too recently. It makes new entries after this time.
     TooNew(Time),
-    /// The server has done nothing. The claim can be repeated at once.
+    /// The server has done nothing, because the join will not find the lock free.
     Skipped,
+    /// The claim has gone by wrong facts about the server. It is repeated at once, which also undoes it.
+    Void,
     /// The server has answered with an error.
     Refused,
 }
@@ -213,6 +215,10 @@ impl Reservation {
     /// Handles the answer to the latest claim.
     pub fn answered(&mut self, now: Time, verdict: Verdict) -> Option<Step> {
         match self.state {
+            State::Early(_) if verdict == Verdict::Void => {
+                self.state = State::Early(now);
+                Some(Step::Send(Claim::Early))
+            }
             State::Early(sent) => {
                 self.state =
                     if verdict == Verdict::Kept { State::Ready(sent) } else { State::Idle };
@@ -230,6 +236,10 @@ impl Reservation {
         let (pause, step) = match verdict {
             Verdict::Kept => return self.confirm(sent),
             Verdict::Skipped => (Time::ZERO, None),
+            Verdict::Void => {
+                self.state = State::Wanted(Turn::SentAt(now));
+                return Some(Step::Send(Claim::New));
+            }
             Verdict::TooNew(wait) => (wait, Some(Step::Deferred(wait))),
             Verdict::Taken | Verdict::Gone | Verdict::Refused => {
                 (ask_every(self.mode), Some(Step::Blocked))
@@ -251,7 +261,7 @@ impl Reservation {
             _ if self.mutation.is(Mutant::AnyAnswerRenews) => return self.confirm(sent),
             Verdict::Taken => return self.end(End::Taken),
             Verdict::Gone | Verdict::TooNew(_) => return self.end(End::Gone),
-            Verdict::Skipped => Time::ZERO,
+            Verdict::Skipped | Verdict::Void => Time::ZERO,
             // The server may be loading its data, or moving the key.
             Verdict::Refused => self.every / 8,
         };

@@ -62,8 +62,8 @@ pub(crate) enum Expect {
     Token,
     /// The same, from the script that reads the clock.
     TimedToken,
-    /// To a claim for the reservation with this id.
-    Claimed { id: HolderId, is_renewal: bool },
+    /// To a part of a claim for the reservation with this id.
+    Claimed { id: HolderId, is_renewal: bool, part: ClaimPart },
     /// To the removal of the reservation with this id.
     Unreserved(HolderId),
     /// Whether a reservation excludes the member.
@@ -100,6 +100,19 @@ impl Expect {
             Self::Hello | Self::Login | Self::Role(_) | Self::ClusterInfo | Self::ConnectionCheck
         )
     }
+}
+
+/// The commands of a claim, in their order. Most claims have only the first and the last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClaimPart {
+    Script,
+    Uptime,
+    /// Whether the node has stood for election.
+    Elections,
+    /// The master's key of another slot.
+    Anchor,
+    /// The replication id, which shows whether the script has gone by the right term.
+    Term,
 }
 
 /// A command whose reply has the role of the server.

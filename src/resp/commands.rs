@@ -20,8 +20,8 @@ pub(super) use words;
 
 pub(crate) const EXACT_PING: &str = lua!("exact_ping.lua");
 pub(crate) const WRITERS_PING: &str = lua!("writers_ping.lua");
-const OFFER_TURN: &str = lua!("offer_turn.lua");
-const NOTE: &str = lua!("note.lua");
+pub(super) const OFFER_TURN: &str = lua!("offer_turn.lua");
+pub(super) const NOTE: &str = lua!("note.lua");
 
 /// The least time in seconds between two turns of foreign members.
 const TURNS_EVERY: u64 = 2;

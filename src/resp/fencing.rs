@@ -6,7 +6,7 @@ use super::script::lua;
 use crate::protocol::{Names, Tokens};
 
 pub(crate) const DRAW_BY_CLOCK: &str = lua!(named_errors, "draw_by_clock.lua");
-const RESTORE: &str = lua!("restore_token.lua");
+pub(super) const RESTORE_TOKEN: &str = lua!("restore_token.lua");
 
 impl Commands {
     /// Draws a fencing token.
@@ -23,11 +23,14 @@ impl Commands {
     }
 
     /// Makes sure that the next token is above this one, at a server that may have forgotten it.
-    pub(crate) fn restore_token(&mut self, names: &Names, token: u64) {
+    pub(crate) fn restore_token(&mut self, names: &Names, token: u64, tokens: Tokens) {
+        let expiry = match tokens {
+            Tokens::Counted => 0,
+            Tokens::Timed { expiry } => expiry.as_millis() as u64,
+        };
         let key = names.fence_key().into();
-        self.push(
-            Expect::BestEffort,
-            &["EVAL".into(), RESTORE.into(), "1".into(), key, token.into()],
-        );
+        let eval =
+            ["EVAL".into(), RESTORE_TOKEN.into(), "1".into(), key, token.into(), expiry.into()];
+        self.push(Expect::BestEffort, &eval);
     }
 }

@@ -10,7 +10,10 @@
 
 mod answer;
 mod backlog;
+mod ballot;
 mod call;
+#[cfg(feature = "simulation")]
+pub(crate) mod catalog;
 mod cluster_node;
 mod commands;
 mod connection_error;
@@ -21,6 +24,7 @@ mod frame;
 mod framed;
 mod hello;
 mod login;
+mod office;
 mod redirect;
 pub(crate) mod refusal;
 mod reply;
@@ -31,6 +35,7 @@ mod role;
 pub(crate) mod rule;
 mod script;
 mod server;
+mod tenure;
 mod timeline;
 mod usual;
 mod version;
@@ -38,7 +43,8 @@ pub(crate) mod writer;
 
 pub(crate) use answer::{Answer, Members, Said};
 pub(crate) use backlog::Deferrable;
-pub use call::{CALL, CALL_STRAYS};
+pub use ballot::{Ballot, VOUCHES_FOR, Vote};
+pub(crate) use call::{CALL, CALL_STRAYS};
 pub(crate) use cluster_node::ClusterNode;
 pub(crate) use commands::{Commands, EXACT_PING, WRITERS_PING};
 pub(crate) use connection_error::ConnectionError;
@@ -48,9 +54,10 @@ pub(crate) use fencing::DRAW_BY_CLOCK;
 
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use login::{CurrentLogin, Login};
+pub use office::Office;
 pub(crate) use redirect::{Redirect, Redirects};
 
-pub(crate) use reservations::{RESERVE, RESERVE_HASH};
+pub(crate) use reservations::{RESERVE, RESERVE_HASH, UNRESERVE_READER};
 pub(crate) use resp_stream::RespStream;
 pub(crate) use server::{Access, Kind, Server};
 pub(crate) use version::RespVersion;

@@ -1,49 +1,105 @@
-local own, claim, id, life, pong, other, reads, master, count = KEYS[1], unpack(ARGV)
-life = life + 0
-local time, info = call('time'), call('info', 'replication')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
-local epoch = info:match('master_replid:(%x+)') or error('NOPROTO no replication id @info', 0)
-local function age()
-  local of, since = (call('get', master) or ''):match('^(%x+) (%d+)$')
-  if of ~= epoch or since + 0 > now then
-    since = now
-    if info:find('second_repl_offset:-1', 1, true) then
-      local uptime = call('info', 'server'):match('uptime_in_seconds:(%d+)')
-      since = math.min(now, (time[1] - uptime + 1) * 1000)
-    end
-    call('set', master, epoch .. ' ' .. since)
-  end
-  return now - since
+-- Makes or renews the entry of a hold. `docs/protocol.md`, section 6, has the rules, and `src/memory/reservations.rs` the
+-- same in Rust. Returns the result, the term that it has gone by, its age, and for how long the master makes no new entry.
+--
+-- An entry is `<term> <expiry> <pong>`. Only the expiry of the whole key ends a reservation; that of an entry serves to
+-- remove dead readers.
+
+-- The first three words are keys. The client declares only the first one where a cluster refuses all three.
+local words = {unpack(KEYS)}
+for _, word in ipairs(ARGV) do words[#words + 1] = word end
+local own, other, master, claim, id, pong, mode, life, pause, term, sureness, proven = unpack(words)
+local count, members, readers, line = unpack(words, 13, 16)
+life, pause, proven = tonumber(life), tonumber(pause), tonumber(proven)
+
+local KEPT, TAKEN, GONE, CROWDED, TOO_NEW, NO_TERM = 'kept', 'taken', 'gone', 'crowded', 'too-new', 'no-term'
+-- Two fields are not holders: the rest of a least hold, and a pause that is longer than some members know.
+local PERIOD, PAUSE = 'period', 'pause'
+local MOST_VISITED = 64
+
+local is_reader, age, wait = mode == 'shared', 0, 0
+local rivals = is_reader and {other} or {other, own}
+
+local function read_age()
+  term, age = term_and_age(master, term, sureness == 'sure', proven)
+  wait = math.max(pause - age, 0)
 end
-local function is_of_this_master(key)
+
+local function has_entry_of_this_term(key)
   local all = call('hgetall', key)
-  for i = 2, #all, 2 do if all[i]:sub(1, #epoch) == epoch then return true end end
+  for i = 2, #all, 2 do
+    if all[i]:sub(1, #term) == term then return true end
+  end
 end
-if call('hexists', own, id) == 1 then pcall(age) else
-  local wait, rivals = life - age(), reads == '1' and {other} or {other, own}
+
+-- A replica that lags has entries of holders that have released. Beside a reader, others may still be away.
+local function remove_entries(key)
+  local all = call('hgetall', key)
+  for i = 1, #all, 2 do
+    if all[i] ~= PERIOD and not (is_reader and all[i] == PAUSE) then call('hdel', key, all[i]) end
+  end
+end
+
+local function share_pause()
+  local writer = is_reader and other or own
+  if call('pttl', writer) >= wait then return end
+  -- The first call fails if the user could not give the key an expiry.
+  call('pexpire', writer, wait)
+  call('hset', writer, PAUSE, '0 ' .. (now + wait))
+  call('pexpire', writer, wait)
+end
+
+local function is_crowded()
+  local counts = call('pubsub', count, members, readers, line)
+  return counts[2] + counts[6] > (is_reader and counts[4] or 0)
+end
+
+-- Returns why an entry that is not there must not be made.
+local function objection()
   for _, key in ipairs(rivals) do
-    if call('hlen', key) > 0 and (wait <= 0 or is_of_this_master(key)) then return -1 end
+    if call('hlen', key) > 0 and (wait == 0 or has_entry_of_this_term(key)) then return TAKEN end
   end
   if claim == 'renewal' then
-    if wait <= 0 then return -2 end
-    for _, key in ipairs(rivals) do call('pexpire', key, 0) end
-  elseif wait > 0 then return wait
-  elseif claim == 'early' then
-    local n = call('pubsub', count, unpack(ARGV, 9))
-    if n[2] + n[6] > n[4] * reads then return -3 end
+    if wait == 0 then return GONE end
+    for _, key in ipairs(rivals) do remove_entries(key) end
+  elseif wait > 0 then
+    if pause > life then share_pause() end
+    return TOO_NEW
+  elseif claim == 'early' and is_crowded() then
+    return CROWDED
   end
   -- These change nothing. They fail if the server is full, or if the release would fail.
-  call('set', master, '', 'nx') call('hdel', own, id)
+  call('set', master, '', 'nx')
+  call('hdel', own, id)
 end
--- After this write, a full server lets the script go on.
-local left = math.max(life, call('pttl', own))
-call('pexpire', own, left)
-local all = call('hlen', own) <= 64 and call('hgetall', own) or redis.pcall('hscan', own, 0, 'count', 64)[2] or {}
-for i = 2, #all, 2 do
-  local of, expiry, rest = all[i]:match('^(%x+) (%d+)(.*)')
-  if of ~= epoch then call('hset', own, all[i - 1], epoch .. ' ' .. (now + left) .. (rest or ''))
-  elseif expiry + 0 < now then call('hdel', own, all[i - 1]) end
+
+local function write_entry()
+  -- After this write, a full server lets the script go on.
+  local left = math.max(life, call('pttl', own))
+  call('pexpire', own, left)
+  local all = call('hlen', own) <= MOST_VISITED and call('hgetall', own)
+    or redis.pcall('hscan', own, 0, 'count', MOST_VISITED)[2] or {}
+  for i = 2, #all, 2 do
+    local field, its_term, expiry, rest = all[i - 1], all[i]:match('^(%x+) (%d+)(.*)')
+    if its_term ~= term and its_term ~= '0' then
+      -- The expiry is by the clock of another master.
+      call('hset', own, field, term .. ' ' .. (now + left) .. (rest or ''))
+    elseif tonumber(expiry) < now then
+      call('hdel', own, field)
+    end
+  end
+  call('hset', own, id, term .. ' ' .. (now + life) .. ' ' .. pong)
+  call('pexpire', own, left)
 end
-call('hset', own, id, epoch .. ' ' .. (now + life) .. ' ' .. pong)
-call('pexpire', own, left)
-return 0
+
+local is_there = call('hexists', own, id) == 1
+if is_there and claim ~= 'renewal' then
+  -- An earlier claim has made it, and has gone by a wrong term.
+  call('hdel', own, id)
+  is_there = false
+end
+-- A holder does not depend on the master's key, which a full server does not write.
+if is_there then pcall(read_age) else read_age() end
+
+local result = term == '' and NO_TERM or not is_there and objection() or KEPT
+if result == KEPT then write_entry() end
+return {result, term, age, wait}

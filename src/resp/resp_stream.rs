@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use redis::{PushKind, Value};
 
-use super::answer::{Expect, RoleQuestion, Side};
+use super::answer::{ClaimPart, Expect, RoleQuestion, Side};
 use super::backlog::{Backlog, Deferrable, Deferred};
 use super::commands::Commands;
 use super::connection_error::ConnectionError;
@@ -120,7 +120,7 @@ impl<T: Transport> RespStream<T> {
             confirmation: Confirmation::default(),
             answered_to: None,
             timeline: Timeline::new(now),
-            reservations: Support::default(),
+            reservations: Support::new(server),
             receivers: 0,
             owed_since: None,
             stepped: now,
@@ -482,7 +482,10 @@ impl<T: Transport> RespStream<T> {
             self.confirmation.pong_ended(is_dropped, self.timeline.time(now));
         }
         if let (Some(node), Value::ServerError(error)) = (&self.node, &value)
-            && expect != Expect::PongElsewhere
+            && !matches!(
+                expect,
+                Expect::PongElsewhere | Expect::Claimed { part: ClaimPart::Anchor, .. }
+            )
             && let Some(why) = node.tls_error_text(error)
         {
             let slot_alone = redirect::is_about_slot(error);
@@ -575,10 +578,12 @@ impl<T: Transport> RespStream<T> {
             );
         }
         self.check_server(expect, value)?;
-        self.reservations.learn(expect, value, now);
         let login = self.pending.as_ref().map(|pending| &pending.login);
         let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
-        let answer = reply::read(expect, value, &mut self.receivers, &setting);
+        let answer = match self.reservations.read(expect, value, now) {
+            Some(answer) => answer.map_err(Refusal::Error),
+            None => reply::read(expect, value, &mut self.receivers, &setting),
+        };
         if !expect.is_of_login() {
             self.pending = None;
         }

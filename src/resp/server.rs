@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
 use super::login::CurrentLogin;
+use super::office::Office;
 use super::redirect::{Node, Redirects};
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
@@ -19,6 +20,7 @@ pub(crate) struct Access {
     pub(crate) version: Arc<RespVersion>,
     /// Whether the server is a node of a cluster. Connections can find it out.
     pub(crate) cluster_node: Arc<ClusterNode>,
+    pub(crate) office: Arc<Office>,
 }
 
 impl Access {
@@ -54,8 +56,9 @@ pub(crate) enum Kind {
     Named,
     /// Sentinels name it as the master with this name.
     Master(String),
-    /// A cluster names it as the master of some slots. The redirects collect what it says about other slots.
-    Node(Arc<Redirects>),
+    /// A cluster names it as the master of some slots. The redirects collect what it says about other slots. The
+    /// numbers are slots that it is likely to keep.
+    Node(Arc<Redirects>, Vec<u16>),
 }
 
 impl Server {
@@ -87,12 +90,12 @@ impl Server {
 
     /// Whether the server is a node of a cluster.
     pub(crate) fn is_node(&self) -> bool {
-        matches!(self.kind, Kind::Node(_))
+        matches!(self.kind, Kind::Node(..))
     }
 
     /// The node of a cluster, if the server is one.
     pub(super) fn node(&self) -> Option<Node> {
-        let Kind::Node(redirects) = &self.kind else { return None };
+        let Kind::Node(redirects, _) = &self.kind else { return None };
         let host = self.location.host().map(str::to_owned);
         Some(Node { name: self.to_string(), host, redirects: redirects.clone() })
     }
@@ -143,7 +146,7 @@ impl Server {
             (Kind::Named, Location::Tcp(..)) => "; perhaps it expects TLS (rediss://)",
             (Kind::Named, _) => "",
             (Kind::Master(_), _) => "; perhaps it expects TLS (rediss-sentinel://)",
-            (Kind::Node(_), _) => "; perhaps it expects TLS (rediss-cluster://)",
+            (Kind::Node(..), _) => "; perhaps it expects TLS (rediss-cluster://)",
         }
     }
 }
@@ -154,7 +157,7 @@ impl fmt::Display for Server {
         match &self.kind {
             Kind::Named => Ok(()),
             Kind::Master(name) => write!(f, " (master {name})"),
-            Kind::Node(_) => f.write_str(" (of a cluster)"),
+            Kind::Node(..) => f.write_str(" (of a cluster)"),
         }
     }
 }

@@ -278,6 +278,13 @@ impl Request {
         }
     }
 
+    /// Drops the token of a grant that is not reported yet, until [`grant`](Self::grant) draws another one.
+    pub(super) fn drop_token(&mut self) {
+        if let State::Granted(Some(_), _) | State::Waiting(Fencing::Awaited) = self.state {
+            self.state = State::Withheld;
+        }
+    }
+
     pub(super) fn is_withheld(&self) -> bool {
         self.state == State::Withheld
     }

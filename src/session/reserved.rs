@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::base::error::Error;
-use crate::protocol::{Entry, Mutation, Reservation, Terms, Time};
+use crate::protocol::{Entry, Mutation, Reservation, Terms, Time, Tokens};
 
 /// How the locks of a connection are held. All locks of a shared connection have the same usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,8 +24,8 @@ pub struct Comeback {
     pub confirmed: Time,
     /// When it got the lock.
     pub since: Instant,
-    /// Its fencing token, if the server's counter has to be at least that high.
-    pub token: Option<u64>,
+    /// Its fencing token. The server's counter has to be at least that high.
+    pub token: Option<(u64, Tokens)>,
 }
 
 pub(super) struct Reserved {
@@ -39,8 +39,10 @@ pub(super) struct Reserved {
     pub(super) deferred_until: Option<Instant>,
     /// A verification that waits for a renewal that is sent after this time.
     pub(super) verifying: Option<Time>,
+    /// Whether the fencing token may be from before the return of an earlier holder.
+    pub(super) has_early_token: bool,
     /// See [`Comeback::token`].
-    pub(super) token: Option<u64>,
+    pub(super) token: Option<(u64, Tokens)>,
 }
 
 impl Reserved {
@@ -62,6 +64,7 @@ impl Reserved {
             refusal: None,
             deferred_until: None,
             verifying: None,
+            has_early_token: false,
             token,
         }
     }

@@ -1,6 +1,6 @@
 //! The timers of a session: for owed answers, for its locks, and for its deadline.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::reserved::Usage;
 use super::session::Session;
@@ -8,6 +8,9 @@ use crate::base::loss::LossReason;
 use crate::protocol::Mutant;
 use crate::resp::RespStream;
 use crate::transport::Transport;
+
+/// How long a holder that returns waits for each step of the login at a node of a cluster.
+const NODE_LOGIN: Duration = Duration::from_secs(1);
 
 impl<T: Transport> Session<T> {
     /// When the next timer is due.
@@ -26,6 +29,10 @@ impl<T: Transport> Session<T> {
         let since = stream.owed_since()?;
         let limit = if stream.is_connected() { self.answer_timeout } else { self.connect_limit };
         if self.is_replaceable(stream) {
+            // A node that stands still accepts connections, while its replica may have taken over.
+            let is_trying_node =
+                self.usage == Usage::Returning && self.server.is_node() && !stream.is_logged_in();
+            let limit = if is_trying_node { limit.min(NODE_LOGIN) } else { limit };
             return Some(
                 since.max(stream.stepped()) + limit.min(self.deadline.terms().certain_for() / 4),
             );

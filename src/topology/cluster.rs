@@ -20,6 +20,9 @@ const FRESH: Duration = Duration::from_secs(1);
 /// How long the failure of one acquire also counts for others.
 const FAILURE_TTL: Duration = Duration::from_millis(100);
 
+/// How many slots keep the age of a node.
+const ANCHORS: usize = 4;
+
 /// The nodes that the URL names, and the answers of the cluster.
 pub(crate) struct Cluster {
     seeds: Vec<Server>,
@@ -208,14 +211,33 @@ impl Cluster {
         Some(map.ranges.iter().any(|range| range.master.is_reached_by(address)))
     }
 
-    /// The key that says since when a node is a master. It is in the node's last slot, because tools move the first ones
-    /// first. The node also has `slot`, which the last answer may not say yet.
-    pub(super) fn master_key(&self, slot: u16, address: &Address) -> String {
+    /// The key that says since when the node with this slot is a master.
+    pub(super) fn master_key(&self, slot: u16) -> String {
         let mut heard = lock(&self.heard);
+        heard.master_keys.entry(slot).or_insert_with(|| Names::master_key(Some(slot))).clone()
+    }
+
+    /// The slots whose master's keys keep the age of a node for all its other slots. All clients choose the same ones, and
+    /// a change of the layout leaves most of them: the roundest numbers. Earlier versions use the last slot.
+    pub(super) fn anchors(&self, address: &Address) -> Vec<u16> {
+        let heard = lock(&self.heard);
         let ranges = heard.map.iter().flat_map(|map| &map.ranges);
-        let own = ranges.filter(|range| range.master.is_reached_by(address));
-        let last = own.map(|range| range.last).max().unwrap_or(slot);
-        heard.master_keys.entry(last).or_insert_with(|| Names::master_key(Some(last))).clone()
+        let own: Vec<_> = ranges.filter(|range| range.master.is_reached_by(address)).collect();
+        let mut anchors: Vec<_> = own.iter().map(|range| range.last).max().into_iter().collect();
+        for step in (0..=SLOTS.ilog2()).rev().map(|bits| 1 << bits) {
+            let round = |range: &&Range| {
+                (range.first.next_multiple_of(step)..=range.last).step_by(step.into())
+            };
+            for slot in own.iter().flat_map(round) {
+                if anchors.len() == ANCHORS {
+                    return anchors;
+                }
+                if !anchors.contains(&slot) {
+                    anchors.push(slot);
+                }
+            }
+        }
+        anchors
     }
 
     /// Where connections note redirects of the nodes.

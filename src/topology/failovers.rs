@@ -1,13 +1,14 @@
 //! What reservations have to know about the failovers of a topology.
 
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::cluster::PATIENCE;
 use super::target::{Target, Topology};
 use crate::base::error::Result;
-use crate::base::options::MAX_SPAN;
-use crate::protocol::Names;
-use crate::resp::{Commands, Dialogue};
+use crate::base::options::{LockOptions, MAX_SPAN};
+use crate::protocol::{Names, Terms, reservation_life};
+use crate::resp::{Commands, Dialogue, VOUCHES_FOR};
 use crate::transport::Address;
 
 /// The default of `cluster-node-timeout`. It stands in for that of a node that does not tell.
@@ -16,33 +17,104 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How late the timers of a node may run.
 const NODE_SLACK: Duration = Duration::from_millis(500);
 
+/// The default of `down-after-milliseconds`. It stands in for that of sentinels that do not tell.
+const DOWN_AFTER: Duration = Duration::from_secs(30);
+
+/// How long an election takes, and its news.
+const ELECTION: Duration = Duration::from_secs(3);
+
+/// The shortest time between two renewals for the sake of a failover.
+const BRISK: Duration = Duration::from_secs(1);
+
 impl Target {
-    /// For how long after a failover the old master may still make and renew reservations.
-    pub(crate) fn overlap(&self) -> Duration {
-        match &self.topology {
-            Topology::Single(_) => Duration::ZERO,
-            Topology::Sentinel(sentinels) => sentinels.overlap(),
-            // A master asks the others after half of the timeout, and gives up on them after the whole.
-            Topology::Cluster(cluster) => {
-                cluster.node_timeout.get().unwrap_or(&NODE_TIMEOUT).mul_f32(1.5) + NODE_SLACK
-            }
+    /// The times by which a lock is held. With `reconnect` they need [`knows_overlap`](Self::knows_overlap).
+    pub(crate) fn terms(&self, options: &LockOptions) -> Terms {
+        let outage = if options.reconnect { self.failover_time() } else { Duration::ZERO };
+        if outage.is_zero() {
+            return options.terms();
+        }
+        let enough = self.session_for_failover();
+        let terms = options.terms_with_default(enough);
+        let Terms::Session { timeout, grace, every } = terms else { return terms };
+        let is_new = || !self.has_warned.load(Ordering::Relaxed) && self.knows_overlap();
+        if timeout < enough && is_new() && !self.has_warned.swap(true, Ordering::Relaxed) {
+            log::warn!(
+                target: "portalock::setup", session_timeout_ms = timeout.as_millis();
+                "a failover can take {} s and then ends the hold: set session_timeout to {} s, or leave it unset",
+                outage.as_millis().div_ceil(1_000), enough.as_secs()
+            );
+        }
+        // An outage can begin just before a renewal, and then has only the rest of the session.
+        Terms::Session {
+            timeout,
+            grace,
+            every: every.min(BRISK.max(timeout.saturating_sub(outage) / 2)),
         }
     }
 
-    /// Whether [`overlap`](Self::overlap) is known, and holds for the known master. If not, the caller has to look the
-    /// addresses up, and to call [`learn_overlap`](Self::learn_overlap).
+    /// How long a reservation lives, and how long a new master makes none.
+    pub(crate) fn reservation_life(&self, terms: Terms, options: &LockOptions) -> Duration {
+        let by_majority = self.sentinels().is_some_and(|sentinels| sentinels.counts_majority());
+        let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
+        // Members of earlier versions believe one sentinel, and their session does not follow the topology.
+        let earlier = reservation_life(options.terms(), self.overlap());
+        reservation_life(terms, overlap).max(earlier).max(self.least_reservation_time())
+    }
+
+    /// The parameter `reservation_time` of the URL, or zero.
+    pub(crate) fn least_reservation_time(&self) -> Duration {
+        self.access.office.least_reservation_time()
+    }
+
+    /// How long there may be no master after one has failed. Zero for a plain URL.
+    pub(crate) fn failover_time(&self) -> Duration {
+        match &self.topology {
+            Topology::Single(_) => Duration::ZERO,
+            Topology::Sentinel(sentinels) => {
+                sentinels.down_after().unwrap_or(DOWN_AFTER) + ELECTION
+            }
+            Topology::Cluster(_) => self.node_silence() + ELECTION,
+        }
+    }
+
+    /// The session timeout that outlasts a failover, in whole seconds.
+    pub(crate) fn session_for_failover(&self) -> Duration {
+        Duration::from_secs((self.failover_time() * 4 / 3).as_millis().div_ceil(1_000) as u64)
+            .min(MAX_SPAN)
+    }
+
+    /// For how long after a failover the old master may still make and renew reservations, if no majority of sentinels
+    /// says otherwise.
+    pub(crate) fn overlap(&self) -> Duration {
+        match &self.topology {
+            Topology::Single(_) => Duration::ZERO,
+            Topology::Sentinel(sentinels) => sentinels.overlap_by_one(),
+            Topology::Cluster(_) => self.node_silence() + NODE_SLACK,
+        }
+    }
+
+    /// A node asks the others after half of the timeout, and gives up on them after the whole.
+    fn node_silence(&self) -> Duration {
+        let told = self.cluster().and_then(|cluster| cluster.node_timeout.get());
+        *told.unwrap_or(&NODE_TIMEOUT) * 3 / 2
+    }
+
+    /// Whether the times of a failover are known, and the sentinels vouch for the known master. If not, the caller has to
+    /// look the addresses up, and to call [`learn_overlap`](Self::learn_overlap).
     pub(crate) fn knows_overlap(&self) -> bool {
         match &self.topology {
             Topology::Single(_) => true,
-            Topology::Sentinel(sentinels) => {
-                sentinels.vouched_until().is_none_or(|end| Instant::now() < end)
-            }
+            Topology::Sentinel(sentinels) => sentinels.is_vouched_for(),
             Topology::Cluster(cluster) => cluster.node_timeout.get().is_some(),
         }
     }
 
-    /// Asks the node at these addresses for its timeout, once for each client. Blocks.
+    /// Waits for a majority of the sentinels, or asks the node at these addresses for its timeout, once for each client.
+    /// Blocks.
     pub(crate) fn learn_overlap(&self, addresses: &[Address]) -> Result<()> {
+        if let Some(sentinels) = self.sentinels() {
+            return sentinels.await_majority();
+        }
         let cluster = self.cluster().filter(|cluster| cluster.node_timeout.get().is_none());
         let (Some(cluster), Some(address)) = (cluster, addresses.first()) else { return Ok(()) };
         let said = Dialogue::hold(&self.at(address), PATIENCE, |mut dialogue| {
@@ -65,10 +137,10 @@ impl Target {
         Ok(())
     }
 
-    /// The key that says since when the server at this address is the master. In a cluster, the server has `slot`.
-    pub(crate) fn master_key(&self, slot: Option<u16>, address: &Address) -> String {
+    /// The key that says since when the server is the master. In a cluster it is in the lock's slot.
+    pub(crate) fn master_key(&self, slot: Option<u16>) -> String {
         match (self.cluster(), slot) {
-            (Some(cluster), Some(slot)) => cluster.master_key(slot, address),
+            (Some(cluster), Some(slot)) => cluster.master_key(slot),
             _ => Names::master_key(None),
         }
     }

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Dialogue, Frame, Said, refusal};
+use crate::resp::{Commands, Dialogue, Frame, Said, Vote, refusal};
+use crate::transport::{Address, Location};
 
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
@@ -19,11 +20,31 @@ pub(super) struct MasterReport {
     pub(super) down_after: Option<Duration>,
     /// The number of sentinels. `None` if it does not tell.
     pub(super) sentinels: Option<u64>,
+    /// When the sentinel answered, and for how long it had named this master by then, at least.
+    pub(super) named_for: (Instant, Duration),
     /// When the sentinel was asked.
     pub(super) asked: Instant,
     /// Whether the sentinel sees a majority of all sentinels. Without one, a partition may have cut it off together
     /// with an old master.
     pub(super) backed: bool,
+}
+
+impl MasterReport {
+    /// The answer as that of the sentinel with this id, for a master with these addresses.
+    pub(super) fn vote(&self, sentinel: String, addresses: &[Address]) -> Vote {
+        Vote {
+            sentinel,
+            sentinels: self.sentinels.map(|number| number as usize),
+            master: addresses
+                .iter()
+                .filter_map(numeric)
+                .chain([Location::Tcp(self.host.clone(), self.port).to_string()])
+                .collect(),
+            epoch: self.epoch,
+            asked: self.asked,
+            named_for: self.named_for,
+        }
+    }
 }
 
 /// What a subscription to a sentinel brought.
@@ -56,7 +77,13 @@ pub(super) fn ask(dialogue: &mut Dialogue, name: &str) -> Result<Option<MasterRe
         _ => return Ok(None),
     };
     let number = |field: &str| field_of(&about, field)?.parse::<u64>().ok();
+    // The sentinel that leads a failover names the new master while it still describes the old one.
+    let is_described = field_of(&about, "ip") == Some(&host)
+        && number("port") == Some(port.into())
+        && field_of(&about, "role-reported") == Some("master");
+    let named_for = number("role-reported-time").filter(|_| is_described).unwrap_or(0);
     Ok(Some(MasterReport {
+        named_for: (Instant::now(), Duration::from_millis(named_for)),
         host,
         port,
         epoch: number("config-epoch").unwrap_or(0),
@@ -86,6 +113,11 @@ pub(super) fn listen(dialogue: &mut Dialogue, name: &str, until: Instant) -> Res
         }
     }
     Ok(News::None)
+}
+
+/// An address without its host name.
+pub(super) fn numeric(address: &Address) -> Option<String> {
+    if let Address::Tcp { at, .. } = address { Some(at.to_string()) } else { None }
 }
 
 fn place_of(words: Vec<Said>) -> Option<(String, u16)> {

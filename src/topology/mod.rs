@@ -8,6 +8,7 @@
 //! [`Server`](crate::resp::Server) at each. New URL parameters belong into `url`.
 
 mod addresses;
+mod canvass;
 mod cluster;
 mod cluster_layout;
 mod failovers;

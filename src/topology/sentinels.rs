@@ -1,15 +1,16 @@
 //! Finds the master through its sentinels, and remembers what they said.
 
 use std::fmt;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::master_report::{self, MasterReport};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
-use crate::resp::{Dialogue, Server};
+use crate::protocol::Mutation;
+use crate::resp::{Ballot, Dialogue, Office, Server, VOUCHES_FOR};
 use crate::transport::{Address, Location, Validity};
 
 /// How long connecting to one sentinel, and its answers, may take.
@@ -21,9 +22,6 @@ const FAILURE_TTL: Duration = Duration::from_millis(200);
 /// How long a master is trusted without news from the sentinels. First the value for sentinels that do not tell their
 /// own limit, then the least value.
 const TRUST_TTL: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(2));
-
-/// How long an answer lets the master renew reservations.
-const VOUCHES_FOR: Duration = Duration::from_millis(2_500);
 
 /// How much later than after its limit for silence a sentinel notices that it is cut off: the time between two pings.
 const NOTICES_LATE: Duration = Duration::from_secs(1);
@@ -43,6 +41,10 @@ pub(crate) struct Sentinels {
     trouble: Mutex<Option<Error>>,
     /// Whether the sentinels allow subscriptions.
     pub(super) subscribes: AtomicBool,
+    /// Has the answers of all sentinels, for reservations.
+    pub(super) office: Arc<Office>,
+    /// For each sentinel, whether a thread asks it. Empty before the first lock with reservations.
+    pub(super) canvassed: Mutex<Vec<bool>>,
 }
 
 /// The known master.
@@ -63,17 +65,33 @@ pub(crate) struct LookupFailure {
 type SentinelReply<'a> = (MasterReport, Dialogue<'a>);
 
 impl Sentinels {
-    pub(super) fn new(name: String, sentinels: Vec<Server>, accepts_minority: bool) -> Self {
+    pub(super) fn new(
+        name: String,
+        sentinels: Vec<Server>,
+        accepts_minority: bool,
+        office: Arc<Office>,
+    ) -> Self {
+        *office.ballot() = Ballot::new(sentinels.len(), accepts_minority, Mutation::default());
         let (first, known, doubt) = (Mutex::new(0), Mutex::new(None), Mutex::new(None));
         let (trouble, subscribes) = (Mutex::new(None), AtomicBool::new(true));
-        Self { name, sentinels, accepts_minority, first, known, doubt, trouble, subscribes }
+        Self {
+            name,
+            sentinels,
+            accepts_minority,
+            first,
+            known,
+            doubt,
+            trouble,
+            subscribes,
+            office,
+            canvassed: Mutex::default(),
+        }
     }
 
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    #[cfg(test)]
     pub(super) fn sentinels(&self) -> &[Server] {
         &self.sentinels
     }
@@ -169,14 +187,40 @@ impl Sentinels {
         self.asked()?.checked_add(self.trust())
     }
 
-    /// Until when the master may renew reservations without news from the sentinels. `None` means without a limit.
+    /// Until when the master may renew reservations without news from the sentinels. `None` means without a limit, or that
+    /// the client has no reservations.
     pub(crate) fn vouched_until(&self) -> Option<Instant> {
-        self.asked()?.checked_add(VOUCHES_FOR)
+        if lock(&self.canvassed).is_empty() {
+            return None;
+        }
+        let (now, master) = (Instant::now(), self.whereabouts());
+        self.office.ballot().mandate(&master, now).map_or(Some(now), |mandate| mandate.until)
     }
 
-    /// For how long after a failover a client may still renew a reservation at the old master.
-    pub(super) fn overlap(&self) -> Duration {
+    /// Whether reservations need a majority of the sentinels. If not, the client believes one that sees a majority.
+    pub(crate) fn counts_majority(&self) -> bool {
+        self.office.ballot().majority().is_some()
+    }
+
+    /// For how long after a failover a client that believes one sentinel may still renew a reservation at the old master.
+    pub(super) fn overlap_by_one(&self) -> Duration {
         self.trust().min(MAX_SPAN) + NOTICES_LATE + VOUCHES_FOR
+    }
+
+    /// After how much silence the sentinels replace the master, if they tell.
+    pub(super) fn down_after(&self) -> Option<Duration> {
+        lock(&self.known).as_ref()?.report.down_after.map(|span| span.min(MAX_SPAN))
+    }
+
+    /// Whether an answer tells of a failover that the client does not know of.
+    pub(super) fn is_news(&self, report: &MasterReport) -> bool {
+        lock(&self.known).as_ref().is_some_and(|known| known.report.epoch < report.epoch)
+            && self.believes(report)
+    }
+
+    /// Whether the URL asks for a majority.
+    pub(super) fn wants_majority(&self) -> bool {
+        !self.accepts_minority
     }
 
     fn asked(&self) -> Option<Instant> {
@@ -187,8 +231,7 @@ impl Sentinels {
     }
 
     fn trust(&self) -> Duration {
-        let down_after = lock(&self.known).as_ref().and_then(|known| known.report.down_after);
-        down_after.unwrap_or(TRUST_TTL.0).max(TRUST_TTL.1)
+        self.down_after().unwrap_or(TRUST_TTL.0).max(TRUST_TTL.1)
     }
 
     fn believes(&self, report: &MasterReport) -> bool {
@@ -249,6 +292,7 @@ impl Sentinels {
         let mut known = lock(&self.known);
         // Another thread may have received a later answer while this one looked up the name.
         if known.as_ref().is_none_or(|known| known.report.asked <= report.asked) {
+            self.office.ballot().believe(report.vote(String::new(), &addresses));
             *known = Some(Known { report, addresses: addresses.clone() });
         }
         Ok(addresses)

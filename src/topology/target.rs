@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use super::addresses::Addresses;
@@ -18,6 +19,8 @@ pub(crate) struct Target {
     addresses: Addresses,
     /// Whether the URL names one server by its host name.
     is_named: bool,
+    /// Whether the log has said that a failover outlasts a session.
+    pub(super) has_warned: AtomicBool,
 }
 
 /// How the client finds the server.
@@ -33,7 +36,13 @@ pub(super) enum Topology {
 impl Target {
     pub(super) fn new(topology: Topology, access: Access) -> Self {
         let is_named = matches!(&topology, Topology::Single(location) if location.needs_lookup());
-        Self { topology, access, addresses: Addresses::default(), is_named }
+        Self {
+            topology,
+            access,
+            addresses: Addresses::default(),
+            is_named,
+            has_warned: AtomicBool::new(false),
+        }
     }
 
     /// How many facts logins have found out about the server.
@@ -163,9 +172,10 @@ impl Target {
             Topology::Sentinel(sentinels) => {
                 (address.location(), Kind::Master(sentinels.name().to_owned()))
             }
-            Topology::Cluster(cluster) => {
-                (address.location(), Kind::Node(cluster.redirects().clone()))
-            }
+            Topology::Cluster(cluster) => (
+                address.location(),
+                Kind::Node(cluster.redirects().clone(), cluster.anchors(address)),
+            ),
         };
         Server { location, access: self.access.clone(), kind }
     }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Counter {
     value: i64,
     expires_ms: Option<u64>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keys {
     counters: BTreeMap<Vec<u8>, Counter>,
     now_ms: u64,
@@ -21,6 +21,11 @@ impl Keys {
     /// Sets the time by the server's clock.
     pub fn advance(&mut self, now: Duration) {
         self.now_ms = now.as_millis() as u64;
+    }
+
+    /// The time in milliseconds.
+    pub fn now(&self) -> u64 {
+        self.now_ms
     }
 
     fn find(&mut self, key: &[u8]) -> Option<&mut Counter> {
@@ -39,15 +44,23 @@ impl Keys {
         value
     }
 
-    /// Makes a counter at least this high.
-    pub fn raise(&mut self, key: &[u8], least: i64) {
-        let counter = self.counters.entry(key.to_vec()).or_default();
-        counter.value = counter.value.max(least);
+    /// `GET`
+    pub fn get(&mut self, key: &[u8]) -> Option<i64> {
+        self.find(key).map(|counter| counter.value)
+    }
+
+    /// `SET`
+    pub fn set(&mut self, key: &[u8], value: i64) {
+        self.counters.insert(key.to_vec(), Counter { value, expires_ms: None });
     }
 
     /// `EXPIRE`
     pub fn expire(&mut self, key: &[u8], seconds: u64) -> bool {
-        let at = self.now_ms + seconds * 1_000;
+        self.expire_at(key, self.now_ms + seconds * 1_000)
+    }
+
+    /// `PEXPIREAT`
+    pub fn expire_at(&mut self, key: &[u8], at: u64) -> bool {
         self.find(key).map(|counter| counter.expires_ms = Some(at)).is_some()
     }
 

@@ -5,6 +5,7 @@
 //! * [`setup`], [`scenarios`]: what is simulated. [`dice`]: the random numbers.
 //! * [`agenda`]: the next events. [`clock`]: the time of one machine.
 //! * [`node`], [`keys`], [`resp`]: the Redis node, which reads and writes bytes.
+//! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
@@ -23,12 +24,14 @@ mod flow;
 mod host;
 mod judge;
 mod keys;
+mod lua;
 mod net;
 mod node;
 mod promise;
 mod reconnect;
 mod resp;
 mod scenarios;
+mod scripts;
 mod setup;
 mod traffic;
 mod verdicts;

@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::mem::take;
 
-use portalock::protocol::wire::NOTED;
-use portalock::simulation::{
-    CALL, CALL_STRAYS, Master, Reservations, ScriptHost, run_call, run_call_strays,
-};
+use portalock::simulation::{Reply, Reservations};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
-use crate::resp::{bulk, int, list, push_message, push_subscription, simple};
+use crate::resp::{any, bulk, int, list, push_message, push_subscription, simple};
+use crate::scripts::{Data, Engine, number};
 
 type Name = Vec<u8>;
 
@@ -39,7 +37,10 @@ pub struct Node {
     channels: BTreeMap<Name, BTreeSet<usize>>,
     pub keys: Keys,
     pub reservations: Reservations,
-    pub master: Master,
+    pub engine: Engine,
+    pub replication_id: u64,
+    /// In seconds.
+    pub uptime: u64,
     pub refuses_claims: bool,
     /// The client whose next message is refused.
     pub refuses_message_of: Option<usize>,
@@ -133,8 +134,6 @@ impl Node {
         self.commands += 1;
         if self.refuses(conn, words[0]) {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
-        } else if let Some(number) = self.reserve(&words) {
-            self.reply(conn, |out| int(out, number));
         } else {
             self.run(conn, &words);
         }
@@ -153,10 +152,17 @@ impl Node {
         }
     }
 
-    /// Executes a command that is about reservations.
-    fn reserve(&mut self, words: &[&[u8]]) -> Option<i64> {
-        let count = |channel: &[u8]| self.channels.get(channel).map_or(0, BTreeSet::len);
-        self.reservations.execute(words, self.master, count)
+    fn eval(&mut self, conn: usize, words: &[&[u8]]) -> Reply {
+        let (keys, reservations) = (take(&mut self.keys), take(&mut self.reservations));
+        let count = &|channel: &[u8]| self.counted(channel) as u64;
+        let mut data = Data { keys, reservations, published: Vec::new(), count };
+        let reply = data.eval(self.engine, words);
+        let published = data.published;
+        (self.keys, self.reservations) = (data.keys, data.reservations);
+        for (channel, payload) in published {
+            self.publish_from(conn, &channel, &payload);
+        }
+        reply
     }
 
     fn run(&mut self, conn: usize, words: &[&[u8]]) {
@@ -196,36 +202,27 @@ impl Node {
                 self.reply(conn, |out| int(out, receivers));
             }
             [b"PUBSUB", b"NUMSUB", channels @ ..] => self.count(conn, channels),
-            [b"EVAL", _, b"0", channel, readers, writers, payload, response] => {
-                self.ping_writers(conn, channel, [readers, writers], payload, response);
+            [b"EVAL" | b"EVALSHA", ..] => {
+                let reply = self.eval(conn, words);
+                self.reply(conn, |out| any(out, &reply));
             }
-            [b"EVAL", script, words @ ..] if *script == CALL_STRAYS.as_bytes() => {
-                let has_told = run_call_strays(&mut Script(self, conn), words);
-                self.reply(conn, |out| int(out, has_told.expect("the words are right").into()));
+            [b"EXISTS" | b"HDEL" | b"HGETALL", ..] => {
+                let reply = self
+                    .reservations
+                    .execute(words, self.keys.now(), |_| 0)
+                    .expect("it has its keys");
+                self.reply(conn, |out| any(out, &reply));
             }
-            [b"EVAL", script, words @ ..] if *script == CALL.as_bytes() => {
-                let numbers =
-                    run_call(&mut Script(self, conn), words).expect("the script is a call");
-                self.reply(conn, |out| {
-                    list(out, numbers.len() as i64);
-                    numbers.iter().for_each(|number| int(out, *number as i64));
-                });
-            }
-            [b"EVAL", _, b"1", key, presence, payload, life, left] if *payload == NOTED => {
-                let is_old = self.note(conn, key, presence, number(life), number(left));
-                self.reply(conn, |out| int(out, is_old.into()));
+            [b"INFO", _] => {
+                let Self { replication_id, uptime, .. } = self;
+                let info = format!(
+                    "master_replid:{replication_id:040x}\r\nuptime_in_seconds:{uptime}\r\n"
+                );
+                self.reply(conn, |out| bulk(out, info.as_bytes()));
             }
             [b"EXPIRE", key, seconds] => {
                 let exists = self.keys.expire(key, number(seconds));
                 self.reply(conn, |out| int(out, exists.into()));
-            }
-            [b"EVAL", _, b"0", channel, payload] => {
-                self.publish_from(conn, channel, payload);
-                self.count(conn, &[channel]);
-            }
-            [b"EVAL", _, b"1", key, token] => {
-                self.keys.raise(key, number(token) as i64);
-                self.reply(conn, |out| int(out, 0));
             }
             [b"INCR", key] => {
                 let value = self.keys.increment(key);
@@ -233,38 +230,6 @@ impl Node {
             }
             _ => panic!("the simulated node does not know the command {:?}; add it", words.first()),
         }
-    }
-
-    /// Publishes the ping of a reader. If all members are queue members, it goes to the writers and
-    /// to the reader itself. Otherwise it goes to all members.
-    fn ping_writers(
-        &mut self,
-        conn: usize,
-        channel: &[u8],
-        [readers, writers]: [&[u8]; 2],
-        payload: &[u8],
-        response: &[u8],
-    ) {
-        let count = |channel: &[u8]| self.counted(channel);
-        let queue_only = count(channel) == count(readers) + count(writers);
-        let to = if queue_only { vec![writers, response] } else { vec![channel] };
-        for channel in to {
-            self.publish_from(conn, channel, payload);
-        }
-        self.count(conn, &[channel, readers]);
-    }
-
-    /// Notes a silent member. Returns `true` if its note has less than `left` seconds to live.
-    fn note(&mut self, conn: usize, key: &[u8], presence: &[u8], life: u64, left: u64) -> bool {
-        if self.counted(presence) == 0 {
-            return false;
-        }
-        let is_old = self.keys.prolong(key, left);
-        if self.keys.increment(key) == 1 {
-            self.publish_from(conn, presence, NOTED);
-            self.keys.expire(key, life);
-        }
-        is_old
     }
 
     fn reply(&mut self, conn: usize, write: impl FnOnce(&mut Vec<u8>)) {
@@ -361,27 +326,6 @@ impl Node {
             self.kills.push(Kill { by, whom });
         }
     }
-}
-
-/// The node during a script of this connection.
-struct Script<'a>(&'a mut Node, usize);
-
-impl ScriptHost for Script<'_> {
-    fn subscribers(&self, channel: &[u8]) -> u64 {
-        self.0.counted(channel) as u64
-    }
-
-    fn send(&mut self, channel: &[u8], payload: &[u8]) {
-        self.0.publish_from(self.1, channel, payload);
-    }
-
-    fn draw(&mut self, key: &[u8]) -> u64 {
-        self.0.keys.increment(key) as u64
-    }
-}
-
-fn number(word: &[u8]) -> u64 {
-    String::from_utf8_lossy(word).parse().expect("the argument is a number")
 }
 
 fn text(value: Value) -> Name {

@@ -1,5 +1,7 @@
 //! The parts of RESP that the simulated node writes.
 
+use portalock::simulation::Reply;
+
 fn head(out: &mut Vec<u8>, sign: u8, number: i64) {
     out.push(sign);
     out.extend(number.to_string().as_bytes());
@@ -24,6 +26,17 @@ pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
 
 pub fn list(out: &mut Vec<u8>, items: i64) {
     head(out, b'*', items);
+}
+
+pub fn any(out: &mut Vec<u8>, reply: &Reply) {
+    match reply {
+        Reply::Number(number) => int(out, *number),
+        Reply::Text(text) => bulk(out, text),
+        Reply::List(items) => {
+            list(out, items.len() as i64);
+            items.iter().for_each(|item| any(out, item));
+        }
+    }
 }
 
 fn push(out: &mut Vec<u8>, is_resp3: bool) {

@@ -13,6 +13,7 @@ use crate::agenda::SECOND;
 use crate::dice::Dice;
 use crate::faults::ALL_FAULTS;
 use crate::scenarios;
+use crate::scripts::Engine;
 use crate::setup::Setup;
 use crate::world::{Outcome, Stats, World};
 
@@ -23,7 +24,9 @@ const MISCOUNTS: u64 = 60;
 pub fn world(seed: u64, mutant: Option<Mutant>) -> World {
     let mut dice = Dice::with_seed(seed);
     let setup = Setup { mutant, ..scenarios::of(seed)(&mut dice) };
-    World::new(setup, dice)
+    let mut world = World::new(setup, dice);
+    world.node.engine = Engine::of_seed(seed);
+    world
 }
 
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {

@@ -98,9 +98,6 @@ pub(super) fn read(
         Expect::TimedToken => Answer::Token(
             text_of(value).and_then(|text| text.parse().ok()).ok_or(Refusal::Nonsense)?,
         ),
-        Expect::Claimed { id, .. } => {
-            Answer::Claimed(id, Ok(reservations::verdict(value).ok_or(Refusal::Nonsense)?))
-        }
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
         Expect::Looked => {
             Answer::Looked { is_reserved: integer(value).ok_or(Refusal::Nonsense)? > 0 }
@@ -118,6 +115,7 @@ pub(super) fn read(
         | Expect::Role(_)
         | Expect::ClusterInfo
         | Expect::Touched
+        | Expect::Claimed { .. }
         | Expect::PongElsewhere
         | Expect::ConnectionCheck
         | Expect::BestEffort
@@ -205,11 +203,12 @@ fn read_error(
         }
         Expect::TimedToken => {
             let key = rule::in_topology(rule::KEY, setting.in_cluster);
-            Err(Refusal::Error(script::failure("the fencing token", error, key)))
-        }
-        Expect::Claimed { id, is_renewal } => {
-            reservations::refused_claim((id, is_renewal), error, setting.in_cluster)
-                .map_err(Refusal::Error)
+            Err(Refusal::Error(script::failure(
+                "the fencing token",
+                error,
+                key,
+                setting.in_cluster,
+            )))
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
         Expect::Looked if reservations::hides_keys(error) => {

@@ -7,8 +7,8 @@ use super::{Fault, Membership};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::{
-    Answer, End, Entry, HolderId, MemberId, Mode, Mutant, Phase, ReplyTo, Reservation, Standing,
-    State, Step, Verdict, wire,
+    Answer, Asker, End, Entry, HolderId, Input, MemberId, Mode, Mutant, Phase, Ping, Record,
+    ReplyTo, Reservation, Standing, State, Step, Verdict, wire,
 };
 use crate::resp::{Commands, RespStream};
 use crate::session::request::{AttemptId, Request, RequestEvent};
@@ -116,6 +116,17 @@ impl Membership {
         }
     }
 
+    /// Notes the times of the member that a message is from. A new master has to wait for the longest ones.
+    pub(in crate::session) fn meet<T: Transport>(&self, input: &Input, stream: &RespStream<T>) {
+        let Some(reserved) = &self.request.reserved else { return };
+        if let Input::Ping(Ping { asker: Asker::Member { id, .. }, .. })
+        | Input::Pong { record: Record { id: MemberId::Hex(id), .. }, .. } = input
+            && !self.mutation().is(Mutant::OwnTimeOnly)
+        {
+            stream.reservations.office.meet(&self.owner.names, &reserved.entry, *id);
+        }
+    }
+
     /// Claims the reservation before the first join.
     pub(super) fn claim_early<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
         if self.usage == Usage::Reserving && self.phase() == Phase::Joining && stream.has_room() {
@@ -140,6 +151,11 @@ impl Membership {
             return;
         };
         reserved.refusal = verdict.clone().err();
+        reserved.has_early_token |= matches!(verdict, Ok(Verdict::Void | Verdict::TooNew(_)))
+            && !reserved.reservation.is_kept();
+        if let Err(refusal) = &verdict {
+            request.notify(RequestEvent::Refused(Error::clone(refusal)));
+        }
         let (time, verdict) = (stream.timeline.time(now), verdict.unwrap_or(Verdict::Refused));
         self.drive(other, |reservation| reservation.answered(time, verdict), now, stream);
     }
@@ -178,13 +194,21 @@ impl Membership {
                     wire::HolderInfo { db: Some(stream.database()), ..request.holder_info(now) };
                 let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
                 let pong = wire::write_pong((id, mode, None, None), answer, &info);
-                commands.claim(&mut stream.reservations, names, (&entry, claim), &pong);
-                token.into_iter().for_each(|token| commands.restore_token(names, token));
+                stream.reservations.mutate(mutation);
+                commands.claim(&mut stream.reservations, names, (&entry, claim), (&pong, now));
+                token
+                    .into_iter()
+                    .for_each(|(token, kind)| commands.restore_token(names, token, kind));
             }
             Step::Remove => commands.unreserve(names, &reserved.entry),
             Step::Confirmed(at) => {
                 // A server that has refused a claim has refused the token behind it, too.
                 reserved.token = None;
+                if std::mem::take(&mut reserved.has_early_token)
+                    && !mutation.is(Mutant::KeepEarlyToken)
+                {
+                    request.drop_token();
+                }
                 request.renewed(id, at, stream.timeline.instant(at));
                 if request.is_withheld() {
                     request.grant(&mut commands, names, now);

@@ -8,10 +8,11 @@ use percent_encoding::percent_decode_str;
 use super::error::{invalid, twice, unknown};
 use super::{go_redis, tls};
 use crate::base::error::Result;
-use crate::base::options::ClientOptions;
+use crate::base::options::{ClientOptions, MAX_SPAN};
 use crate::resp::Login;
 
-const OPTIONS: [&str; 4] = ["prefix", "password_file", "socket_timeout", "socket_connect_timeout"];
+const OPTIONS: [&str; 5] =
+    ["prefix", "password_file", "reservation_time", "socket_timeout", "socket_connect_timeout"];
 /// The parameters for the login. Some kinds of URLs read them in their own way.
 pub(super) const LOGIN: [&str; 3] = ["db", "username", "password"];
 /// These tune parts of redis-py that locks do not have.
@@ -126,6 +127,12 @@ impl Parameters {
         Ok(())
     }
 
+    pub(super) fn reservation_time(&self) -> Result<Duration> {
+        let span = self.seconds("reservation_time")?.unwrap_or_default();
+        let too_long = || invalid("reservation_time in the URL must be at most a year");
+        Some(span).filter(|span| *span <= MAX_SPAN).ok_or_else(too_long)
+    }
+
     /// `has_db` says that the rest of the URL has decided the database, even if that is 0.
     pub(super) fn set_login(&self, login: &mut Login, has_db: bool) -> Result<()> {
         self.fill("username", &mut login.user)?;
@@ -183,6 +190,7 @@ mod tests {
             ("redis-cluster://h?db=1", "database 0"),
             ("redis://h?db=hunter2", "db"),
             ("redis://h?socket_timeout=-1", "socket_timeout"),
+            ("redis://h?reservation_time=1e9", "reservation_time"),
             ("redis://h?prefix=a&prefix=b", "prefix is set twice"),
         ] {
             refuses(url, Status::Invalid, part);

@@ -2,24 +2,25 @@
 
 use std::collections::VecDeque;
 
-use portalock::simulation::{Master, Reservations};
+use portalock::simulation::Reservations;
 
-use super::plan::Slip;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::keys::Keys;
 use crate::node::Node;
+use crate::scripts::Engine;
 
 /// The time between two states that a replica may have, and how many of them are kept.
 const COPY_EVERY: Moment = 50 * MS;
 const COPIES: usize = 100;
 
-/// The first master has been there for long.
+/// The time of the servers' clock at the start of a run. The first master has been there since its zero.
 const LONG_AGO: Moment = 3_600 * SECOND;
 
 pub struct Server {
     pub node: Node,
-    since: Moment,
+    /// By the servers' clock.
+    started: Moment,
     /// It accepts connections from this time on.
     pub up_at: Moment,
     pub refuses_until: Moment,
@@ -33,8 +34,11 @@ pub struct Masters {
 }
 
 impl Masters {
-    pub fn new(clock: Clock) -> Self {
-        let first = Server { node: Node::default(), since: 0, up_at: 0, refuses_until: 0 };
+    pub fn new(clock: Clock, engine: Engine) -> Self {
+        let mut node = Node::default();
+        node.engine = engine;
+        node.reservations.texts.insert("portalock-master".into(), format!("{:040x} 0", 0).into());
+        let first = Server { node, started: 0, up_at: 0, refuses_until: 0 };
         Self { all: vec![first], clock, copies: VecDeque::new() }
     }
 
@@ -42,17 +46,10 @@ impl Masters {
         self.all.len() - 1
     }
 
-    pub fn advance(&mut self, now: Moment, slip: Option<Slip>) {
-        let millis = |at| self.clock.elapsed(at).as_millis() as u64;
-        for (epoch, server) in self.all.iter_mut().enumerate() {
-            let is_old =
-                epoch == 0 || slip == Some(Slip::NewMasterGrants) && now > server.since + 300 * MS;
-            server.node.master = Master {
-                now: millis(now),
-                epoch: if slip == Some(Slip::StaleEntriesCount) { 0 } else { epoch as u64 },
-                age: millis(if is_old { LONG_AGO } else { now.saturating_sub(server.since) }),
-            };
-            server.node.keys.advance(self.clock.elapsed(now));
+    pub fn advance(&mut self, now: Moment) {
+        for server in &mut self.all {
+            server.node.keys.advance(self.clock.elapsed(LONG_AGO + now));
+            server.node.uptime = (LONG_AGO + now).saturating_sub(server.started) / SECOND;
             server.node.refuses_claims = now < server.refuses_until;
         }
         if now.is_multiple_of(COPY_EVERY) {
@@ -67,7 +64,13 @@ impl Masters {
         let copy = lag.and_then(|lag| self.copies.get(lag).or(self.copies.back()));
         let mut node = Node::default();
         (node.reservations, node.keys) = copy.cloned().unwrap_or_default();
+        (node.engine, node.replication_id) = (self.all[0].node.engine, self.all.len() as u64);
         self.copies.clear();
-        self.all.push(Server { node, since: up_at, up_at, refuses_until: 0 });
+        self.all.push(Server {
+            node,
+            started: if lag.is_some() { 0 } else { LONG_AGO + up_at },
+            up_at,
+            refuses_until: 0,
+        });
     }
 }

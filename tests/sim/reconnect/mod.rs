@@ -65,8 +65,8 @@ fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
         (Client(NeverReplace), &[Blackhole]),
         (Client(IgnoreReturn), &[HalfClose, Flush]),
         (Client(KeepEntry), &[]),
-        (NewMasterGrants, &[Restart, Partition]),
-        (StaleEntriesCount, &[Failover]),
+        (Lua("elseif wait > 0 then", "elseif age < 300 then"), &[Restart, Partition]),
+        (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
         (NoOverlap, &[Failover]),
     ] {
         let violation =

@@ -4,6 +4,7 @@ use portalock::protocol::{Mutant, Terms};
 
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
+use crate::scripts::Engine;
 
 pub const TIMEOUT: Moment = SECOND;
 pub const GRACE: Moment = 100 * MS;
@@ -14,10 +15,8 @@ pub const END: Moment = 20 * SECOND;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slip {
     Client(Mutant),
-    /// A new master makes entries at once.
-    NewMasterGrants,
-    /// Entries from before a promotion keep a holder from returning.
-    StaleEntriesCount,
+    /// The scripts have the second text in place of the first.
+    Lua(&'static str, &'static str),
     /// The reservation time leaves out how long an old master serves clients.
     NoOverlap,
 }
@@ -67,6 +66,7 @@ pub struct Plan {
     pub longest_section: Moment,
     pub is_resp2: bool,
     pub slip: Option<Slip>,
+    pub engine: Engine,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -123,6 +123,10 @@ impl Plan {
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
             is_resp2,
             slip,
+            engine: match slip {
+                Some(Slip::Lua(right, wrong)) => Engine::Mutant(right, wrong),
+                _ => Engine::of_seed(seed),
+            },
             dice,
         }
     }

@@ -172,7 +172,7 @@ impl World {
             let key = Names::new(LOCK).unwrap().reservation_key(entry.mode).to_string();
             node.reservations.execute(
                 &[b"HDEL", key.as_bytes(), &entry.id.hex()],
-                node.master,
+                node.keys.now(),
                 |_| 0,
             );
         }

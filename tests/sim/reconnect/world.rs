@@ -48,7 +48,7 @@ impl World {
         let mut dice = plan.dice.clone();
         let mut world = Self {
             now: 0,
-            masters: Masters::new(Clock::draw(&mut dice, true)),
+            masters: Masters::new(Clock::draw(&mut dice, true), plan.engine),
             processes: plan
                 .hosts
                 .iter()
@@ -72,7 +72,7 @@ impl World {
         while world.judge.violation.is_none()
             && (world.now < END || world.processes.iter().any(Process::is_busy))
         {
-            world.masters.advance(world.now, world.plan.slip);
+            world.masters.advance(world.now);
             if world.plan.weather != Weather::Calm && (next_fault..END).contains(&world.now) {
                 next_fault = world.now + world.mishap();
             }
@@ -216,7 +216,7 @@ impl World {
                 self.masters.all[master].node.refuses_message_of =
                     (!own.is_empty()).then(|| self.dice.pick(&own));
             }
-            Fault::Flush => self.masters.all[master].node.reservations = Default::default(),
+            Fault::Flush => self.masters.all[master].node.reservations.hashes.clear(),
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
             Fault::Restart => {
                 let tells = self.dice.one_in(2);

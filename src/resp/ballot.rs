@@ -1,0 +1,165 @@
+//! Which master the sentinels vouch for. A reservation counts only while a majority of them has recently named its
+//! master, with one epoch. Two majorities share a sentinel, whose epoch never goes back. So the authority of an old master
+//! ends at most [`VOUCHES_FOR`] after that of the next one begins.
+
+use std::time::{Duration, Instant};
+
+use crate::protocol::{Mutant, Mutation};
+
+/// How long an answer lets the master make and renew reservations.
+pub const VOUCHES_FOR: Duration = Duration::from_millis(2_500);
+
+/// The latest answer of one sentinel.
+#[derive(Clone, Debug)]
+pub struct Vote {
+    /// The same for all addresses of a sentinel.
+    pub sentinel: String,
+    /// The number of all sentinels, if it tells.
+    pub sentinels: Option<usize>,
+    /// The locations of the master: by its name, and by each address.
+    pub master: Vec<String>,
+    /// Rises with each failover.
+    pub epoch: u64,
+    /// When the sentinel was asked.
+    pub asked: Instant,
+    /// When it answered, and for how long it had named this master by then.
+    pub named_for: (Instant, Duration),
+}
+
+/// What the sentinels say of a master.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mandate {
+    pub(crate) epoch: u64,
+    /// `None` without a limit.
+    pub(crate) until: Option<Instant>,
+    /// For how long they have named it, at least.
+    pub(crate) age: Duration,
+}
+
+/// The answers of the sentinels of a URL.
+#[derive(Debug, Default)]
+pub struct Ballot {
+    /// One for each address in the URL.
+    votes: Vec<Option<Vote>>,
+    /// The answer by which the client has found the master. It decides if the URL names too few for a majority.
+    believed: Option<Vote>,
+    accepts_minority: bool,
+    mutation: Mutation,
+}
+
+impl Ballot {
+    /// For a URL with this number of addresses. With `accepts_minority`, one answer is enough, and for ever.
+    pub fn new(named: usize, accepts_minority: bool, mutation: Mutation) -> Self {
+        Self { votes: vec![None; named], believed: None, accepts_minority, mutation }
+    }
+
+    /// Records the answer from the address with this index.
+    pub fn record(&mut self, at: usize, vote: Vote) {
+        self.votes[at] = Some(vote);
+    }
+
+    /// Records the answer by which the client has found the master.
+    pub fn believe(&mut self, vote: Vote) {
+        self.believed = Some(vote);
+    }
+
+    /// Makes all answers too old to count.
+    pub(super) fn outdate(&mut self) {
+        for vote in self.votes.iter_mut().chain([&mut self.believed]).flatten() {
+            vote.asked = vote.asked.checked_sub(VOUCHES_FOR).unwrap_or(vote.asked);
+        }
+    }
+
+    /// The latest answer of each sentinel.
+    fn distinct(&self) -> Vec<&Vote> {
+        let mut votes: Vec<_> = self.votes.iter().flatten().collect();
+        votes.sort_by(|a, b| (&a.sentinel, b.asked).cmp(&(&b.sentinel, a.asked)));
+        votes.dedup_by_key(|vote| &vote.sentinel);
+        votes
+    }
+
+    /// How many sentinels have to agree. `None` if the loss of one that the URL names would leave too few.
+    pub(crate) fn majority(&self) -> Option<usize> {
+        let named = self.distinct().len() + self.votes.iter().filter(|it| it.is_none()).count();
+        let told = self.votes.iter().chain([&self.believed]).flatten();
+        let all = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
+        // A sentinel that was set up anew takes itself for the only one, until it hears of the others.
+        let is_guarded = named >= 3 && !self.mutation.is(Mutant::SentinelMayBeAlone);
+        let all = if is_guarded { all.max(3) } else { all };
+        let needed = if self.mutation.is(Mutant::OneSentinelVouches) { 1 } else { all / 2 + 1 };
+        (!self.accepts_minority && (named >= all || named > needed)).then_some(needed)
+    }
+
+    /// What the sentinels say of the master at this location. `None` if they do not vouch for it now.
+    pub(crate) fn mandate(&self, master: &str, now: Instant) -> Option<Mandate> {
+        let (mut votes, needed) = match self.majority() {
+            Some(needed) => (self.distinct(), needed),
+            None => (self.believed.iter().collect(), 1),
+        };
+        let is_for_ever = self.accepts_minority || self.mutation.is(Mutant::VotesNeverAge);
+        votes.retain(|vote| {
+            vote.master.iter().any(|its| its == master)
+                && (is_for_ever || now < vote.asked + VOUCHES_FOR)
+        });
+        let agreeing = |epoch| votes.iter().filter(move |vote| vote.epoch == epoch);
+        let epochs = votes.iter().map(|vote| vote.epoch);
+        let epoch = epochs.filter(|epoch| agreeing(*epoch).count() >= needed).max()?;
+        let asked = reached_by(needed, agreeing(epoch).map(|vote| vote.asked))?;
+        let ages = agreeing(epoch).map(|vote| {
+            let (answered, age) = vote.named_for;
+            age + now.saturating_duration_since(answered)
+        });
+        let age =
+            reached_by(if self.mutation.is(Mutant::OldestVoteCounts) { 1 } else { needed }, ages)?;
+        Some(Mandate { epoch, until: (!is_for_ever).then_some(asked + VOUCHES_FOR), age })
+    }
+}
+
+/// The highest value that this number of the values reach.
+fn reached_by<T: Ord>(number: usize, values: impl Iterator<Item = T>) -> Option<T> {
+    let mut values: Vec<_> = values.collect();
+    values.sort();
+    values.into_iter().nth_back(number - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each answer has the sentinel, the number of all, the master and the epoch. Returns the epoch of master `a`.
+    fn epoch_of_a(named: usize, answers: &[(&str, usize, &str, u64)]) -> Option<u64> {
+        let (mut ballot, now) = (Ballot::new(named, false, Mutation::default()), Instant::now());
+        for (at, &(sentinel, all, master, epoch)) in answers.iter().enumerate() {
+            let vote = Vote {
+                sentinel: sentinel.to_owned(),
+                sentinels: Some(all),
+                master: vec![master.to_owned()],
+                epoch,
+                asked: now,
+                named_for: (now, Duration::ZERO),
+            };
+            if at == 0 {
+                ballot.believe(vote.clone());
+            }
+            ballot.record(at, vote);
+        }
+        assert!(ballot.mandate("a", now + VOUCHES_FOR).is_none());
+        ballot.mandate("a", now).map(|mandate| mandate.epoch)
+    }
+
+    #[test]
+    fn a_majority_has_to_name_one_master_with_one_epoch() {
+        assert_eq!(epoch_of_a(3, &[("x", 3, "a", 2), ("y", 3, "a", 2)]), Some(2));
+        assert_eq!(epoch_of_a(3, &[("x", 3, "a", 0), ("y", 3, "b", 1), ("z", 3, "a", 2)]), None);
+        assert_eq!(epoch_of_a(3, &[("x", 1, "a", 0)]), None, "it has forgotten the others");
+        assert_eq!(epoch_of_a(4, &[("x", 3, "a", 0), ("x", 3, "a", 0)]), None, "it counts once");
+        assert_eq!(epoch_of_a(4, &[("x", 5, "a", 0), ("y", 5, "a", 0)]), None);
+    }
+
+    #[test]
+    fn one_sentinel_decides_if_the_url_names_too_few() {
+        assert_eq!(epoch_of_a(1, &[("x", 3, "a", 1)]), Some(1));
+        assert_eq!(epoch_of_a(2, &[("x", 3, "a", 1)]), Some(1));
+        assert_eq!(epoch_of_a(3, &[("x", 3, "a", 1), ("x", 3, "a", 1)]), Some(1));
+    }
+}

@@ -1,0 +1,27 @@
+//! All scripts, for the simulator.
+
+use super::call::{CALL, CALL_STRAYS};
+use super::commands::{EXACT_PING, NOTE, OFFER_TURN, WRITERS_PING};
+use super::fencing::{DRAW_BY_CLOCK, RESTORE_TOKEN};
+use super::reservations::{ANCHOR, RESERVE, RESERVE_HASH, UNRESERVE_READER};
+
+/// The name of each file, and the text that travels to the server.
+pub const SCRIPTS: &[(&str, &str)] = &[
+    ("anchor", ANCHOR),
+    ("call", CALL),
+    ("call_strays", CALL_STRAYS),
+    ("draw_by_clock", DRAW_BY_CLOCK),
+    ("exact_ping", EXACT_PING),
+    ("note", NOTE),
+    ("offer_turn", OFFER_TURN),
+    ("reserve", RESERVE),
+    ("restore_token", RESTORE_TOKEN),
+    ("unreserve_reader", UNRESERVE_READER),
+    ("writers_ping", WRITERS_PING),
+];
+
+/// Finds a script by its text or its hash.
+pub fn script_of(word: &[u8]) -> Option<(&'static str, &'static str)> {
+    let word = if word == RESERVE_HASH.as_bytes() { RESERVE.as_bytes() } else { word };
+    SCRIPTS.iter().copied().find(|(_, script)| script.as_bytes() == word)
+}

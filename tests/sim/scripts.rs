@@ -1,0 +1,162 @@
+//! The scripts at the simulated node. Most runs use their Rust versions, which are faster. The others run the library's Lua
+//! files beside those, and compare each reply and each effect.
+
+use portalock::simulation::{
+    Reply, Reservations, SCRIPTS, ScriptHost, run_call, run_call_strays, run_ping, script_of,
+};
+
+use crate::keys::Keys;
+use crate::lua;
+
+/// How a node runs scripts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Engine {
+    #[default]
+    Rust,
+    Both,
+    /// Only the Lua, with the second text in place of the first.
+    Mutant(&'static str, &'static str),
+}
+
+impl Engine {
+    pub fn of_seed(seed: u64) -> Self {
+        if seed.is_multiple_of(7) { Self::Both } else { Self::Rust }
+    }
+}
+
+/// What a script can read and change.
+#[derive(Clone)]
+pub struct Data<'a> {
+    pub keys: Keys,
+    pub reservations: Reservations,
+    /// The channels and the messages, in their order.
+    pub published: Vec<(Vec<u8>, Vec<u8>)>,
+    pub count: &'a dyn Fn(&[u8]) -> u64,
+}
+
+impl ScriptHost for Data<'_> {
+    fn subscribers(&self, channel: &[u8]) -> u64 {
+        (self.count)(channel)
+    }
+
+    fn send(&mut self, channel: &[u8], payload: &[u8]) {
+        self.published.push((channel.to_vec(), payload.to_vec()));
+    }
+
+    fn draw(&mut self, key: &[u8]) -> u64 {
+        self.keys.increment(key) as u64
+    }
+}
+
+impl Data<'_> {
+    /// Executes `EVAL` or `EVALSHA`.
+    pub fn eval(&mut self, engine: Engine, words: &[&[u8]]) -> Reply {
+        let (name, script) = script_of(words[1]).expect("the script is one of the library");
+        match engine {
+            Engine::Rust => self.in_rust(name, words),
+            Engine::Mutant(right, wrong) => {
+                lua::run(&script.replace(right, wrong), &words[2..], self)
+            }
+            Engine::Both => {
+                let mut other = self.clone();
+                let (of_lua, of_rust) =
+                    (lua::run(script, &words[2..], &mut other), self.in_rust(name, words));
+                assert_eq!(
+                    other.shown(&of_lua),
+                    self.shown(&of_rust),
+                    "Lua and Rust differ in {name}"
+                );
+                of_rust
+            }
+        }
+    }
+
+    fn shown(&mut self, reply: &Reply) -> (Reply, Keys, Reservations, Vec<(String, String)>) {
+        let now = self.keys.now();
+        self.reservations.hashes.retain(|_, hash| hash.expires >= now && !hash.fields.is_empty());
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let published =
+            self.published.iter().map(|(channel, payload)| (text(channel), text(payload)));
+        (reply.clone(), self.keys.clone(), self.reservations.clone(), published.collect())
+    }
+
+    /// A server in memory keeps its counters for ever, so the Rust version sets no expiry.
+    fn call(&mut self, words: &[&[u8]]) -> Option<Vec<u64>> {
+        let before = self.keys.get(words[1]).unwrap_or(0);
+        let reply = run_call(self, words);
+        if (before + 1) % 16 == 1 && self.keys.get(words[1]).is_some_and(|after| after != before) {
+            self.keys.expire(words[1], 7 * 24 * 3_600);
+        }
+        reply
+    }
+
+    fn in_rust(&mut self, name: &str, words: &[&[u8]]) -> Reply {
+        let (now, count) = (self.keys.now(), self.count);
+        let reply = match (name, &words[2..]) {
+            ("call", words) => self.call(words).map(|numbers| {
+                Reply::List(numbers.into_iter().map(|it| Reply::Number(it as i64)).collect())
+            }),
+            ("call_strays", words) => {
+                run_call_strays(self, words).map(|it| Reply::Number(it.into()))
+            }
+            ("exact_ping" | "writers_ping", rest) => run_ping(self, words[1], rest),
+            // A server in memory needs none of the next two.
+            ("note", [_, key, presence, message, life, old_below]) => {
+                let is_there = count(presence) > 0;
+                let is_old = is_there && self.keys.prolong(key, number(old_below));
+                if is_there && self.keys.increment(key) == 1 {
+                    self.send(presence, message);
+                    self.keys.expire(key, number(life));
+                }
+                Some(Reply::Number(is_old.into()))
+            }
+            ("restore_token", [_, key, token, b"0"]) => {
+                if self.keys.get(key).unwrap_or(0) < number(token) as i64 {
+                    self.keys.set(key, number(token) as i64);
+                }
+                Some(Reply::List(Vec::new()))
+            }
+            _ => self.reservations.execute(words, now, |channel| count(channel) as usize),
+        };
+        reply.unwrap_or_else(|| lua::run(script_of(words[1]).unwrap().1, &words[2..], self))
+    }
+}
+
+pub fn number(word: &[u8]) -> u64 {
+    String::from_utf8_lossy(word).parse().expect("the argument is a number")
+}
+
+#[test]
+fn every_lua_file_is_known_here_and_none_calls_info() {
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/resp")).unwrap();
+    let files = folder.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    for name in files.filter_map(|file| Some(file.strip_suffix(".lua")?.to_owned())) {
+        let is_part = ["named_errors", "term"].contains(&&*name);
+        assert!(is_part || SCRIPTS.iter().any(|(its, _)| *its == name), "{name} is not in SCRIPTS");
+    }
+    for (name, script) in SCRIPTS {
+        assert!(!script.to_lowercase().contains("'info'"), "{name}");
+    }
+}
+
+/// [`lua::run`] checks the keys of all others in the simulated runs.
+#[test]
+fn the_scripts_that_no_run_needs_declare_their_keys() {
+    let (keys, reservations, published) = Default::default();
+    let mut data = Data { keys, reservations, published, count: &|_| 1 };
+    data.keys.advance(std::time::Duration::from_secs(9));
+    let mut run = |name, words: &str| {
+        let script = SCRIPTS.iter().find(|(its, _)| *its == name).unwrap().1;
+        lua::run(script, &words.split(' ').map(str::as_bytes).collect::<Vec<_>>(), &mut data)
+    };
+    let text = |text: &str| Reply::Text(text.into());
+    assert_eq!(run("draw_by_clock", "1 fence 5"), text("9000000"));
+    run("restore_token", "1 fence 9500000 5");
+    assert_eq!(run("draw_by_clock", "1 fence 5"), text("9500001"));
+    assert_eq!(
+        run("anchor", "1 {1}portalock-master ab"),
+        Reply::List(vec![text("ab"), Reply::Number(0)])
+    );
+    (0..3).for_each(|_| drop(run("offer_turn", "1 turns events turn 2 2")));
+    assert_eq!(data.published.len(), 2);
+}
