@@ -139,10 +139,14 @@ func (r *logReader) listen() {
 	if err != nil {
 		return
 	}
-	ended := make(chan struct{})
+	before, ended := r.ended, make(chan struct{})
 	r.ready, r.ended = ready, ended
 	go func() {
 		defer close(ended)
+		// The goroutine of earlier clients may still be in the handler.
+		if before != nil {
+			<-before
+		}
 		pumpEvents(ready, r.handleNext)
 		for r.handleNext() {
 		}

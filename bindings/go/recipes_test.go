@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -219,5 +221,35 @@ func TestAWatchDoesNotTakeSilenceForNobody(t *testing.T) {
 	})
 	if len(reports) != 2 || !errors.Is(reports[0], ErrUnclear) || reports[1] != nil {
 		t.Fatal(reports)
+	}
+}
+
+// After a pause of the process, Held is false for a round trip, and then the hold goes on. The test runs itself as
+// that process.
+func TestALeaderThatHasStoppedAtADoubtCampaignsAgain(t *testing.T) {
+	if os.Getenv("IS_THE_LEADER") == "" {
+		leader := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		leader.Env = append(os.Environ(), "IS_THE_LEADER=yes", "GORACE=atexit_sleep_ms=0")
+		if said, err := leader.CombinedOutput(); err != nil {
+			t.Fatal(err, string(said))
+		}
+		return
+	}
+	s, terms := start(t), 0
+	m := named(t, s.client(t), "boss", WithSessionTimeout(time.Second))
+	must(t, m.Campaign(background, func(term context.Context) error {
+		if terms++; terms == 1 {
+			s.pause()
+			must(t, exec.Command("sh", "-c", "kill -STOP $PPID; sleep 1.2; kill -CONT $PPID").Run())
+			if m.Held() {
+				t.Error("no doubt")
+			}
+			s.resume()
+			eventually(t, "an answer", func() bool { return m.Held() || term.Err() != nil })
+		}
+		return nil
+	}))
+	if terms != 2 {
+		t.Fatal(terms)
 	}
 }
