@@ -44,8 +44,7 @@ fn check_first_call_after_a_stop(what: &str, options: &[&str]) {
         holder.expect("x 5000", "got x");
         let mut waiters: Vec<_> =
             (0..1 + 2 * round).map(|_| Worker::spawn(&server.url(), "jobs")).collect();
-        holder.tell(&format!("woken {what}"));
-        std::thread::sleep(ms(50));
+        holder.expect(&format!("woken {what}"), "working");
         holder.stop();
         let dir = server.dir().display();
         waiters.iter_mut().for_each(|waiter| waiter.tell(&format!("sections 1 {dir}")));
@@ -79,8 +78,7 @@ fn is_held_trusts_an_old_confirmation_only_within_the_deadline() {
     {
         let mut holder = Worker::spawn_with(&server.url(), "jobs", &[health]);
         holder.expect("x 5000", "got x");
-        holder.tell("woken held");
-        std::thread::sleep(ms(50));
+        holder.expect("woken held", "working");
         holder.stop();
         // The server must not answer a health check before `is_held` returns.
         server.stop();
@@ -310,8 +308,7 @@ fn a_loss_is_found_behind_a_flood_of_messages() {
     let server = Server::with(&[("client-output-buffer-limit", "pubsub 0 0 0")]);
     let mut holder = Worker::spawn(&server.tcp_url(), "jobs");
     holder.expect("x 5000", "got x");
-    holder.tell("woken release");
-    std::thread::sleep(ms(50));
+    holder.expect("woken release", "working");
     holder.stop();
     let mut pipe = redis::pipe();
     for _ in 0..2_000 {

@@ -382,10 +382,11 @@ fn sections(lock: &Lock, count: usize, dir: &Path) -> String {
     "done".to_owned()
 }
 
-/// Works until the process has been stopped for a while. Then it does `what` at once, before
+/// Says "working", and works until the process has been stopped for a while. Then it does `what` at once, before
 /// another thread of the process can use the connection.
 fn woken(lock: &Lock, what: &str) -> String {
     let (mut last, mut now) = (Instant::now(), Instant::now());
+    println!("{MARK}working");
     while now - last < Duration::from_millis(500) {
         (last, now) = (now, Instant::now());
     }

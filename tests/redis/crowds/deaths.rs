@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::NAME;
+use crate::support::Server;
 use crate::support::worker::Worker;
-use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
 /// The longest time to the next grant, on a busy machine.
@@ -12,15 +12,16 @@ const WORST: Duration = Duration::from_millis(2_500);
 
 /// Starts processes one after the other. The first one holds the lock.
 fn queue(server: &Server, count: u64) -> Vec<Worker> {
-    let come = |number| {
+    let come = |ahead| {
         let mut worker = Worker::spawn(&server.url(), NAME);
         worker.tell("x 60000");
-        assert!(wait_until(LONG, || server.members(NAME) == number));
+        match ahead {
+            0 => _ = worker.await_line("got x", LONG),
+            _ => server.await_waiters(NAME, ahead),
+        }
         worker
     };
-    let workers: Vec<_> = (1..=count).map(come).collect();
-    workers[0].await_line("got x", LONG);
-    workers
+    (0..count).map(come).collect()
 }
 
 /// The next worker that gets the lock, and the time this takes.
