@@ -67,7 +67,7 @@ impl<P: Transport> Session<P> {
     /// Turns this into a shared connection.
     #[must_use]
     pub fn shared(self, id: SharedConnectionId, now: Instant) -> Self {
-        Self { inner: self.inner.shared(id, now), ..self }
+        Self { inner: self.inner.shared(id, true, now), ..self }
     }
 
     /// Sets the phase of the health checks, in 1/65,536 of their interval.

@@ -4,12 +4,12 @@
 //! has fired, and a closed lock keeps none: that thread may be the last owner of the lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, TryLockError};
 
 use crate::base::error::Result;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
-use crate::keepalive::{dispatch, on_dispatch_thread};
+use crate::keepalive::{await_dispatch, dispatch};
 
 /// A function that is called on the dispatch thread.
 pub type Call<A> = Box<dyn FnMut(&A) + Send>;
@@ -96,14 +96,13 @@ impl<A: Send + 'static> CallbackSlot<A> {
 pub(crate) struct Retired<A>(Vec<Arc<Callback<A>>>);
 
 impl<A> Retired<A> {
-    /// Waits until none of them is running. Returns at once on the dispatch thread, because the callback would wait for
-    /// itself.
+    /// Waits until none of them is running, unless that callback is the caller or waits for it.
     pub(crate) fn wait(self) {
-        if on_dispatch_thread() {
-            return;
-        }
         for callback in self.0 {
-            drop(lock(&callback.call));
+            let is_running = matches!(callback.call.try_lock(), Err(TryLockError::WouldBlock));
+            if is_running && let Some(_awaiting) = await_dispatch() {
+                drop(lock(&callback.call));
+            }
         }
     }
 }

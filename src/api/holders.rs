@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use uuid::Uuid;
-
 use crate::base::error::{Error, Result, Status};
+use crate::base::random::unique_id;
 use crate::protocol::wire::{Bystander, MemberList};
 use crate::protocol::{
     Asker, Audience, Count, ForeignStanding, HolderId, KnownBy, MemberId, Mode, Names, Ping,
@@ -220,8 +219,7 @@ pub(crate) fn unknown_subscribers(
 ) -> Result<UnknownSubscribers> {
     let mut commands = Commands::default();
     // With this name the connection of an observer is not taken for an unknown subscriber.
-    commands
-        .try_set_name(Names::library_connection_name(SharedConnectionId(Uuid::now_v7().as_u128())));
+    commands.try_set_name(Names::library_connection_name(SharedConnectionId(unique_id())));
     dialogue.send(commands);
     let mut probe = Probe::new(names);
     if probe.ask_and_listen(dialogue, dialogue.time_left().mul_f32(0.3))? {
@@ -390,7 +388,7 @@ impl<'a> Probe<'a> {
     }
 
     fn ask(&mut self, dialogue: &mut Dialogue) {
-        let token = Uuid::now_v7().as_u128();
+        let token = unique_id();
         let (reply_to, asker) = (ReplyTo::Token(token), Asker::Observer);
         let ping = Ping { reply_to, asker, audience: Audience::All };
         let payload = wire::write_ping(self.names, &ping);

@@ -1,9 +1,10 @@
 //! The thread that runs the application's callbacks. A slow callback does not delay the checks of held locks.
 
-use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, ThreadId};
 
+use super::awaiting::Awaiting;
 use super::thread::spawn;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
@@ -12,13 +13,13 @@ type Job = Box<dyn FnOnce() + Send>;
 
 static JOBS: PerProcess<Sender<Job>> = PerProcess::new();
 
-thread_local! {
-    static IS_DISPATCH: Cell<bool> = const { Cell::new(false) };
-}
+/// The thread that runs the jobs.
+static THREAD: PerProcess<ThreadId> = PerProcess::new();
 
-/// Whether the calling thread is the one that runs callbacks.
-pub(crate) fn on_dispatch_thread() -> bool {
-    IS_DISPATCH.get()
+/// Begins to wait for a callback that is running. `None` if that callback waits for the calling thread, or runs on it.
+pub(crate) fn await_dispatch() -> Option<Awaiting> {
+    let none = || Err(Error::new(Status::Internal, "no callback has run"));
+    Awaiting::begin(*THREAD.get_or_make(|_| true, none).ok()?.0)
 }
 
 /// Runs a job on the dispatch thread. The first job starts the thread.
@@ -35,9 +36,9 @@ pub(crate) fn dispatch(job: Job) {
 fn start() -> Result<Sender<Job>> {
     let (sender, receiver) = channel::<Job>();
     let work = move || {
-        IS_DISPATCH.set(true);
         // Ends when the sender is dropped. That happens at once if two threads have started one at the same time.
         for job in receiver {
+            let _ = THREAD.get_or_make(|_| true, || Ok(thread::current().id()));
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
                 log::error!("a callback panicked");
             }

@@ -27,7 +27,7 @@ pub(crate) use awaiting::Awaiting;
 pub(crate) use connection::Connection;
 pub(crate) use connection::caller::{Service, Waiter};
 pub(crate) use credentials::LoginRetry;
-pub(crate) use dispatch::{dispatch, on_dispatch_thread};
+pub(crate) use dispatch::{await_dispatch, dispatch};
 pub(crate) use pool::Pool;
 pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
 pub(crate) use uptime::{AtomicUptime, uptime};

@@ -1,6 +1,7 @@
 //! A lock set: several locks, all or none.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use crate::acquire::{Composite, Granted, Limit, Part, Recipe};
@@ -12,12 +13,20 @@ use crate::protocol::Mode;
 /// The most names that a lock set can have.
 pub const MAX_SET_NAMES: usize = 256;
 
+/// Up to so many names have a connection each, as single locks do: portalocker cannot reap a shared connection.
+const FEW_NAMES: usize = 4;
+/// The pause before a set that has let go of its locks begins again.
+const PAUSE: Duration = Duration::from_millis(250);
+
 impl Client {
     /// Makes a lock object that holds all these locks or none. Sends nothing to the server. A repeated name counts
     /// once, in the stronger mode. Each lock gets the options, and the timeout of an acquire is for all together.
     ///
     /// Sets never deadlock with each other, and do not starve. The loss of one lock is the loss of the set; the
     /// others stay taken during the grace. The name of the object is the first name in the order of their bytes.
+    ///
+    /// Sets of more than four names share a connection, as with
+    /// [`shared_connection`](crate::ClientOptions::shared_connection).
     ///
     /// # Errors
     /// * `Invalid`: there is no name, or more than [`MAX_SET_NAMES`], or the mode of the options is shared.
@@ -51,38 +60,135 @@ impl Client {
             Ok((self.names_of(name)?, options.clone().mode(*mode).clone()))
         };
         let parts = modes.iter().map(part).collect::<Result<_>>()?;
-        let recipe = InOrder { held: 0, overtime: options.unavailable_timeout };
-        Ok(Lock::new(Composite::new((&self.pool, &self.events), first, options, recipe, parts)))
+        let pool = if modes.len() > FEW_NAMES { self.sharing_pool() } else { &self.pool };
+        let recipe = InOrder {
+            patience: options.unavailable_timeout,
+            fails_when_locked: options.fail_when_locked,
+            step: Step::Start,
+        };
+        Ok(Lock::new(Composite::new((pool, &self.events), first, options, recipe, parts)))
     }
 }
 
-/// Waits in the queue of each lock in turn, and keeps those before it.
+/// Asks for many locks at once. But as soon as it has to wait for one, it keeps only those before it.
 struct InOrder {
-    held: usize,
-    /// For how long after the timeout it still takes locks that are free.
-    overtime: Duration,
+    /// How long it keeps later locks while one is undecided, and how long after the timeout it still takes free ones.
+    patience: Duration,
+    fails_when_locked: bool,
+    step: Step,
+}
+
+enum Step {
+    Start,
+    Taking(Batch),
+    /// It holds nothing until the lock with this number can use its server again.
+    Stalled(usize),
+    /// It begins again at this time.
+    Resting(Instant),
+}
+
+/// The locks that the set asks for at once. It holds all locks before them.
+struct Batch {
+    range: Range<usize>,
+    /// The first lock that it does not hold, and since when that is the first.
+    next: usize,
+    since: Instant,
+    /// How many locks the next batch has. After a wait the batches grow slowly, so that few joins are in vain.
+    next_size: usize,
 }
 
 impl Recipe for InOrder {
     fn restart(&mut self) {
-        self.held = 0;
+        self.step = Step::Start;
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
-        let count = parts.len();
-        while let Some(part) = parts.get_mut(self.held) {
-            if !part.acquire(limit.rest())? {
-                return Ok(None);
-            }
-            self.held += 1;
-            if self.held < count
-                && matches!(limit, Limit::Until(end) if end + self.overtime < Instant::now())
-            {
-                let text =
-                    format!("the time is up after {} of the {count} locks of the set", self.held);
-                return Err(Error::new(Status::Timeout, text));
-            }
+        loop {
+            self.step = match &mut self.step {
+                Step::Start => {
+                    // Two equal sets that do not wait must not take one half each, and both fail.
+                    let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
+                    let size = if is_try { 1 } else { parts.len() };
+                    Step::Taking(Batch::new(0..size, parts.len()))
+                }
+                Step::Taking(batch) => match batch.take(parts, limit, self.patience)? {
+                    Some(stalled) => Step::Stalled(stalled),
+                    None if batch.next == parts.len() => return Ok(Some(Granted::default())),
+                    None if batch.next < batch.range.end => return Ok(None),
+                    None => Step::Taking(batch.following(parts.len(), limit, self.patience)?),
+                },
+                &mut Step::Stalled(at) => {
+                    if !parts[at].acquire(limit.rest())? && parts[at].is_stalled() {
+                        return Ok(None);
+                    }
+                    parts[at].give_up();
+                    Step::Resting(limit.bounded(Instant::now() + PAUSE))
+                }
+                Step::Resting(until) if parts[0].is_due(*until) => Step::Start,
+                Step::Resting(_) => return Ok(None),
+            };
         }
-        Ok(Some(Granted::default()))
+    }
+}
+
+impl Batch {
+    fn new(range: Range<usize>, next_size: usize) -> Self {
+        Self { next: range.start, range, since: Instant::now(), next_size }
+    }
+
+    /// The batch after this one, which is complete.
+    fn following(&self, count: usize, limit: Limit, overtime: Duration) -> Result<Self> {
+        if matches!(limit, Limit::Until(end) if end + overtime < Instant::now()) {
+            let text =
+                format!("the time is up after {} of the {count} locks of the set", self.next);
+            return Err(Error::new(Status::Timeout, text));
+        }
+        Ok(Self::new(self.next..count.min(self.next + self.next_size), self.next_size * 2))
+    }
+
+    /// Goes on with each lock. If one cannot use its server, lets go of all others and returns its number.
+    fn take(
+        &mut self,
+        parts: &mut [Part],
+        limit: Limit,
+        patience: Duration,
+    ) -> Result<Option<usize>> {
+        let mut at = self.next;
+        while at < self.range.end {
+            let (outcome, part) = (parts[at].acquire(limit.rest()), &parts[at]);
+            let is_next = at == self.next;
+            match outcome {
+                Ok(true) if is_next => (self.next, self.since) = (at + 1, Instant::now()),
+                Ok(true) => {}
+                Ok(false) if part.is_stalled() && at > 0 => {
+                    let others =
+                        parts.iter_mut().enumerate().rev().filter(|(other, _)| *other != at);
+                    others.for_each(|(_, part)| part.give_up());
+                    return Ok(Some(at));
+                }
+                Ok(false) if part.is_queued() || part.is_stalled() => self.cut(parts, at + 1),
+                // A member may be silent.
+                Ok(false) if is_next && part.is_due(self.since + patience) => {
+                    self.range.start = at;
+                    self.cut(parts, at + 1);
+                }
+                // The others would all look up the server, too.
+                Ok(false) if !part.is_connected() => break,
+                Ok(false) => {}
+                Err(error) if is_next && (at == self.range.start || limit.has_expired()) => {
+                    return Err(error);
+                }
+                // It has another attempt when its turn has come. A rival may have asked for it out of turn, too.
+                Err(_) => self.cut(parts, at),
+            }
+            at += 1;
+        }
+        Ok(None)
+    }
+
+    /// Gives up the locks from `end` on.
+    fn cut(&mut self, parts: &mut [Part], end: usize) {
+        parts[end..self.range.end].iter_mut().rev().for_each(Part::give_up);
+        (self.range.end, self.next_size) = (end, 1);
     }
 }

@@ -1,26 +1,31 @@
 //! A semaphore: one lock for each slot, and one, the gate, at which waiters queue.
 //!
-//! The slots alone limit the holders. The gate gives the order: only its holder looks for a slot. Each holder of a slot
-//! also reads a lock whose name has the number of permits, so that the next one at the gate sees another number.
+//! The slots alone limit the holders. The gate gives the order: while anybody is there, only its holder looks for a slot.
+//! Otherwise clients look side by side, from the lobby. Each holder of a slot also reads a lock whose name has the number
+//! of permits, so that the next client sees another number.
 
 use std::time::{Duration, Instant};
 
-use super::semaphore_names::{MAX_PERMITS, SemaphoreNames};
+use super::semaphore_names::{self, MAX_PERMITS, SemaphoreNames};
 use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
-use crate::base::mutex::lock;
 use crate::base::options::{LockOptions, Wait};
-use crate::protocol::Mode;
+use crate::base::random::unique_id;
+use crate::protocol::{Mode, Names};
 
 /// The parts. The gate comes twice: with the program's options, and for an acquire that does not wait for a permit.
 const GATE: usize = 0;
 const BUSY_GATE: usize = 1;
-const SIZE: usize = 2;
-const SLOTS: usize = 3;
+/// All clients can read this lock at once. It only provides the connection for their counts.
+const LOBBY: usize = 2;
+const SIZE: usize = 3;
+const SLOTS: usize = 4;
 
-/// After this time without the slot that looked free, the waiter queues for all. Its holder may be away.
-const WIDEN_AFTER: Duration = Duration::from_millis(100);
+/// The time between two counts of an acquire that queues only as long as a slot is free.
+const COUNT_EVERY: Duration = Duration::from_millis(100);
+/// How many slots a search tries one by one. Those of holders that are away look free.
+const MOST_TRIES: usize = 16;
 
 impl Client {
     /// Makes a lock object for one permit of a semaphore with 1 to [`MAX_PERMITS`]. Sends nothing to the server. At
@@ -43,7 +48,7 @@ impl Client {
             return Err(Error::new(Status::Invalid, "a semaphore has no shared mode"));
         }
         let names = SemaphoreNames::new(self, name)?;
-        let (counted, gate) = ([names.sizes()?, names.slots(permits)?].concat(), names.gate);
+        let (sizes, slots) = (names.sizes()?, names.slots(permits)?);
 
         options.check()?;
         let mut unfenced = options.clone();
@@ -51,18 +56,26 @@ impl Client {
         // The gate excludes nobody from a slot. Its reservation would stop the queue after a waiter's crash.
         let at_gate = unfenced.clone().reconnect(false).clone();
         let mut parts = vec![
-            (gate.clone(), at_gate.clone()),
-            (gate, at_gate.clone().fail_when_locked(false).clone()),
-            (counted[permits as usize - 1].clone(), unfenced.clone().mode(Mode::Shared).clone()),
+            (names.gate.clone(), at_gate.clone()),
+            (names.gate.clone(), at_gate.clone().fail_when_locked(false).clone()),
+            (names.size(semaphore_names::LOBBY)?, at_gate.clone().mode(Mode::Shared).clone()),
+            (sizes[permits as usize - 1].clone(), unfenced.clone().mode(Mode::Shared).clone()),
         ];
-        let slots = &counted[MAX_PERMITS as usize..];
         parts.extend(slots.iter().map(|slot| (slot.clone(), options.clone())));
+        let channel = |names: &Names| names.channel().to_owned();
+        let beside = [channel(&names.gate), names.gate.line().to_string(), channel(&parts[SIZE].0)];
         let recipe = Semaphore {
             name: name.to_owned(),
             permits: permits as usize,
-            counted: counted.iter().map(|names| names.channel().to_owned()).collect(),
+            counted: slots
+                .iter()
+                .map(channel)
+                .chain(beside)
+                .chain(sizes.iter().map(channel))
+                .collect(),
             patience: options.unavailable_timeout,
-            step: Step::Queued,
+            step: Step::Arriving,
+            search: Search::from(LOBBY),
         };
         let client = (self.sharing_pool(), &self.events);
         Ok(Lock::new(Composite::new(client, name, options, recipe, parts)))
@@ -72,39 +85,124 @@ impl Client {
 struct Semaphore {
     name: String,
     permits: usize,
-    /// The lock channels for each number of permits, and then those of the slots.
+    /// The channels of a [`Census`]: the slots, the gate, its line, the own size, and then all sizes.
     counted: Vec<String>,
-    /// How long the server has for a count.
+    /// How long the server has for a count, and the members of a slot for their answers.
     patience: Duration,
     step: Step,
+    search: Search,
 }
 
 enum Step {
+    /// It has not asked the server yet.
+    Arriving,
     /// It waits for the gate.
     Queued,
     /// It does not wait for a permit, but others are at the gate. It queues behind them as long as a slot looks free.
     /// It counts the slots at `next`, or waits for the count until then.
     Busy { count: Option<Count>, next: Instant },
-    /// It holds the gate, and waits for the count until this time.
-    Counting { gate: usize, count: Count, until: Instant },
-    /// It tries one slot that looks free, until this time.
-    Trying { slot: usize, until: Instant },
-    /// It waits for each of these slots.
+    /// It waits for a census until this time.
+    Counting { count: Count, until: Instant },
+    /// It chooses a slot by this census, unless it gets the one that it tries.
+    Choosing(Census),
+    /// It has asked for one slot that looks free.
+    Trying,
+    /// It holds the gate, and waits for each of these slots.
     Waiting(Vec<usize>),
     /// It holds this slot.
     Seated(usize),
 }
 
+/// The search for a free slot.
+struct Search {
+    /// The lobby, or the part by which it holds the gate.
+    from: usize,
+    /// The slot that it tries, and how long its members have for their answers.
+    slot: Option<(usize, Option<Instant>)>,
+    /// The slots that looked free, and were not.
+    tried: Vec<usize>,
+}
+
+/// What one count says.
+struct Census {
+    /// The slots without members.
+    free: Vec<usize>,
+    has_queue: bool,
+    /// Whether a client is known to have the same number of permits.
+    knows_own_size: bool,
+    /// For each number of permits, whether a client has it. Empty unless the census is full: they are most of its cost.
+    sizes: Vec<bool>,
+}
+
+impl Census {
+    /// How many channels lie between the slots and the sizes.
+    const BESIDE: usize = 3;
+
+    fn read(followed: &[bool], permits: usize) -> Result<Self> {
+        let Some((slots, [gate, line, own, sizes @ ..])) = followed.split_at_checked(permits)
+        else {
+            return Err(Error::new(Status::Server, "the server has not counted all channels"));
+        };
+        let free = (0..permits).filter(|slot| !slots[*slot]).collect();
+        Ok(Self { free, has_queue: *gate || *line, knows_own_size: *own, sizes: sizes.to_vec() })
+    }
+
+    fn is_full(&self) -> bool {
+        !self.sizes.is_empty()
+    }
+
+    /// Another number of permits that some client has.
+    fn other_size(&self, own: usize) -> Option<usize> {
+        (1..)
+            .zip(&self.sizes)
+            .find(|(size, is_read)| **is_read && *size != own)
+            .map(|(size, _)| size)
+    }
+}
+
+impl Search {
+    fn from(from: usize) -> Self {
+        Self { from, slot: None, tried: Vec::new() }
+    }
+
+    /// Goes on with the slot that it tries, and gives it up if another client comes first. Returns it when it is held.
+    fn try_slot(
+        &mut self,
+        parts: &mut [Part],
+        limit: Limit,
+        patience: Duration,
+    ) -> Result<Option<usize>> {
+        let Some((slot, until)) = &mut self.slot else { return Ok(None) };
+        let outcome = parts[SLOTS + *slot].acquire(limit.rest());
+        // Before that the server may be far, or may make no reservations yet.
+        if parts[SIZE].acquire(limit.rest())? {
+            until.get_or_insert(Instant::now() + patience);
+        }
+        let part = &mut parts[SLOTS + *slot];
+        match outcome {
+            Ok(true) => return Ok(Some(*slot)),
+            Ok(false) if !part.is_queued() && !until.is_some_and(|at| part.is_due(at)) => {
+                return Ok(None);
+            }
+            Err(error) if !is_taken(&error) => return Err(error),
+            Ok(false) | Err(_) => part.give_up(),
+        }
+        parts[SIZE].give_up();
+        self.tried.extend(self.slot.take().map(|(slot, _)| slot));
+        Ok(None)
+    }
+}
+
 impl Recipe for Semaphore {
     fn restart(&mut self) {
-        self.step = Step::Queued;
+        (self.step, self.search) = (Step::Arriving, Search::from(LOBBY));
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
         while let Some(step) = self.next(parts, limit).map_err(|error| self.describe(error))? {
             self.step = step;
         }
-        if matches!(self.step, Step::Queued | Step::Busy { .. } | Step::Counting { .. }) {
+        if !matches!(self.step, Step::Waiting(_) | Step::Seated(_)) {
             return Ok(None);
         }
         // The gate stays shut until the next one there can see the number.
@@ -119,50 +217,75 @@ impl Recipe for Semaphore {
 impl Semaphore {
     /// The next step, if the present one is done.
     fn next(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Step>> {
+        let is_in_lobby = self.search.from == LOBBY;
+        let may_count = !is_in_lobby || parts[LOBBY].acquire(limit.rest())?;
+        let held = self.search.try_slot(parts, limit, self.patience)?;
+        let is_trying = self.search.slot.is_some();
+        // Without the gate, a client with another number may come at the same time. One of the two sees the other,
+        // because each makes a full census when it has its slot and reads its size.
+        let is_full = !is_in_lobby || held.is_some();
         match &mut self.step {
+            // The first count travels with the join.
+            Step::Arriving => Ok(Some(self.counting(parts, is_full))),
             Step::Queued => match parts[GATE].acquire(limit.rest()) {
                 // Others at the gate do not mean that no permit is free.
                 Err(error) if error.status() == Status::Locked => {
+                    self.search.from = BUSY_GATE;
                     Ok(Some(Step::Busy { count: None, next: Instant::now() }))
                 }
-                is_held => Ok(is_held?.then(|| self.counting(parts, GATE))),
+                is_held => Ok(is_held?.then(|| self.counting(parts, is_full))),
             },
             Step::Busy { count, next } => {
                 let wait = if let Limit::Once = limit { Wait::Forever } else { limit.rest() };
                 let gate = &mut parts[BUSY_GATE];
                 if gate.acquire(wait)? {
-                    return Ok(Some(self.counting(parts, BUSY_GATE)));
+                    return Ok(Some(self.counting(parts, is_full)));
                 }
-                match (count.as_ref().map(|count| lock(count).take()), is_due(gate, *next)) {
+                match (count.as_ref().map(Count::take), gate.is_due(*next)) {
                     (Some(Some(used)), _) if used.iter().all(|is_used| *is_used) => {
                         Err(Error::new(Status::Locked, "others wait for one"))
                     }
                     (Some(Some(_)), _) => {
-                        Ok(Some(Step::Busy { count: None, next: Instant::now() + WIDEN_AFTER }))
+                        Ok(Some(Step::Busy { count: None, next: Instant::now() + COUNT_EVERY }))
                     }
                     (_, false) => Ok(None),
                     (Some(None), true) => Err(no_answer()),
                     (None, true) => {
-                        let count = Some(gate.count(&self.counted[MAX_PERMITS as usize..]));
+                        let count = Some(gate.count(&self.counted[..self.permits]));
                         Ok(Some(Step::Busy { count, next: Instant::now() + self.patience }))
                     }
                 }
             }
-            Step::Counting { gate, count, until } => {
-                let (gate, until, followed) = (*gate, *until, lock(count).take());
-                match followed {
-                    Some(followed) => self.choose(&followed).map(Some),
-                    None if !is_due(&parts[gate], until) => Ok(None),
+            Step::Counting { count, until } => {
+                let part = &parts[self.search.from];
+                match count.take() {
+                    Some(followed) => {
+                        self.check(Census::read(&followed, self.permits)?, parts).map(Some)
+                    }
+                    None if part.could_repeat(count) => Ok(Some(self.counting(parts, is_full))),
+                    // The join has its own time limit.
+                    None if !may_count => {
+                        *until = Instant::now() + self.patience;
+                        Ok(None)
+                    }
+                    None if !part.is_due(*until) => Ok(None),
                     None if limit.is_over() => Err(no_answer()),
-                    None => Ok(Some(self.counting(parts, gate))),
+                    None => Ok(Some(self.counting(parts, is_full))),
                 }
             }
-            &mut Step::Trying { slot, until } => match parts[SLOTS + slot].acquire(limit.rest()) {
-                Ok(true) => Ok(Some(Step::Seated(slot))),
-                Ok(false) => Ok(is_due(&parts[SLOTS + slot], until).then(|| self.all_slots())),
-                Err(error) if is_taken(&error) => Ok(Some(self.all_slots())),
-                Err(error) => Err(error),
-            },
+            Step::Choosing(census) => Ok(match held {
+                Some(slot) if census.is_full() => Some(self.seat(slot)),
+                Some(_) => Some(self.counting(parts, true)),
+                None if is_trying => None,
+                None => {
+                    let free = std::mem::take(&mut census.free);
+                    Some(self.choose(free, parts))
+                }
+            }),
+            Step::Trying if is_trying && !is_in_lobby => Ok(held.map(|slot| self.seat(slot))),
+            // If the slot is taken, the next census is there by the time that this is known.
+            Step::Trying if is_trying && !parts[SIZE].acquire(limit.rest())? => Ok(None),
+            Step::Trying => Ok(Some(self.counting(parts, is_full))),
             Step::Waiting(slots) => {
                 Ok(first_of(slots, &mut parts[SLOTS..], limit)?.map(Step::Seated))
             }
@@ -170,26 +293,57 @@ impl Semaphore {
         }
     }
 
-    fn counting(&self, parts: &[Part], gate: usize) -> Step {
-        Step::Counting {
-            gate,
-            count: parts[gate].count(&self.counted),
-            until: Instant::now() + self.patience,
+    fn counting(&self, parts: &[Part], is_full: bool) -> Step {
+        let length = if is_full { self.counted.len() } else { self.permits + Census::BESIDE };
+        let count = parts[self.search.from].count(&self.counted[..length]);
+        Step::Counting { count, until: Instant::now() + self.patience }
+    }
+
+    /// Decides whether the search may go on.
+    fn check(&mut self, census: Census, parts: &mut [Part]) -> Result<Step> {
+        let (name, own, search) = (&self.name, self.permits, &self.search);
+        let is_new = search.slot.is_none() && search.tried.is_empty();
+        let has_strangers = census.free.len() < own && !census.knows_own_size;
+        match (census.other_size(own), search.from) {
+            (Some(_), LOBBY) => Ok(self.queue(parts)),
+            (None, LOBBY) if is_new && census.has_queue => Ok(self.queue(parts)),
+            // Reading a wrong size, however briefly, would make clients with the right one fail.
+            (None, LOBBY) if is_new && has_strangers && !census.is_full() => {
+                Ok(self.counting(parts, true))
+            }
+            (None, _) => Ok(Step::Choosing(census)),
+            (Some(other), _) => {
+                let text = format!(
+                    "semaphore {name:?} has {other} permits for its holders, but {own} here"
+                );
+                Err(Error::new(Status::Invalid, text))
+            }
         }
     }
 
-    /// Reads the count.
-    fn choose(&self, followed: &[bool]) -> Result<Step> {
-        let (name, own) = (&self.name, self.permits);
-        let mut sizes = (1..=MAX_PERMITS as usize).zip(followed);
-        if let Some((other, _)) = sizes.find(|(size, is_used)| **is_used && *size != own) {
-            let text =
-                format!("semaphore {name:?} has {other} permits for its holders, but {own} here");
-            return Err(Error::new(Status::Invalid, text));
+    /// Chooses the lowest slot at first. After that it chooses by chance, so that a crowd spreads.
+    fn choose(&mut self, mut free: Vec<usize>, parts: &mut [Part]) -> Step {
+        let Search { from, slot, tried } = &mut self.search;
+        free.retain(|slot| !tried.contains(slot));
+        if free.is_empty() || tried.len() >= MOST_TRIES {
+            return if *from == LOBBY { self.queue(parts) } else { self.all_slots() };
         }
-        let free = followed.iter().skip(MAX_PERMITS as usize).position(|is_used| !is_used);
-        let until = Instant::now() + WIDEN_AFTER;
-        Ok(free.map_or_else(|| self.all_slots(), |slot| Step::Trying { slot, until }))
+        let chance = if tried.is_empty() { 0 } else { unique_id() as usize };
+        *slot = Some((free[chance % free.len()], None));
+        Step::Trying
+    }
+
+    /// Ends the search. It must not give the slot up any more: that would hide a loss from the composite.
+    fn seat(&mut self, slot: usize) -> Step {
+        self.search.slot = None;
+        Step::Seated(slot)
+    }
+
+    /// Leaves the lobby for the gate.
+    fn queue(&mut self, parts: &mut [Part]) -> Step {
+        parts[LOBBY..].iter_mut().rev().for_each(Part::give_up);
+        self.search = Search::from(GATE);
+        Step::Queued
     }
 
     fn all_slots(&self) -> Step {
@@ -231,10 +385,4 @@ fn no_answer() -> Error {
 
 fn is_taken(error: &Error) -> bool {
     matches!(error.status(), Status::Locked | Status::Timeout)
-}
-
-/// Whether this time has come. Otherwise the recipe is asked again then.
-fn is_due(part: &Part, time: Instant) -> bool {
-    part.wake_at(Some(time));
-    time <= Instant::now()
 }

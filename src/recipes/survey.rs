@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use uuid::Uuid;
-
 use crate::api::Holder;
 use crate::api::holders::read_as_observer;
 use crate::base::error::Result;
+use crate::base::random::unique_id;
 use crate::protocol::{Asker, Audience, Count, Names, Ping, ReplyTo, State, wire};
 use crate::resp::{Answer, Commands, Dialogue, Frame};
 
@@ -103,7 +102,7 @@ struct OpenPing<'a> {
 impl<'a> Survey<'a> {
     /// Pings a lock, and returns the number of the ping.
     pub(super) fn ping(&mut self, dialogue: &mut Dialogue, names: &'a Names) -> u32 {
-        let reply_to = ReplyTo::Token(Uuid::now_v7().as_u128());
+        let reply_to = ReplyTo::Token(unique_id());
         let response = names.response_channel(&reply_to).to_string();
         let ping = Ping { reply_to, asker: Asker::Observer, audience: Audience::All };
         let number = self.sent;

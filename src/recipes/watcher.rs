@@ -3,11 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use uuid::Uuid;
-
 use super::leader_report::Report;
 use super::survey::Survey;
 use crate::base::error::Result;
+use crate::base::random::unique_id;
 use crate::protocol::{HolderId, Mode, Names};
 use crate::resp::{Answer, Commands, Dialogue, Frame, Said};
 
@@ -30,7 +29,7 @@ pub(super) struct WatcherId(HolderId);
 impl WatcherId {
     pub(super) fn draw() -> Self {
         // The random half comes first.
-        Self(HolderId(Uuid::now_v7().as_u128().swap_bytes()))
+        Self(HolderId(unique_id().swap_bytes()))
     }
 
     /// Its part of [`SPREAD`]. Few watchers have a short one, so that few take over at the same time.

@@ -44,11 +44,11 @@ impl<T: Transport> Session<T> {
         self.abort(LossReason::Unresponsive, &Error::new(Status::Unresponsive, text));
     }
 
-    /// Sends a health check. A shared connection has a channel for that, except in a cluster. There the checks use the
-    /// presence channel of each lock in turn, so that every slot is checked from time to time.
+    /// Sends a health check. A shared connection may have a channel for that. Otherwise the checks use the presence
+    /// channel of each lock in turn, so that every slot of a cluster is checked from time to time.
     fn check(&mut self, now: Instant) {
         let Ok(stream) = &mut self.stream else { return };
-        let (mut commands, channel) = match stream.shared_id().filter(|_| !self.server.is_node()) {
+        let (mut commands, channel) = match stream.shared_id().filter(|_| self.has_own_channel) {
             Some(id) => (Commands::default(), Names::library_connection_name(id)),
             None => {
                 let Some(next) = self.channels.next_follower(self.checked.as_ref()) else { return };

@@ -33,6 +33,8 @@ pub(crate) struct Session<T> {
     pub(super) usage: Usage,
     /// Whether the server may owe the answer to the removal of a reservation.
     pub(super) is_unreserving: bool,
+    /// Whether it is shared, and has a channel for its health checks.
+    pub(super) has_own_channel: bool,
     /// The lock whose channel carried the latest health check.
     pub(super) checked: Option<Arc<Names>>,
     pub(super) channels: Channels,
@@ -67,6 +69,7 @@ impl<T: Transport> Session<T> {
             ),
             usage: Usage::Plain,
             is_unreserving: false,
+            has_own_channel: false,
             checked: None,
             channels: Channels::default(),
             messages: 0,
@@ -91,10 +94,17 @@ impl<T: Transport> Session<T> {
     }
 
     /// Makes it a shared connection. All its memberships must have the terms that `id` announces.
-    pub(crate) fn shared(mut self, id: SharedConnectionId, now: Instant) -> Self {
+    /// Without `own_channel` its user needs no rights beyond the channels of its locks.
+    pub(crate) fn shared(
+        mut self,
+        id: SharedConnectionId,
+        own_channel: bool,
+        now: Instant,
+    ) -> Self {
         let (mut commands, name) = (Commands::default(), Names::library_connection_name(id));
         commands.set_name(name);
-        if !self.server.is_node() {
+        self.has_own_channel = own_channel && !self.server.is_node();
+        if self.has_own_channel {
             commands.subscribe(&[name]);
         }
         if let Ok(stream) = &mut self.stream {

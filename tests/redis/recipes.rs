@@ -233,7 +233,7 @@ fn a_set_begins_again_if_it_loses_a_lock_while_it_waits() {
     holder.acquire(Wait::For(LONG)).unwrap();
     thread::scope(|scope| {
         scope.spawn(|| both.acquire(Wait::For(LONG)).unwrap());
-        assert!(wait_until(LONG, || server.members("b") == 2));
+        assert!(wait_until(LONG, || server.members("b") == 2 && server.members("a") == 1));
         let first = server.member("a").unwrap();
         assert!(server.kill_client(&first));
         assert!(wait_until(LONG, || server.member("a").is_some()));

@@ -11,10 +11,22 @@ use crate::base::error::Result;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
+use crate::keepalive::Connection;
 use crate::machine::{Job, Release};
 
-/// The answer to [`Part::count`], as soon as it is there.
-pub(crate) type Count = Arc<Mutex<Option<Vec<bool>>>>;
+/// A question of [`Part::count`].
+#[derive(Default)]
+pub(crate) struct Count {
+    answer: Arc<Mutex<Option<Vec<bool>>>>,
+    connection: Option<Arc<Connection>>,
+}
+
+impl Count {
+    /// Returns the answer once, as soon as it is there.
+    pub(crate) fn take(&self) -> Option<Vec<bool>> {
+        lock(&self.answer).take()
+    }
+}
 
 /// A lock that only its composite uses. No function blocks. Each change makes the composite ask its recipe again.
 pub(crate) struct Part {
@@ -41,7 +53,7 @@ impl Part {
         match drive(&self.core, acquire, Caller::Polling) {
             Progress::Ended(outcome) => outcome.map(|()| true),
             Progress::Pending(until) => {
-                self.wake_at(until);
+                self.alarm.by(until);
                 self.acquire = Some(acquire);
                 Ok(false)
             }
@@ -61,9 +73,9 @@ impl Part {
     /// Asks, on the connection of this lock, which of these channels have subscribers. In a cluster they have to
     /// be in its slot. No answer comes if the connection ends.
     pub(crate) fn count(&self, channels: &[String]) -> Count {
-        let count = Count::default();
-        let (answer, alarm) = (count.clone(), self.alarm.clone());
-        if let Some(connection) = self.core.connection() {
+        let count = Count { connection: self.core.connection(), ..Count::default() };
+        let (answer, alarm) = (count.answer.clone(), self.alarm.clone());
+        if let Some(connection) = &count.connection {
             let then = move |followed| {
                 *lock(&answer) = Some(followed);
                 alarm.wake();
@@ -73,9 +85,34 @@ impl Part {
         count
     }
 
-    /// Makes the composite ask its recipe again by this time.
-    pub(crate) fn wake_at(&self, time: Option<Instant>) {
-        self.alarm.by(time);
+    /// Whether it has another connection by now than the one on which this count was asked, if any.
+    pub(crate) fn could_repeat(&self, count: &Count) -> bool {
+        let is_same = |now: &Arc<Connection>| {
+            count.connection.as_ref().is_some_and(|then| Arc::ptr_eq(now, then))
+        };
+        self.core.connection().is_some_and(|now| !is_same(&now))
+    }
+
+    /// Whether this time has come. Otherwise the composite asks its recipe again then.
+    pub(crate) fn is_due(&self, time: Instant) -> bool {
+        let is_due = time <= Instant::now();
+        self.alarm.by((!is_due).then_some(time));
+        is_due
+    }
+
+    /// Whether it holds, or has a connection on which it tries to.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.core.connection().is_some()
+    }
+
+    /// Whether another member, or a reservation, is known to come first.
+    pub(crate) fn is_queued(&self) -> bool {
+        self.core.inner().machine.is_queued()
+    }
+
+    /// Whether it cannot use its server, and goes on trying.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.core.inner().machine.is_stalled()
     }
 
     pub(super) fn is_granted(&self) -> bool {

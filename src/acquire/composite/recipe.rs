@@ -51,12 +51,18 @@ impl Limit {
         }
     }
 
+    /// This time, or the timeout if that comes first.
+    pub(crate) fn bounded(self, time: Instant) -> Instant {
+        if let Self::Until(end) = self { end.min(time) } else { time }
+    }
+
+    /// Whether there is a timeout, and it has passed.
+    pub(crate) fn has_expired(self) -> bool {
+        matches!(self, Self::Until(end) if end <= Instant::now())
+    }
+
     /// Whether it is too late to begin again.
     pub(crate) fn is_over(self) -> bool {
-        match self {
-            Self::Once => true,
-            Self::Until(end) => end <= Instant::now(),
-            Self::None => false,
-        }
+        matches!(self, Self::Once) || self.has_expired()
     }
 }

@@ -10,14 +10,12 @@ use crate::arguments::Holders;
 use crate::exit;
 use crate::failure::{Failure, Outcome, code_of};
 use crate::member::{self, now_ms};
-use crate::output::{plain, print, quote, say, stdout_is_interactive};
+use crate::output::{CLEAR, plain, print, quote, say, stdout_is_interactive};
 use crate::table;
 use crate::wait::awaits_password;
 
 /// The time between two checks with `--watch`.
 const EVERY: Duration = Duration::from_secs(1);
-/// Clears the screen, and goes to its first line. The scrollback of the terminal stays.
-const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// A lock, and the result of one check.
 pub struct Look<'a> {

@@ -143,7 +143,8 @@ impl Connection {
             .checked_at(keep_alive.check_phases.next());
         session.note_uptime(now, uptime);
         if let Some(id) = shared_as {
-            session = session.shared(id, now);
+            // Sets and semaphores share connections also for users who have no rule for that channel.
+            session = session.shared(id, options.shared_connection, now);
         }
         let key = keep_alive.new_key();
         let core = Core {

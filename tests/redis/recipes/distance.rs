@@ -1,13 +1,17 @@
-//! Recipes take many round trips, which matters if the server is far away.
+//! The round trips of recipes, which matter if the server is far away.
 
+use std::collections::BTreeSet;
 use std::thread;
+use std::time::{Duration, Instant};
 
-use portalock::{LockOptions, Mode, Status, Wait};
+use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
 use super::far_from;
 use crate::support::Server;
-use crate::support::locks::sharing_client;
-use crate::{LONG, client, ms, status};
+use crate::support::recipes::set;
+use crate::{LONG, client, ms};
+
+const FAR: Duration = Duration::from_millis(200);
 
 #[test]
 fn single_attempts_get_all_permits_that_are_free() {
@@ -26,14 +30,48 @@ fn single_attempts_get_all_permits_that_are_free() {
     assert_eq!(refused, [Status::Locked; 2]);
 }
 
+/// One after the other, they would take three round trips each.
 #[test]
-fn a_large_set_keeps_its_timeout_and_is_released_in_one_go() {
+fn a_crowd_takes_free_permits_side_by_side() {
     let server = Server::with(&[]);
-    let proxy = far_from(&server, ms(40));
-    let names = (0..64).map(|number| (format!("{number}"), Mode::Exclusive));
-    let set = sharing_client(&proxy.url()).lock_set(names, LockOptions::new()).unwrap();
-    // 64 round trips take more than 2.5 s.
-    assert_eq!(status(set.acquire(Wait::For(ms(100)))), Status::Timeout);
-    set.acquire(Wait::For(LONG)).unwrap();
-    set.release_wait(ms(2_000)).unwrap();
+    let proxy = far_from(&server, FAR);
+    let permit = |_| client(&proxy.url()).semaphore("gpu", 40, LockOptions::new()).unwrap();
+    let permits: Vec<_> = (0..40).map(permit).collect();
+    thread::scope(|scope| {
+        for permit in &permits {
+            scope.spawn(|| permit.acquire(Wait::For(FAR * 40)).unwrap());
+        }
+    });
+    let slots: BTreeSet<_> = permits.iter().filter_map(Lock::slot).collect();
+    assert_eq!(slots.len(), permits.len());
+}
+
+/// Each step would take 13 s with a round trip for each name.
+#[test]
+fn a_large_set_takes_few_round_trips_and_one_connection() {
+    let server = Server::with(&[]);
+    let proxy = far_from(&server, FAR);
+    let (own, names) = (client(&proxy.url()), (0..64).map(|n| (format!("{n}"), Mode::Exclusive)));
+    let set = own.lock_set(names, LockOptions::new()).unwrap();
+    for wait in [Wait::Once, Wait::For(LONG)] {
+        let begun = Instant::now();
+        set.acquire(wait).unwrap();
+        set.verify(LONG).unwrap();
+        set.release_wait(LONG).unwrap();
+        assert!(begun.elapsed() < FAR * 25, "{:?}", begun.elapsed());
+    }
+    assert_eq!(own.stats().unwrap().connections, 1);
+}
+
+#[test]
+fn of_equal_sets_that_do_not_wait_one_is_granted() {
+    let server = Server::with(&[]);
+    let proxy = far_from(&server, FAR);
+    let sets = [(); 3].map(|()| set(&client(&proxy.url()), &["a", "b", "c", "d"]));
+    thread::scope(|scope| {
+        for set in &sets {
+            scope.spawn(|| set.try_acquire());
+        }
+    });
+    assert_eq!(sets.iter().filter(|set| set.is_held()).count(), 1);
 }

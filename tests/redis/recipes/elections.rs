@@ -67,3 +67,28 @@ fn a_former_leader_waits_for_a_password_that_comes_late() {
     own.set_credentials(None, "new").unwrap();
     assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
 }
+
+#[test]
+fn a_lock_and_an_election_whose_callbacks_end_each_other_return() {
+    let server = Server::with(&[]);
+    let (own, (returned, returns)) = (client(&server.url()), channel());
+    let (lock, together) =
+        (Arc::new(held(own.lock("other", options("other")))), Arc::new(Barrier::new(2)));
+    let (closed, met, told) = (lock.clone(), together.clone(), returned.clone());
+    let tell = move |term: &Term| {
+        if let Term::Lost(_) = term {
+            met.wait();
+            closed.close();
+        }
+        let _ = told.send(());
+    };
+    let election = own.campaign("boss", LockOptions::new(), Wait::Forever, tell).unwrap();
+    returns.recv_timeout(LONG).unwrap();
+    lock.on_lost(Some(Box::new(move |_| {
+        together.wait();
+        election.resign();
+        let _ = returned.send(());
+    })));
+    reset(&server);
+    (0..2).for_each(|_| returns.recv_timeout(LONG).unwrap());
+}

@@ -1,14 +1,17 @@
 //! Recipes with users that lack rights, with other programs on the server, and on a bad network.
 
+use std::sync::mpsc::channel;
 use std::thread::sleep;
 use std::time::Instant;
 
-use portalock::{Status, Wait};
+use portalock::{Mode, Status, Wait};
 
+use super::held;
+use crate::proxy::Proxy;
 use crate::support::cut_off::{Held, Topology, granted};
 use crate::support::network::BOTH_WAYS;
 use crate::support::recipes::{
-    GRACE, allow_recipes, await_leader, candidate, check_all, options, semaphore,
+    GRACE, allow_recipes, await_leader, candidate, check_all, options, semaphore, set,
 };
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, status};
@@ -34,7 +37,7 @@ fn a_silent_holder_of_a_permit_has_its_grace_and_exclusion_holds() {
     let network = Topology::of(&server).network();
     let quick = options("far").session_timeout(ms(1_000)).unwrap().clone();
     let far = client(&network.url).semaphore("gpu", 2, quick).unwrap();
-    let far = Held::new(far, portalock::Mode::Exclusive);
+    let far = Held::new(far, Mode::Exclusive);
     let [near, next] = [(); 2].map(|()| semaphore(&client(&server.url()), "gpu", 2));
     near.acquire(Wait::For(LONG)).unwrap();
     network.silence(BOTH_WAYS);
@@ -105,4 +108,68 @@ fn a_hundred_watchers_ask_the_leader_as_often_as_one() {
     server.restart();
     let leads = || watch.next(Some(LONG)).is_ok_and(|leader| leader.is_some());
     assert!(wait_until(LONG, leads), "the candidate or the watch has not come back");
+}
+
+#[test]
+fn sets_and_semaphores_need_no_rule_for_shared_connections() {
+    let server = Server::start();
+    let topology = Topology::of(&server).with_user_of(PAGE);
+    let own = client(topology.url());
+    let quick = || options("quick").session_timeout(ms(1_000)).unwrap().clone();
+    let names = (0..8).map(|number| (format!("jobs{number}"), Mode::Exclusive));
+    let both = [held(own.lock_set(names, quick())), held(own.semaphore("jobs", 2, quick()))];
+    assert!(wait_until(LONG, || own.stats().unwrap().health_checks > 4));
+    both.iter().for_each(|whole| whole.release_wait(LONG).unwrap());
+}
+
+#[test]
+fn a_set_keeps_no_later_lock_while_it_waits_for_a_paused_holder() {
+    let server = Server::with(&[]);
+    let (proxy, own) = (Proxy::before(server.port()), client(&server.url()));
+    let patient = options("paused").session_timeout(LONG).unwrap().clone();
+    let holder = held(client(&proxy.url()).lock("b", patient));
+    proxy.hold();
+    let waiter = set(&own, &["a", "b", "c", "d", "e"]);
+    waiter.start_acquire(None, Wait::Forever, Some(Box::new(|_| {}))).unwrap();
+    assert!(wait_until(LONG, || server.members("b") == 2));
+    let later = held(own.lock("e", options("other")));
+    assert_eq!(status(lock(&own, "a").try_acquire()), Status::Locked);
+    proxy.resume();
+    [holder, later].iter().for_each(|lock| lock.release().unwrap());
+    assert!(wait_until(LONG, || waiter.is_held()));
+}
+
+#[test]
+fn a_set_that_gets_no_further_connection_lets_go_of_its_locks() {
+    let server = Server::with(&[]);
+    let (own, mut admin) = (client(&server.url()), server.connection());
+    let rival = held(own.lock("a", options("rival")));
+    let waiter = set(&client(&server.url()), &["a", "b"]);
+    let mut allow = |connections: usize| {
+        redis::cmd("CONFIG").arg(("SET", "maxclients", connections)).exec(&mut admin).unwrap();
+    };
+    allow(1 + 2 * server.connections_per_member());
+    let (sender, outcomes) = channel();
+    let done = move |outcome: &portalock::Result<()>| drop(sender.send(outcome.clone()));
+    waiter.start_acquire(None, Wait::Forever, Some(Box::new(done))).unwrap();
+    for _ in 0..5 {
+        sleep(ms(100));
+        rival.release().unwrap();
+        rival.acquire(Wait::For(LONG)).unwrap();
+    }
+    allow(100);
+    rival.release().unwrap();
+    outcomes.recv_timeout(LONG).unwrap().unwrap();
+}
+
+#[test]
+fn a_paused_holder_of_a_permit_delays_no_other_permit() {
+    let server = Server::with(&[]);
+    let proxy = Proxy::before(server.port());
+    let patient = options("paused").session_timeout(LONG).unwrap().clone();
+    let _paused = held(client(&proxy.url()).semaphore("gpu", 2, patient));
+    proxy.hold();
+    let permit = semaphore(&client(&server.url()), "gpu", 2);
+    permit.try_acquire().unwrap();
+    assert_eq!(permit.slot(), Some(1));
 }

@@ -108,3 +108,24 @@ fn a_least_hold_keeps_exclusion_through_a_reset() {
         assert!(begun.elapsed() >= ms(500));
     }
 }
+
+#[test]
+fn no_try_is_refused_while_the_slot_of_an_absent_holder_looks_free() {
+    let server = settled();
+    let proxy = Proxy::before(server.port());
+    let _away = held(client(&proxy.url()).semaphore("gpu", 8, patient("away")));
+    proxy.hold();
+    reset(&server);
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            let permit = client(&server.url()).semaphore("gpu", 8, patient("near")).unwrap();
+            scope.spawn(move || {
+                for _ in 0..20 {
+                    permit.try_acquire().unwrap();
+                    assert_ne!(permit.slot(), Some(0));
+                    permit.release_wait(LONG).unwrap();
+                }
+            });
+        }
+    });
+}
