@@ -17,6 +17,7 @@ pub use crate::memory::pings::run_ping;
 pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
+use crate::resp::Kind;
 pub use crate::resp::catalog::{SCRIPTS, script_of};
 pub use crate::resp::{Ballot, Office, VOUCHES_FOR, Vote};
 use crate::session::{self, Ask, RequestObserver};
@@ -58,8 +59,27 @@ impl<P: Transport> Session<P> {
         answer_timeout: Duration,
         now: Instant,
     ) -> Result<Self> {
+        Self::of_client(pipes, url, (&Arc::default(), false), answer_timeout, now)
+    }
+
+    /// Does the same for a client whose connections share `office`. With `has_sentinels`, they have named the server.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn of_client(
+        pipes: (P, Option<P>),
+        url: &str,
+        (office, has_sentinels): (&Arc<Office>, bool),
+        answer_timeout: Duration,
+        now: Instant,
+    ) -> Result<Self> {
         let server = Target::parse(url, &ClientOptions::new())?.single();
-        let server = server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
+        let mut server =
+            server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
+        server.access.office = office.clone();
+        if has_sentinels {
+            server.kind = Kind::Master(String::new());
+        }
         let inner = session::Session::new(pipes, &Arc::new(server), answer_timeout, now);
         Ok(Self { inner, recorder: Arc::default() })
     }

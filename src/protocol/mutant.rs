@@ -120,6 +120,12 @@ pub enum Mutant {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mutation(pub(super) Option<Mutant>);
 
+impl From<Option<Mutant>> for Mutation {
+    fn from(mutant: Option<Mutant>) -> Self {
+        Self(mutant)
+    }
+}
+
 impl Mutation {
     /// Tells whether this fault is switched on.
     pub fn is(self, mutant: Mutant) -> bool {

@@ -18,6 +18,7 @@ mod recipes;
 mod reconnect;
 mod shared;
 #[cfg(feature = "tls")]
+mod terms;
 mod tls;
 
 use std::time::Duration;

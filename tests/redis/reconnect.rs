@@ -2,6 +2,7 @@
 
 mod new_servers;
 mod refusals;
+mod terms;
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;

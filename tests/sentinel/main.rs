@@ -17,6 +17,7 @@ mod finding;
 mod recipes;
 mod reconnect;
 #[cfg(feature = "tls")]
+mod terms;
 mod tls;
 
 use std::time::Duration;

@@ -32,11 +32,18 @@ pub fn settle(server: &Server) {
     settle_in(server, "portalock-master");
 }
 
-/// Does the same for the first masters of a cluster. Each has the key in its last slot.
+/// Does the same for the first masters of a cluster. The key in its last slot is one of those that count.
 pub fn settle_cluster(cluster: &Cluster) {
     for (node, end) in cluster.nodes.iter().zip(&SLOTS[1..]) {
         settle_in(node, &Names::master_key(Some(end - 1)));
     }
+}
+
+/// For how long a server has run, in whole seconds.
+pub fn uptime(server: &Server) -> Duration {
+    let info: String = server.run(&["INFO", "server"]);
+    let seconds = info.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"));
+    Duration::from_secs(seconds.unwrap().parse().unwrap())
 }
 
 fn settle_in(server: &Server, key: &str) {

@@ -19,6 +19,8 @@ const LONG_AGO: Moment = 3_600 * SECOND;
 
 pub struct Server {
     pub node: Node,
+    /// A server that restarts keeps its address.
+    pub address: usize,
     /// By the servers' clock.
     started: Moment,
     /// It accepts connections from this time on.
@@ -27,8 +29,10 @@ pub struct Server {
 }
 
 pub struct Masters {
-    /// The present master is the last one.
     pub all: Vec<Server>,
+    /// The address of the present master, and that of the one before it.
+    address: usize,
+    former: Option<usize>,
     clock: Clock,
     copies: VecDeque<(Reservations, Keys)>,
 }
@@ -38,12 +42,20 @@ impl Masters {
         let mut node = Node::default();
         node.engine = engine;
         node.reservations.texts.insert("portalock-master".into(), format!("{:040x} 0", 0).into());
-        let first = Server { node, started: 0, up_at: 0, refuses_until: 0 };
-        Self { all: vec![first], clock, copies: VecDeque::new() }
+        let first = Server { node, address: 0, started: 0, up_at: 0, refuses_until: 0 };
+        Self { all: vec![first], address: 0, former: None, clock, copies: VecDeque::new() }
     }
 
+    /// The present master.
     pub fn latest(&self) -> usize {
-        self.all.len() - 1
+        self.at(self.address)
+    }
+
+    pub fn at(&self, address: usize) -> usize {
+        self.all
+            .iter()
+            .rposition(|server| server.address == address)
+            .expect("a server has the address")
     }
 
     pub fn advance(&mut self, now: Moment) {
@@ -59,18 +71,31 @@ impl Masters {
         }
     }
 
-    /// Adds a master that is up at this time. It has the data of so many copies ago, or none.
-    pub fn add(&mut self, up_at: Moment, lag: Option<usize>) {
-        let copy = lag.and_then(|lag| self.copies.get(lag).or(self.copies.back()));
+    /// Puts an empty server at the master's address, from this time on. An old one has run for long by then.
+    pub fn replace(&mut self, up_at: Moment, is_old: bool) {
+        self.add(Node::default(), if is_old { 0 } else { LONG_AGO + up_at }, up_at);
+    }
+
+    /// Promotes a replica that has the data of so many copies ago. Returns its address.
+    pub fn promote(&mut self, lag: usize, now: Moment) -> usize {
         let mut node = Node::default();
-        (node.reservations, node.keys) = copy.cloned().unwrap_or_default();
+        (node.reservations, node.keys) =
+            self.copies.get(lag).or(self.copies.back()).cloned().unwrap_or_default();
+        self.former = Some(std::mem::replace(&mut self.address, self.all.len()));
+        self.add(node, 0, now);
+        self.address
+    }
+
+    /// Goes back to the master before this one, which has never learned that it was replaced. Returns its address.
+    pub fn go_back(&mut self) -> Option<usize> {
+        std::mem::swap(self.former.as_mut()?, &mut self.address);
+        self.copies.clear();
+        Some(self.address)
+    }
+
+    fn add(&mut self, mut node: Node, started: Moment, up_at: Moment) {
         (node.engine, node.replication_id) = (self.all[0].node.engine, self.all.len() as u64);
         self.copies.clear();
-        self.all.push(Server {
-            node,
-            started: if lag.is_some() { 0 } else { LONG_AGO + up_at },
-            up_at,
-            refuses_until: 0,
-        });
+        self.all.push(Server { node, address: self.address, started, up_at, refuses_until: 0 });
     }
 }

@@ -1,12 +1,13 @@
 //! Holds with reservations, at servers that forget and fail over. Time goes in steps of a millisecond.
 //!
 //! * [`plan`]: what is simulated. [`world`]: one run, and its network.
-//! * [`masters`]: the servers. [`programs`]: the processes. [`judge`]: the checks.
+//! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes. [`judge`]: the checks.
 
 mod judge;
 mod masters;
 mod plan;
 mod programs;
+mod sentinels;
 mod world;
 
 use std::time::{Duration, Instant};
@@ -68,6 +69,18 @@ fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
         (Lua("elseif wait > 0 then", "elseif age < 300 then"), &[Restart, Partition]),
         (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
         (NoOverlap, &[Failover]),
+        (NoOverlap, &[Failback]),
+        (Lua("is_there and claim ~= 'renewal'", "false"), &[Failover, Partition]),
+        (Lua("now - since or -1", "now - since or 1e9"), &[Replacement, Partition]),
+        (Client(TermUnchecked), &[Failover, Partition]),
+        (Client(UptimeIsAge), &[Replacement, Partition]),
+        (Client(TermWithoutEpoch), &[Failback]),
+        (Client(RestartKeepsAge), &[Restart, RestartOfSentinel, Partition]),
+        (Client(OldestVoteCounts), &[Failback]),
+        (Client(OneSentinelVouches), &[Failback]),
+        (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
+        (Client(VotesNeverAge), &[Failback]),
+        (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
     ] {
         let violation =
             |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;

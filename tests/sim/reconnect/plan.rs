@@ -1,6 +1,7 @@
 //! What one run simulates. All of it comes from the seed.
 
 use portalock::protocol::{Mutant, Terms};
+use portalock::simulation::VOUCHES_FOR;
 
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
@@ -42,6 +43,13 @@ pub enum Fault {
     Restart,
     /// A replica that lags becomes the master. The old one goes on for the clients that do not know yet.
     Failover,
+    /// The address leads to another server, which is empty and has run for long. Not with sentinels.
+    Replacement,
+    /// The sentinels go back to the master before this one, or fail over if there is none.
+    Failback,
+    RestartOfSentinel,
+    /// The first host has a longer session. The server restarts while that host holds and is cut off, and the other waits.
+    RestartWithMixedTimes,
 }
 
 /// How much a run demands.
@@ -65,6 +73,7 @@ pub struct Plan {
     pub latency: (Moment, Moment),
     pub longest_section: Moment,
     pub is_resp2: bool,
+    pub has_sentinels: bool,
     pub slip: Option<Slip>,
     pub engine: Engine,
 }
@@ -74,11 +83,18 @@ pub struct Setting {
     /// A process without the option has no failures of its own, because it promises nothing then.
     pub reconnects: bool,
     pub shares: bool,
+    pub timeout: Moment,
     pub threads: usize,
     /// The number of readers in eight acquires.
     pub reads: u64,
     /// What its packets take more than others.
     pub distance: Moment,
+}
+
+impl Setting {
+    pub fn terms(self) -> Terms {
+        Terms::session(span(self.timeout), span(GRACE))
+    }
 }
 
 impl Plan {
@@ -92,24 +108,34 @@ impl Plan {
         faults.truncate(dice.pick(&[0, 1, 2, 3, 8]));
         if !faults.is_empty() && dice.one_in(2) {
             faults.extend([Restart, Failover]);
+            faults.extend(dice.pick(&[&[Replacement][..], &[Failback, RestartOfSentinel]]));
+        }
+        if dice.one_in(20) {
+            faults = vec![RestartWithMixedTimes];
         }
         let faults = only.map_or(faults, <[Fault]>::to_vec);
-        let forgets = faults.contains(&Restart) || faults.contains(&Failover);
+        let has_any = |some: &[Fault]| some.iter().any(|fault| faults.contains(fault));
+        let (has_sentinels, is_mixed) =
+            (has_any(&[Failback, RestartOfSentinel]), has_any(&[RestartWithMixedTimes]));
+        let forgets = has_sentinels || is_mixed || has_any(&[Restart, Failover, Replacement]);
         let weather = match faults[..] {
             [] => Weather::Calm,
+            _ if is_mixed => Weather::Storm,
             _ if faults.contains(&Flush) => Weather::Mild,
             _ => dice.pick(&[Weather::Mild, Weather::Storm, Weather::Storm]),
         };
-        let reads = dice.pick(&[0, 0, 3, 6]);
-        let count = dice.between(2, 4);
+        // A client that has not met the member with the longer times cannot know of them.
+        let reads = if is_mixed { 0 } else { dice.pick(&[0, 0, 3, 6]) };
+        let count = if is_mixed { 2 } else { dice.between(2, 4) };
         let is_resp2 = dice.one_in(5);
         // With RESP2 a reap scan takes so many round trips that a distant waiter would never finish one.
-        let has_far_host = weather == Weather::Storm && !is_resp2;
+        let has_far_host = weather == Weather::Storm && !is_resp2 && !is_mixed;
         let setting = |number| Setting {
             // After a server has forgotten, the promise needs the option on all members.
             reconnects: forgets || number == 0 || dice.one_in(2),
             shares: dice.one_in(2),
-            threads: dice.between(1, 2) as usize,
+            timeout: if is_mixed && number == 0 { 3 * TIMEOUT } else { TIMEOUT },
+            threads: if is_mixed { 1 } else { dice.between(1, 2) as usize },
             reads,
             distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
@@ -118,7 +144,12 @@ impl Plan {
             weather,
             faults,
             hosts,
-            overlap: if forgets { dice.pick(&[0, 400 * MS, 2 * SECOND]) } else { 0 },
+            overlap: match (has_sentinels, forgets && !is_mixed) {
+                (true, _) => VOUCHES_FOR.as_micros() as Moment,
+                (_, true) => dice.pick(&[0, 400 * MS, 2 * SECOND]),
+                _ => 0,
+            },
+            has_sentinels,
             latency: dice.pick(&[(0, MS), (MS, 4 * MS), (2 * MS, 10 * MS)]),
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
             is_resp2,
@@ -129,10 +160,6 @@ impl Plan {
             },
             dice,
         }
-    }
-
-    pub fn terms() -> Terms {
-        Terms::session(span(TIMEOUT), span(GRACE))
     }
 
     pub fn mutant(&self) -> Option<Mutant> {

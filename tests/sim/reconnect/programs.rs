@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, HoldId, Input, Job, Join, Machine, Notice, Now, Release, RequestEvent, Session,
-    Settings, Usage,
+    Arrival, Ballot, HoldId, Input, Job, Join, Machine, Notice, Now, Office, Release, RequestEvent,
+    Session, Settings, Usage,
 };
 use portalock::{LockOptions, Wait};
 
 use super::plan::{END, Plan, Setting, Slip, TIMEOUT};
+use super::sentinels::{SENTINELS, location};
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
@@ -22,6 +23,8 @@ use crate::net::{Plug, Socket};
 const LOCK: &str = "lock";
 /// The time after a failed acquire, and between two removals of reservations.
 const PAUSE: Moment = 50 * MS;
+/// The time between two questions to each sentinel.
+const ASK_EVERY: Moment = SECOND;
 /// No process has more threads. The number of an actor says its host and its thread.
 const THREADS: usize = 8;
 
@@ -36,6 +39,10 @@ pub struct Process {
     /// The server that it takes for the master, and when it learns of a later one.
     pub master: usize,
     pub learns_at: Option<Moment>,
+    office: Arc<Office>,
+    /// The latest epoch that a sentinel has told it, and when it asks again.
+    epoch: u64,
+    pub asks_at: Moment,
 }
 
 struct Line {
@@ -59,8 +66,8 @@ struct Thread {
 #[derive(Clone, Copy)]
 enum Doing {
     Idle { until: Moment },
-    Acquiring,
-    Holding { until: Moment },
+    Acquiring { since: Moment },
+    Holding { since: Moment, until: Moment },
     Releasing(Job),
 }
 
@@ -77,6 +84,9 @@ impl Process {
             paused_until: 0,
             master: 0,
             learns_at: None,
+            office: office(plan),
+            epoch: 0,
+            asks_at: 0,
         }
     }
 
@@ -88,9 +98,37 @@ impl Process {
         self.threads.iter().any(|thread| thread.machine.is_held())
     }
 
+    /// Whether a thread has waited from this time on.
+    pub fn waits_since(&self, time: Moment) -> bool {
+        self.threads
+            .iter()
+            .any(|thread| matches!(thread.doing, Doing::Acquiring { since } if since <= time))
+    }
+
+    /// Whether a thread has held from this time on.
+    pub fn holds_since(&self, time: Moment) -> bool {
+        self.threads
+            .iter()
+            .any(|thread| matches!(thread.doing, Doing::Holding { since, .. } if since <= time))
+    }
+
+    fn turn_to(&mut self, master: usize) {
+        self.master = master;
+        self.lines
+            .iter_mut()
+            .filter(|line| line.master != master)
+            .for_each(|line| line.session.distrust());
+    }
+
     fn line(&mut self, number: usize) -> Option<&mut Line> {
         self.lines.iter_mut().find(|its| its.number == number)
     }
+}
+
+fn office(plan: &Plan) -> Arc<Office> {
+    let office = Arc::<Office>::default();
+    *office.ballot() = Ballot::new(SENTINELS, false, plan.mutant().into());
+    office
 }
 
 impl Thread {
@@ -104,7 +142,7 @@ impl Thread {
         let mut settings =
             Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
         (settings.terms, settings.mutant, settings.timing.channel_waiters) =
-            (Plan::terms(), plan.mutant(), 2);
+            (setting.terms(), plan.mutant(), 2);
         let (machine, doing) = (Machine::new(settings), Doing::Idle { until });
         Self { machine, doing, hold: 0, mode: Mode::Exclusive, deadline: 0 }
     }
@@ -118,13 +156,12 @@ impl World {
             return;
         }
         if process.learns_at.take_if(|at| *at <= now).is_some() {
-            process.master = latest;
-            process
-                .lines
-                .iter_mut()
-                .filter(|line| line.master != latest)
-                .for_each(|line| line.session.distrust());
+            process.turn_to(latest);
         }
+        if self.plan.has_sentinels && process.asks_at <= now {
+            self.ask_sentinels(host);
+        }
+        let process = &mut self.processes[host];
         let instant = process.clock.instant(now);
         for line in &mut process.lines {
             let has_news = line.sockets.iter().any(|socket| socket.borrow().is_readable());
@@ -149,6 +186,25 @@ impl World {
         lines.retain(|line| line.session.is_open() || line.session.next_timer().is_some());
     }
 
+    /// Stands in for the threads that ask the sentinels. The library also ends its connections when they stop vouching for
+    /// the master. That is left out, because it can come late.
+    fn ask_sentinels(&mut self, host: usize) {
+        if self.is_cut(host) {
+            return;
+        }
+        let process = &mut self.processes[host];
+        process.asks_at = self.now + ASK_EVERY;
+        for at in 0..SENTINELS {
+            let now = (self.now, process.clock.instant(self.now));
+            let Some((names, vote)) = self.sentinels.ask(at, host, now) else { continue };
+            process.office.ballot().record(at, vote);
+            if names.epoch >= process.epoch {
+                process.epoch = names.epoch;
+                process.turn_to(self.masters.at(names.address));
+            }
+        }
+    }
+
     pub fn crash(&mut self, host: usize) {
         let process = &mut self.processes[host];
         for thread in &mut process.threads {
@@ -159,6 +215,7 @@ impl World {
         }
         process.lines.clear();
         process.orphans.clear();
+        (process.office, process.epoch, process.asks_at) = (office(&self.plan), 0, 0);
     }
 
     /// Stands in for the thread that removes reservations over a connection of its own.
@@ -209,14 +266,15 @@ impl World {
         let (doing, hold) = (*doing, *hold);
         self.thread(actor).doing = match doing {
             Doing::Idle { until } if (until..END).contains(&now) => self.begin(actor),
-            Doing::Acquiring => match self.drive(actor, Job::Acquire(HoldId(hold))) {
+            Doing::Acquiring { .. } => match self.drive(actor, Job::Acquire(HoldId(hold))) {
                 Progress::Pending(_) => return,
-                Progress::Ended(Ok(())) => {
-                    Doing::Holding { until: now + self.dice.skewed(MS, self.plan.longest_section) }
-                }
+                Progress::Ended(Ok(())) => Doing::Holding {
+                    since: now,
+                    until: now + self.dice.skewed(MS, self.plan.longest_section),
+                },
                 Progress::Ended(Err(_)) => Doing::Idle { until: now + PAUSE },
             },
-            Doing::Holding { until } if until <= now || !self.machine(actor).is_held() => {
+            Doing::Holding { until, .. } if until <= now || !self.machine(actor).is_held() => {
                 self.trace(|| format!("actor {actor} releases hold {hold}"));
                 match self.change(actor, |machine, now| machine.release(None, Release::Plain, now))
                 {
@@ -257,7 +315,7 @@ impl World {
         // Without the option, a program believes in its lock until it is told of the loss.
         (thread.hold, thread.mode, thread.deadline) =
             (hold, mode, if setting.reconnects { 0 } else { Moment::MAX / 2 });
-        Doing::Acquiring
+        Doing::Acquiring { since: self.now }
     }
 
     /// Checks the fencing token of a hold against those of the master that has just confirmed it.
@@ -279,16 +337,15 @@ impl World {
         let plugs = (self.dial(host, master), self.plan.is_resp2.then(|| self.dial(host, master)));
         let sockets =
             std::iter::once(&plugs.0).chain(&plugs.1).map(|plug| plug.0.clone()).collect();
-        let url = if self.plan.is_resp2 {
-            "redis://127.0.0.1?protocol=resp2"
-        } else {
-            "redis://127.0.0.1"
-        };
+        let protocol = if self.plan.is_resp2 { "?protocol=resp2" } else { "" };
+        let url = format!("redis://{}{protocol}", location(self.masters.all[master].address));
+        let client = (&self.processes[host].office, self.plan.has_sentinels);
         let now = clock.instant(self.now);
-        let mut session = Session::new(plugs, url, span(2 * TIMEOUT), now).unwrap();
+        let mut session = Session::of_client(plugs, &url, client, span(2 * TIMEOUT), now).unwrap();
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
-            let id = Plan::terms().announce_in(7 << 76 | u128::from(self.dice.word()));
+            let id =
+                self.plan.hosts[host].terms().announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
@@ -311,7 +368,7 @@ impl Driver for World {
         let Thread { hold, mode, deadline, .. } = *self.thread(actor);
         match notice {
             Notice::Renewed(at) => {
-                let deadline = clock.true_span(at + span(TIMEOUT));
+                let deadline = clock.true_span(at + span(self.plan.hosts[actor / THREADS].timeout));
                 self.thread(actor).deadline = deadline;
                 self.judge.confirmed(hold, deadline);
             }

@@ -8,6 +8,7 @@ use super::judge::Judge;
 use super::masters::Masters;
 use super::plan::{END, Fault, Plan, TIMEOUT, Weather};
 use super::programs::Process;
+use super::sentinels::Sentinels;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::dice::Dice;
@@ -33,6 +34,7 @@ pub struct World {
     pub dice: Dice,
     pub now: Moment,
     pub masters: Masters,
+    pub sentinels: Sentinels,
     pub processes: Vec<Process>,
     pub judge: Judge,
     /// The source of numbers for connections and attempts.
@@ -54,6 +56,7 @@ impl World {
                 .iter()
                 .map(|its| Process::new(&plan, *its, Clock::draw(&mut dice, true)))
                 .collect(),
+            sentinels: Sentinels::default(),
             judge: Judge::new(&plan),
             latest: 0,
             conns: Vec::new(),
@@ -75,6 +78,9 @@ impl World {
             world.masters.advance(world.now);
             if world.plan.weather != Weather::Calm && (next_fault..END).contains(&world.now) {
                 next_fault = world.now + world.mishap();
+            }
+            if world.sentinels.advance(world.now) {
+                world.processes.iter_mut().for_each(|process| process.asks_at = 0);
             }
             (0..world.processes.len()).for_each(|host| world.work(host));
             world.carry();
@@ -178,6 +184,34 @@ impl World {
         }
     }
 
+    fn replace(&mut self, up_by: Moment, is_old: bool) {
+        let (master, tells) = (self.masters.latest(), self.dice.one_in(2));
+        self.sever(|conn| conn.master == master, tells);
+        self.masters.all[master].up_at = Moment::MAX;
+        self.masters.replace(up_by.min(self.now + TIMEOUT / 5), is_old);
+        let on_it = self.processes.iter_mut().filter(|process| process.master == master);
+        on_it.for_each(|process| process.master = self.masters.latest());
+    }
+
+    fn fail_over(&mut self, goes_back: bool) {
+        let (now, is_mild) = (self.now, self.plan.weather == Weather::Mild);
+        let lag = self.dice.skewed(0, 60) as usize;
+        let former = goes_back.then(|| self.masters.go_back()).flatten();
+        let address = former.unwrap_or_else(|| self.masters.promote(lag, now));
+        if self.plan.has_sentinels {
+            self.sentinels.fail_over(address);
+            if !is_mild {
+                self.sentinels.lag(self.processes.len(), &mut self.dice, now);
+            }
+            return;
+        }
+        for process in &mut self.processes {
+            // A holder that stays at the old master while the others go on may have to give up.
+            let at = now + self.dice.below(if is_mild { 1 } else { self.plan.overlap + 1 });
+            process.learns_at = Some(process.learns_at.map_or(at, |before| before.min(at)));
+        }
+    }
+
     /// Brings a failure. Returns the time until the next one.
     fn mishap(&mut self) -> Moment {
         let is_mild = self.plan.weather == Weather::Mild;
@@ -218,23 +252,16 @@ impl World {
             }
             Fault::Flush => self.masters.all[master].node.reservations.hashes.clear(),
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
-            Fault::Restart => {
-                let tells = self.dice.one_in(2);
-                self.sever(|conn| conn.master == master, tells);
-                self.masters.all[master].up_at = Moment::MAX;
-                self.masters.add(until.min(now + TIMEOUT / 5), None);
-                let on_it = self.processes.iter_mut().filter(|process| process.master == master);
-                on_it.for_each(|process| process.master = master + 1);
-            }
-            Fault::Failover => {
-                let lag = self.dice.skewed(0, 60) as usize;
-                self.masters.add(now, Some(lag));
-                for process in &mut self.processes {
-                    // A holder that stays at the old master while the others go on may have to give up.
-                    let at = now + self.dice.below(if is_mild { 1 } else { self.plan.overlap + 1 });
-                    process.learns_at = Some(process.learns_at.map_or(at, |before| before.min(at)));
+            Fault::Restart | Fault::Replacement => self.replace(until, fault == Fault::Replacement),
+            Fault::RestartWithMixedTimes => {
+                let has_met = self.processes[1].waits_since(now - 300 * MS) && !self.is_cut(0);
+                if has_met && self.processes[0].holds_since(now - 300 * MS) {
+                    self.cut_until[0] = [now + 4 * TIMEOUT; 2];
+                    self.replace(until, false);
                 }
             }
+            Fault::Failover | Fault::Failback => self.fail_over(fault == Fault::Failback),
+            Fault::RestartOfSentinel => self.sentinels.restart(&mut self.dice, now),
         }
         match is_mild {
             true => 2 * TIMEOUT + self.plan.overlap,

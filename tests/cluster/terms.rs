@@ -1,0 +1,117 @@
+//! A node proves its age whichever slots it has, and its scripts keep to the rules of managed services.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use portalock::{LockOptions, Mode, Wait};
+
+use crate::support::cluster::{Cluster, SLOTS, is_up, slot_of};
+use crate::support::reconnect::{options, settle, uptime};
+use crate::support::{Server, free_port, wait_until};
+use crate::{LONG, client};
+
+/// With the nodes of these tests, the reservation time is 4.4 s.
+const BELOW_THE_PAUSE: Wait = Wait::For(Duration::from_secs(3));
+
+fn is_free_at_once(url: &str, name: &str) {
+    let lock = client(url).lock(name, options()).unwrap();
+    lock.acquire(BELOW_THE_PAUSE).unwrap_or_else(|error| panic!("{name}: {error}"));
+    lock.release_wait(LONG).unwrap();
+}
+
+#[test]
+fn a_change_of_slots_does_not_start_the_pause_again() {
+    let cluster = Cluster::start();
+    let url = cluster.url();
+    let [used, unused, visitor] =
+        [(0, "used"), (0, "unused"), (1, "visitor")].map(|(at, stem)| cluster.name_at(at, stem));
+    cluster.nodes[3].run::<()>(&["CLUSTER", "FAILOVER"]);
+    cluster.await_master(3, &[0, 1, 2, 3, 4, 5]);
+    assert!(cluster.nodes[3].run::<String>(&["CLUSTER", "INFO"]).contains("auth-req_sent"));
+    let first = client(&url).lock(&used, options()).unwrap();
+    let error = first.acquire(Wait::For(Duration::from_secs(1))).unwrap_err();
+    assert!(error.message().contains("become master"), "{error}");
+    first.acquire(Wait::For(LONG)).unwrap();
+    first.release_wait(LONG).unwrap();
+
+    // A node that was never promoted needs no first claim.
+    assert!(wait_until(LONG, || uptime(&cluster.nodes[1]) > Duration::from_secs(5)));
+    is_free_at_once(&url, &visitor);
+
+    // A tool leaves the last slot open. Then the node gets a higher one, with a lock.
+    let last = portalock::protocol::Names::master_key(Some(SLOTS[1] - 1));
+    cluster.begin_move(&last, 3, 2);
+    is_free_at_once(&url, &used);
+    cluster.move_slot(&visitor, 1, 3);
+    for name in [&used, &unused, &visitor] {
+        is_free_at_once(&url, name);
+    }
+
+    // Also on a new connection, one claim is enough.
+    cluster.nodes[3].run::<()>(&["CONFIG", "RESETSTAT"]);
+    is_free_at_once(&url, &unused);
+    let counts = cluster.nodes[3].command_counts();
+    assert_eq!((counts["eval"], counts.get("evalsha")), (1, None));
+}
+
+#[test]
+fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
+    let node = lone_node();
+    let mut monitor = TcpStream::connect(("127.0.0.1", node.port())).unwrap();
+    monitor.set_read_timeout(Some(LONG)).unwrap();
+    monitor.write_all(b"MONITOR\r\n").unwrap();
+    let mut lines = BufReader::new(monitor).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "+OK");
+
+    let own = client(&format!("redis-cluster://127.0.0.1:{}", node.port()));
+    let mut timed: LockOptions = options();
+    timed.session_timeout(Duration::from_secs(1)).unwrap().fencing_clock(true);
+    let locks = [(); 2].map(|()| own.lock("job", timed.clone()).unwrap());
+    locks.iter().for_each(|lock| lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap());
+    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    locks[0].acquire(Wait::For(LONG)).unwrap();
+    assert!(node.kill_client(&locks[0].client_name().unwrap()));
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 1));
+    locks[0].release_wait(LONG).unwrap();
+    node.run::<String>(&["ECHO", "the end"]);
+
+    let (mut declared, mut touched) = (Vec::new(), 0);
+    for line in lines.take_while(|line| !line.contains("the end")) {
+        let (source, words) = line.split_once("] \"").unwrap();
+        let words: Vec<_> = words.trim_end_matches('"').split("\" \"").map(str::to_owned).collect();
+        let command = words[0].to_lowercase();
+        if command.starts_with("eval") {
+            declared = words[3..][..words[2].parse().unwrap()].to_vec();
+            assert!(
+                declared.iter().all(|key| slot_of(&node, key) == slot_of(&node, &declared[0])),
+                "{declared:?}"
+            );
+        } else if source.ends_with(" lua") && !["time", "pubsub", "spublish"].contains(&&*command) {
+            assert!(
+                command != "info" && declared.contains(&words[1]),
+                "{words:?} is not in {declared:?}"
+            );
+            touched += 1;
+        }
+    }
+    assert!(touched > 50, "{touched}");
+
+    // With a URL for one node the keys are in different slots, which a script of this server may use undeclared.
+    settle(&node);
+    is_free_at_once(&node.tcp_url(), "plain");
+}
+
+/// A cluster of one node.
+fn lone_node() -> Server {
+    let bus = free_port().to_string();
+    let node = Server::with(&[
+        ("cluster-enabled", "yes"),
+        ("cluster-port", &bus),
+        ("cluster-node-timeout", "100"),
+        ("cluster-announce-ip", "127.0.0.1"),
+    ]);
+    node.run::<()>(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    assert!(wait_until(LONG, || is_up(&node)));
+    node
+}
