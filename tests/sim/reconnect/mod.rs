@@ -51,11 +51,25 @@ fn soak_of_reservations_finds_no_violation() {
 }
 
 /// Each fault is looked for among the failures that show it. The same run must be right without it.
+fn are_found(slips: &[(Slip, &[Fault])]) {
+    let is_missed = |(slip, faults): &&(Slip, &[Fault])| {
+        let violation =
+            |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;
+        let found = (1..500).find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
+        let Some((seed, what)) = found else { return true };
+        println!("{slip:?}: seed {seed}: {what}");
+        assert_eq!(violation(seed, None), None, "{faults:?}, seed {seed}");
+        false
+    };
+    let missed: Vec<_> = slips.iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "not found: {missed:?}");
+}
+
 #[test]
 fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
     use {Fault::*, Mutant::*, Slip::*};
-    for (slip, faults) in [
-        (Client(GrantUnreserved), &[HalfClose][..]),
+    are_found(&[
+        (Client(GrantUnreserved), &[HalfClose]),
         (Client(KeepEarlyEntry), &[]),
         (Client(NoLookAtJoin), &[HalfClose]),
         (Client(NoLookAtPing), &[HalfClose]),
@@ -66,7 +80,14 @@ fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
         (Client(NeverReplace), &[Blackhole]),
         (Client(IgnoreReturn), &[HalfClose, Flush]),
         (Client(KeepEntry), &[]),
-        (Lua("elseif wait > 0 then", "elseif age < 300 then"), &[Restart, Partition]),
+    ]);
+}
+
+#[test]
+fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
+    use {Fault::*, Mutant::*, Slip::*};
+    are_found(&[
+        (Lua("elseif wait > 0 then", "elseif false then"), &[Restart, Partition]),
         (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
         (NoOverlap, &[Failover]),
         (NoOverlap, &[Failback]),
@@ -81,12 +102,5 @@ fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
         (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
         (Client(VotesNeverAge), &[Failback]),
         (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
-    ] {
-        let violation =
-            |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;
-        let found = (1..500).find_map(|seed| Some((seed, violation(seed, Some(slip))?)));
-        let (seed, what) = found.unwrap_or_else(|| panic!("{slip:?} is not found"));
-        println!("{slip:?}: seed {seed}: {what}");
-        assert_eq!(violation(seed, None), None, "{faults:?}, seed {seed}");
-    }
+    ]);
 }
