@@ -679,7 +679,7 @@ public:
     }
 
     /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: 0 to a year, 0
-    /// by default. The release does not wait. A loss, or the end of the process, frees the lock before this time.
+    /// by default. The release does not wait. The server keeps this time, also beyond the end of the process.
     template <class Rep, class Period>
     lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
     {

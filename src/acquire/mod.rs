@@ -11,6 +11,7 @@ mod awaited;
 mod callbacks;
 mod composite;
 mod driver;
+mod entries;
 mod events;
 mod handle;
 mod hold_status;

@@ -5,12 +5,15 @@
 //! queries such as [`holders`] and `Client::ping`. Start with `lock`.
 
 pub(crate) mod client;
+mod entries;
 mod hold;
 pub(crate) mod holders;
 pub(crate) mod lock;
 pub(crate) mod log_line;
 
 pub use client::Client;
+#[doc(hidden)]
+pub use entries::Entry as StoredEntry;
 pub use hold::Hold;
 pub use holders::{Candidate, Holder, Member, Reaped, UnknownSubscribers};
 pub use lock::Lock;

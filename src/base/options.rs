@@ -396,8 +396,8 @@ impl LockOptions {
     }
 
     /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: zero to a year. The
-    /// default is zero. The release does not wait for this time. A loss, or the end of the process, frees the lock
-    /// before it.
+    /// default is zero. The release does not wait for this time. The server keeps it, also after a loss or the end of the
+    /// process, and an eviction ends it.
     pub fn hold_at_least(&mut self, span: Duration) -> Result<&mut Self> {
         self.hold_at_least = bounded("hold_at_least", span)?;
         Ok(self)

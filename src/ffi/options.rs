@@ -408,7 +408,7 @@ pub extern "C" fn pl_lock_options_set_grace(
 }
 
 /// Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release
-/// does not wait for this time. A loss, or the end of the process, frees the lock before it.
+/// does not wait for this time. The server keeps it, also after a loss or the end of the process.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 0

@@ -78,6 +78,9 @@ impl Join {
         if let (Some(tokens), None) = (settings.tokens, comeback) {
             membership = membership.fenced(tokens);
         }
+        if !settings.hold_at_least.is_zero() && comeback.is_none() {
+            membership = membership.with_period(settings.hold_at_least);
+        }
         Box::new(membership)
     }
 }

@@ -253,6 +253,11 @@ impl<C: Clone> Machine<C> {
         leave.map(|leave| leave.at = leave.at.min(at)).is_some()
     }
 
+    /// Lets the holds that have ended for the program leave the lock channel now.
+    pub fn end_grace(&mut self, now: Instant) {
+        self.late_leaves.iter_mut().for_each(|leave| leave.at = now);
+    }
+
     /// Ends a job that nobody can drive any more.
     pub fn abort(&mut self, job: Job, why: &str, now: Instant) {
         let error = Error::new(Status::Internal, why);

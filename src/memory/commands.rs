@@ -7,7 +7,7 @@ use super::frame::{Frame, bulk};
 use super::pings::run_ping;
 use super::state::{Session, State};
 use crate::base::glob;
-use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK};
+use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, PERIOD};
 
 impl State {
     /// Executes one command atomically.
@@ -57,6 +57,12 @@ impl State {
             }
             (b"EVAL", [script, words @ ..]) if *script == CALL_STRAYS.as_bytes() => {
                 Frame::Number(run_call_strays(self, words).unwrap_or_default().into())
+            }
+            (b"EVAL", [script, b"1", key, span, pong]) if *script == PERIOD.as_bytes() => {
+                let span: u64 = String::from_utf8_lossy(span).parse().unwrap_or_default();
+                let now = unix_time().as_millis() as u64;
+                self.reservations.begin_period(key, now, now + span, pong);
+                Frame::Number(0)
             }
             (b"EVAL", [script, words @ ..]) => run_ping(self, script, words)
                 .map_or(Frame::Error("ERR unknown script for a memory server"), Frame::from),

@@ -12,6 +12,7 @@ mod commands;
 mod connection;
 mod frame;
 mod known;
+mod period;
 pub(crate) mod pings;
 mod reservations;
 mod state;

@@ -198,6 +198,19 @@ pub fn is_return(payload: &[u8]) -> bool {
 
 const RETURNED: &[u8] = br#","returned":true}"#;
 
+/// Marks the answer of a holder as that in the entry of its period.
+pub fn as_period(mut pong: Vec<u8>) -> Vec<u8> {
+    pong.pop();
+    [&pong, PERIOD].concat()
+}
+
+/// Tells whether an answer is one of [`as_period`].
+pub fn is_period(payload: &[u8]) -> bool {
+    payload.ends_with(PERIOD)
+}
+
+const PERIOD: &[u8] = br#","period":true}"#;
+
 /// Tells whether an answer is one of [`write_pong_withheld`].
 pub fn is_withheld(payload: &[u8]) -> bool {
     object(payload).is_some_and(|fields| fields.get("withheld") == Some(&Value::Bool(true)))

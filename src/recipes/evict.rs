@@ -11,7 +11,7 @@ use crate::api::holders::LONGEST_REAP;
 use crate::api::{Client, Holder, Reaped};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
-use crate::protocol::{HolderId, MemberId, Mode, Names, eviction};
+use crate::protocol::{HolderId, MemberId, Mode, Names, eviction, wire};
 use crate::resp::{Answer, Commands, Dialogue, Frame, Said, rule};
 
 /// How long members have to answer before the others are told.
@@ -25,7 +25,8 @@ const NO_WITNESS: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has
-    /// its grace before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left.
+    /// its grace before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left,
+    /// and no period of [`hold_at_least`](crate::LockOptions::hold_at_least).
     ///
     /// The call takes longer than `timeout` in two cases. Members that do not answer are [reaped](Self::reap_silent).
     /// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
@@ -70,7 +71,7 @@ impl Client {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Evicted {
-    /// The holders that were told.
+    /// The holders that were told, and those whose periods were ended.
     pub holders: Vec<Holder>,
     /// How many silent members were reaped.
     pub reaped: usize,
@@ -112,6 +113,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
 
     fn run(mut self, reap: impl FnOnce() -> Result<Reaped>) -> Result<Evicted> {
         self.listen(self.first, PATIENCE.min(self.timeout / 4))?;
+        let periods = self.end_periods()?;
         self.tell_holders()?;
         let mut latest = self.first;
         if !self.before().is_complete() && !self.has_ended_a_writer() {
@@ -134,7 +136,33 @@ impl<'a, 'b> Eviction<'a, 'b> {
                 "a holder is away and cannot be told: it returns, or its reservation expires";
             return Err(self.incomplete(Status::Unclear, text));
         }
+        let is_told = |holder: &Holder| self.evicted.holders.iter().any(|one| one.id == holder.id);
+        let absent: Vec<_> = periods.into_iter().filter(|holder| !is_told(holder)).collect();
+        self.evicted.holders.extend(absent);
         Ok(self.evicted)
+    }
+
+    /// Ends the periods of `hold_at_least`, and returns the holders that have begun them.
+    fn end_periods(&mut self) -> Result<Vec<Holder>> {
+        let periods = self.before().reserved().filter(|(pong, ..)| wire::is_period(pong));
+        let holders: Vec<_> = periods.map(|(.., holder)| holder).collect();
+        for mode in holders.iter().filter_map(|holder| holder.mode) {
+            let mut commands = Commands::of(self.names);
+            commands.end_period(self.names, mode);
+            self.dialogue.send(commands);
+            self.answer(rule::END_PERIOD).map_err(|error| {
+                // A refusal inside a script names no rule.
+                let text = format!("a period stays: {error} (it takes {})", rule::END_PERIOD);
+                Error::new(error.status(), text)
+            })?;
+            // The key of a period may have kept reservations beyond their time.
+            let key = self.names.reservation_key(mode).to_string();
+            let is_left = self.ask(&["EXISTS", &key], "+exists")? != Said::Number(0);
+            self.survey.retain_reserved(self.first, |(pong, _, holder)| {
+                holder.mode != Some(mode) || is_left && !wire::is_period(pong)
+            });
+        }
+        Ok(holders)
     }
 
     /// The members from before the call.

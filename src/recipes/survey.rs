@@ -100,6 +100,12 @@ struct OpenPing<'a> {
 }
 
 impl<'a> Survey<'a> {
+    /// Forgets the reservations in the answers to a ping that have been removed since.
+    pub(super) fn retain_reserved(&mut self, ping: u32, is_left: impl Fn(Seen<'_>) -> bool) {
+        let Some(OpenPing { answers, .. }) = self.open.get_mut(&ping) else { return };
+        answers.reserved.retain(|pong| read(std::slice::from_ref(pong)).all(&is_left));
+    }
+
     /// Pings a lock, and returns the number of the ping.
     pub(super) fn ping(&mut self, dialogue: &mut Dialogue, names: &'a Names) -> u32 {
         let reply_to = ReplyTo::Token(unique_id());

@@ -66,6 +66,8 @@ pub(crate) enum Expect {
     Claimed { id: HolderId, is_renewal: bool, part: ClaimPart },
     /// To the removal of the reservation with this id.
     Unreserved(HolderId),
+    /// To the beginning of a period.
+    Period,
     /// Whether a reservation excludes the member.
     Looked,
     /// The reservations of one mode.
@@ -195,6 +197,8 @@ pub(crate) enum Answer {
     Claimed(HolderId, Result<Verdict, Box<Error>>),
     /// The reservation with this id is removed, or the server's error.
     Unreserved(HolderId, Result<(), String>),
+    /// Whether the server has stored the period.
+    Period { is_stored: bool },
     /// Whether a reservation excludes the member. Not if the user may not ask.
     Looked { is_reserved: bool },
     /// The connection has joined, and is alone. The look behind the join has found no reservation.

@@ -3,6 +3,7 @@
 use super::call::{CALL, CALL_STRAYS};
 use super::commands::{EXACT_PING, NOTE, OFFER_TURN, WRITERS_PING};
 use super::fencing::{DRAW_BY_CLOCK, RESTORE_TOKEN};
+use super::period::PERIOD;
 use super::reservations::{ANCHOR, RESERVE, RESERVE_HASH, UNRESERVE_READER};
 
 /// The name of each file, and the text that travels to the server.
@@ -14,6 +15,7 @@ pub const SCRIPTS: &[(&str, &str)] = &[
     ("exact_ping", EXACT_PING),
     ("note", NOTE),
     ("offer_turn", OFFER_TURN),
+    ("period", PERIOD),
     ("reserve", RESERVE),
     ("restore_token", RESTORE_TOKEN),
     ("unreserve_reader", UNRESERVE_READER),

@@ -25,6 +25,7 @@ mod framed;
 mod hello;
 mod login;
 mod office;
+mod period;
 mod redirect;
 pub(crate) mod refusal;
 mod reply;
@@ -55,6 +56,7 @@ pub(crate) use fencing::DRAW_BY_CLOCK;
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use login::{CurrentLogin, Login};
 pub use office::Office;
+pub(crate) use period::{PERIOD, PERIOD_FIELD};
 pub(crate) use redirect::{Redirect, Redirects};
 
 pub(crate) use reservations::{RESERVE, RESERVE_HASH, UNRESERVE_READER};

@@ -27,6 +27,9 @@ pub(crate) const KEY: &str = "~NAME*-fence";
 /// The counter of tickets.
 pub(crate) const LINE_KEY: &str = "~NAME*-lock-line";
 
+/// What the end of a period needs.
+pub(crate) const END_PERIOD: &str = "+eval +time +hdel +hlen +pttl +pexpire";
+
 /// The reservations.
 pub(crate) const HOLD_KEY: &str = "~NAME*-lock-hold*";
 /// The key that says since when the server is the master.
@@ -97,6 +100,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         Expect::TimedToken
         | Expect::Claimed { .. }
         | Expect::Unreserved(_)
+        | Expect::Period
         | Expect::Looked
         | Expect::Entries
         | Expect::Alive

@@ -7,10 +7,10 @@
 use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::membership::{Fault, Membership};
-use super::request::{AttemptId, Request, RequestEvent};
+use super::request::{AttemptId, Period, Request, RequestEvent};
 use super::reserved::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
@@ -452,6 +452,28 @@ impl ChannelState {
                 }
             }
         }
+    }
+
+    /// Sends a period for the hold of this attempt, unless it has one. Returns what has become of it.
+    pub(super) fn begin_period<T: Transport>(
+        &mut self,
+        attempt: AttemptId,
+        span: Duration,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) -> Option<Period> {
+        let last = self.memberships.back_mut()?;
+        let mut requests = std::iter::once(&mut last.request).chain(&mut self.readers);
+        let request = requests.find(|request| request.attempt() == attempt && request.is_held())?;
+        if request.period != Period::Off {
+            return Some(request.period);
+        }
+        request.period = Period::Due(span);
+        last.request.period = last.send_period(&last.request, now, stream);
+        for reader in &mut self.readers {
+            reader.period = last.send_period(reader, now, stream);
+        }
+        Some(Period::Sent)
     }
 
     /// Whether there are grants that the acquires do not know yet.

@@ -28,6 +28,6 @@ pub use attempts::Ask;
 pub use channel::Stopped;
 pub(crate) use membership::Membership;
 pub use request::{AttemptId, RequestEvent};
-pub(crate) use request::{Eviction, Request, RequestObserver};
+pub(crate) use request::{Eviction, Period, Request, RequestObserver};
 pub use reserved::{Comeback, Usage};
 pub(crate) use session::{Counted, Session};

@@ -2,7 +2,7 @@
 
 use std::cell::OnceCell;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::reserved::Reserved;
 use crate::base::error::Error;
@@ -107,6 +107,19 @@ pub(crate) struct Request {
     tokens: Option<Box<Tokens>>,
     /// `None` without the option `reconnect`.
     pub(super) reserved: Option<Box<Reserved>>,
+    pub(super) period: Period,
+}
+
+/// What has become of the period of a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Period {
+    /// The hold has none.
+    Off,
+    /// One of this length begins with the hold.
+    Due(Duration),
+    Sent,
+    Stored,
+    Refused,
 }
 
 /// The start of the present state.
@@ -183,6 +196,7 @@ impl Request {
             state: State::Waiting(Fencing::Off),
             tokens: None,
             reserved: None,
+            period: Period::Off,
         }
     }
 

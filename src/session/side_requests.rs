@@ -1,10 +1,10 @@
-//! What a connection does beside the protocol of its locks: it counts channels, and passes on requests for an eviction.
+//! What a connection does beside the protocol of its locks: it counts channels, begins periods, and passes on requests for an eviction.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use super::request::Eviction;
+use super::request::{AttemptId, Eviction, Period};
 use super::session::{Counted, Session};
-use crate::protocol::{Name, Names, ReplyTo};
+use crate::protocol::{Entry, Mode, Name, Names, ReplyTo};
 use crate::resp::Commands;
 use crate::transport::Transport;
 
@@ -23,6 +23,32 @@ impl<T: Transport> Session<T> {
         stream.queue(&mut commands, now, None);
         self.counts.push_back(then);
         self.write(now);
+    }
+
+    /// Sends a period for the hold of this attempt, unless it has one. Returns what has become of it.
+    pub(crate) fn begin_period(
+        &mut self,
+        names: &Names,
+        attempt: AttemptId,
+        span: Duration,
+        now: Instant,
+    ) -> Period {
+        let period = self.change(names, now, |channel, stream, _| {
+            channel.begin_period(attempt, span, now, stream)
+        });
+        self.write(now);
+        period.flatten().unwrap_or(Period::Off)
+    }
+
+    /// The mode and the reservation of the hold of this attempt.
+    pub(crate) fn entry_of(
+        &self,
+        names: &Names,
+        attempt: AttemptId,
+    ) -> Option<(Mode, Option<Entry>)> {
+        let state = self.channels.get(names)?;
+        let request = state.holders().find(|request| request.attempt() == attempt)?;
+        Some((state.follower()?.wants(), request.reserved.as_ref().map(|it| it.entry.clone())))
     }
 
     /// Tells the holders of a lock that somebody asks for their eviction, on this presence channel.

@@ -7,17 +7,21 @@
 mod support;
 
 mod blocked;
+mod campaign;
 mod compatibility;
 mod crowd;
 mod doctor;
 mod escapes;
 mod examples;
 mod exclusion;
+#[cfg(target_os = "linux")]
+mod killed;
 mod look;
 mod loss;
 mod observers;
 mod orphans;
 mod pages;
+mod period;
 mod process;
 mod pty;
 mod recipes;

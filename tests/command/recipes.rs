@@ -1,9 +1,9 @@
-//! Semaphores, lock sets, elections, `--hold-at-least`, `list` and `evict`, with processes that are killed and cut off.
+//! Semaphores, lock sets, elections, `list` and `evict`, with processes that are killed and cut off.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -157,53 +157,6 @@ fn an_election_keeps_exclusion_and_a_candidate_campaigns_again() {
 }
 
 #[test]
-fn a_short_job_that_three_hosts_start_runs_once() {
-    let server = Server::start();
-    let journal = Journal::of(&server);
-    let start = |seconds| {
-        journal.job(
-            portalock(&server),
-            &format!("-n --hold-at-least {seconds} cron"),
-            "cron",
-            "0.05",
-        )
-    };
-    let mut first = start("1m");
-    first.await_out("in");
-    for _ in 0..2 {
-        std::thread::sleep(Duration::from_millis(200));
-        assert_eq!(start("1m").wait().code(), 1);
-    }
-    assert!(!first.is_over() && journal.judge() == (1, 1));
-    // The job has succeeded, whatever ends the hold after it.
-    assert!(server.kill_client(&server.member("cron").unwrap()));
-    let ended = first.wait();
-    assert!(ended.code() == 0 && ended.err.contains("after the end"), "{ended:?}");
-
-    let begun = Instant::now();
-    assert_eq!(
-        portalock(&server).args(&["run", "--hold-at-least", "300ms", "cron", "false"]).code(),
-        1
-    );
-    assert!(begun.elapsed() >= Duration::from_millis(300) && server.members("cron") == 0);
-}
-
-#[test]
-fn a_server_that_is_slow_at_the_end_of_the_job_does_not_shorten_the_least_hold() {
-    let server = Server::start();
-    let stop = format!("kill -STOP {}; sleep 1; echo done", server.pid());
-    let mut first =
-        portalock(&server).args(&["run", "--hold-at-least", "1m", "cron", "-c", &stop]).start();
-    first.await_out("done");
-    std::thread::sleep(Duration::from_millis(1_500));
-    server.cont();
-    assert_eq!(portalock(&server).args(&["run", "-w", "0.5", "cron", "true"]).code(), 1);
-    assert!(!first.is_over(), "{:?}", first.wait());
-    first.signal(libc::SIGTERM);
-    assert_eq!(first.wait().code(), 0);
-}
-
-#[test]
 fn a_waiter_for_a_permit_reports_a_problem_once() {
     let mut server = Server::with(&[]);
     let run = |line| portalock(&server).args(&["run", "--permits", "4", "gpu", "-c", line]).start();
@@ -308,7 +261,7 @@ fn options_that_contradict_each_other_are_refused() {
         "--permits 2 -s",
         "--permits 2 --with b",
         "--campaign --on-lost ignore",
-        "--campaign --url-file -",
+        "--no-linger",
     ] {
         let words: Vec<_> = words.split(' ').collect();
         let ended = portalock(&server).arg("run").args(&words).args(&["a", "true"]).run();

@@ -39,6 +39,7 @@ mod partition;
 mod paths;
 mod pattern_subscribers;
 mod pauses;
+mod period;
 mod proxy;
 mod readers;
 mod reaping;

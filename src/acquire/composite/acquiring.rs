@@ -64,7 +64,11 @@ impl Composite {
     fn grant(&self, inner: &mut Inner, Granted { main, slot }: Granted) {
         let token = main.and_then(|main| inner.parts[main].core.fencing_token());
         let held = inner.parts.iter().filter(|part| part.is_granted() || part.loss().is_some());
-        let cores = held.map(|part| part.core.clone()).collect();
+        let cores: Vec<_> = held.map(|part| part.core.clone()).collect();
+        let period = self.handle.options.hold_at_least;
+        if !period.is_zero() {
+            cores.iter().for_each(|core| _ = core.begin_period(period));
+        }
         *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slot, since: Instant::now() }));
         inner.state = State::Held;
         self.handle.acquired(Ok(()));

@@ -155,10 +155,14 @@ pub struct Run {
     pub with_shared: Vec<String>,
     /// Keep the lock until this time after the grant, even if the command ends earlier
     ///
-    /// With -n, a short job that several hosts start at about the same time runs once. portalock ends after this time.
+    /// With -n, a short job that several hosts start at about the same time runs once. The server keeps this time, also if
+    /// portalock is killed. portalock ends after this time.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub hold_at_least: Option<Duration>,
+    /// With --hold-at-least: end together with the command, and leave the rest of the time to the server
+    #[arg(long, requires = "hold_at_least", help_heading = "Lock")]
+    pub no_linger: bool,
     /// After a loss, wait for the lock again and start the command anew; its own end resigns
     #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
     pub campaign: bool,
@@ -178,10 +182,10 @@ pub struct Run {
     /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a year
     ///
     /// After this time the lock is lost. Other clients wait for this time and that of --grace before they pass a
-    /// holder that is silent.
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = session_seconds)]
+    /// holder that is silent. The default is 10 seconds, and with --reconnect at least the time of a failover.
+    #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
-    pub session_timeout: Duration,
+    pub session_timeout: Option<Duration>,
     /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
     ///
     /// In return, the next command waits for the session timeout and the grace after a crash of this one, and after

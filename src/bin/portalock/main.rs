@@ -29,7 +29,7 @@ use clap::Parser;
 use clap::error::{ContextValue, ErrorKind};
 
 use arguments::{Arguments, Command};
-use failure::{Failure, Outcome};
+use failure::Outcome;
 
 fn main() {
     logging::start();
@@ -50,21 +50,16 @@ fn main() {
 }
 
 fn perform(arguments: &Arguments) -> Outcome {
-    if let Command::Run(arguments::Run { campaign: true, .. }) = arguments.command
-        && arguments.server.url_file.as_ref().is_some_and(|file| !file.is_file())
-    {
-        let why =
-            "--campaign reads the URL again for each campaign, so --url-file has to name a file";
-        return Err(Failure::new(exit::USAGE, why));
-    }
     let url = server::url(arguments)?;
     // The process ends after this, and the system closes the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);
     match &arguments.command {
         Command::Run(run) => {
-            // SAFETY: threads begin with the client, or with the first message.
-            let guard = unsafe { run::Guard::start(run, &url) }?;
-            run::run(&*client()?, guard, run)
+            let start_guard =
+                || run::Guard::start(run, &url, &|| server::second_client(&url, arguments));
+            // Threads begin with the client, or with the first message.
+            let guard = start_guard()?;
+            run::run(&*client()?, guard, start_guard, run)
         }
         Command::Holders(holders) => holders::holders(&*client()?, holders),
         Command::List(list) => list::list(&*client()?, list),

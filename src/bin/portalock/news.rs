@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, EventKind, Holder, Loss};
+use portalock::{Client, Error, EventKind, Holder, Loss, Status};
 
 use crate::exit;
 use crate::failure::Failure;
@@ -42,7 +42,7 @@ pub struct Inbox {
     outbox: Outbox,
     /// The events that have come and were not returned yet.
     arrived: VecDeque<News>,
-    was_asked_to_end: bool,
+    asked_to_end_by: Option<Notice>,
 }
 
 /// Sends events from another thread.
@@ -82,7 +82,7 @@ impl Inbox {
             receiver,
             outbox: Outbox { sender, waker },
             arrived: VecDeque::new(),
-            was_asked_to_end: false,
+            asked_to_end_by: None,
         })
     }
 
@@ -93,7 +93,30 @@ impl Inbox {
 
     /// Whether an event so far was a signal that ends the run.
     pub fn was_asked_to_end(&self) -> bool {
-        self.was_asked_to_end
+        self.asked_to_end_by.is_some()
+    }
+
+    /// The first such signal.
+    pub fn asked_to_end_by(&self) -> Option<Notice> {
+        self.asked_to_end_by
+    }
+
+    /// Asks a slow server until it answers, the hold is lost, or a signal ends the run.
+    pub fn until_answered<T>(&mut self, ask: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+        loop {
+            match ask() {
+                Err(error) if error.status() == Status::Timeout && !self.was_asked_to_end() => {
+                    while self.next(Some(Instant::now())).is_some() {}
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Drops the events of a lock that is closed. Signals stay.
+    pub fn forget_lock(&mut self) {
+        self.collect();
+        self.arrived.retain(|news| matches!(news, News::Signal(_)));
     }
 
     /// Waits for the next event. Returns `None` if there is none by that time.
@@ -101,7 +124,11 @@ impl Inbox {
         loop {
             self.collect();
             if let Some(news) = self.arrived.pop_front() {
-                self.was_asked_to_end |= matches!(&news, News::Signal(notice) if notice.is_end());
+                if let News::Signal(notice) = news
+                    && notice.is_end()
+                {
+                    self.asked_to_end_by.get_or_insert(notice);
+                }
                 return Some(news);
             }
             if until.is_some_and(|until| until <= Instant::now()) {

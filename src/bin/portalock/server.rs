@@ -8,7 +8,7 @@ use std::path::Path;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portalock::{Client, ClientOptions};
 
-use crate::arguments::{Arguments, Command, Doctor, Tls};
+use crate::arguments::{Arguments, Command, Doctor, Server, Tls};
 use crate::exit;
 use crate::failure::Failure;
 
@@ -76,6 +76,13 @@ pub fn client(url: &str, arguments: &Arguments) -> Result<Client, Failure> {
         options.url_file(file);
     }
     Ok(Client::new(url, options)?)
+}
+
+/// One more client, for another process. `None` if a file cannot be read twice, as with a pipe.
+pub fn second_client(url: &str, arguments: &Arguments) -> Option<Client> {
+    let Server { password_file, tls, .. } = &arguments.server;
+    let mut files = [password_file, &tls.tls_ca, &tls.tls_cert, &tls.tls_key].into_iter().flatten();
+    files.all(|file| file.is_file()).then(|| client(url, arguments).ok())?
 }
 
 fn options(tls: &Tls) -> Result<ClientOptions, Failure> {

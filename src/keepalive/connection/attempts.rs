@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use super::{Connection, Rest, ServedBy};
 use crate::base::error::Result;
-use crate::protocol::{Names, Stop};
-use crate::session::{Ask, AttemptId, Counted, Membership, Stopped};
+use crate::protocol::{Entry, Mode, Names, Stop};
+use crate::session::{Ask, AttemptId, Counted, Membership, Period, Stopped};
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
 const REST: Duration = Duration::from_millis(250);
@@ -69,6 +69,25 @@ impl Connection {
         let now = core.now();
         core.session.count(names, channels, then, now);
         self.update(&mut core);
+    }
+
+    /// Sends a period for the hold of this attempt, unless it has one. Returns what has become of it.
+    pub(crate) fn begin_period(&self, names: &Names, attempt: AttemptId, span: Duration) -> Period {
+        let mut core = self.lock();
+        core.rest = Rest::No;
+        let now = core.now();
+        let period = core.session.begin_period(names, attempt, span, now);
+        self.update(&mut core);
+        period
+    }
+
+    /// The mode and the reservation of the hold of this attempt.
+    pub(crate) fn entry_of(
+        &self,
+        names: &Names,
+        attempt: AttemptId,
+    ) -> Option<(Mode, Option<Entry>)> {
+        self.lock().session.entry_of(names, attempt)
     }
 
     /// Releases a held lock.

@@ -9,7 +9,7 @@ use redis::{ServerErrorKind, Value};
 use super::answer::{Answer, Expect, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
-use super::{refusal, reservations, rule, script};
+use super::{period, refusal, reservations, rule, script};
 use crate::base::error::{Error, Status};
 use crate::protocol::{Called, Count, Front, Ticket};
 
@@ -103,6 +103,7 @@ pub(super) fn read(
             Answer::Looked { is_reserved: integer(value).ok_or(Refusal::Nonsense)? > 0 }
         }
         Expect::Entries => Answer::Entries(reservations::pongs(value)),
+        Expect::Period => Answer::Period { is_stored: true },
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
         Expect::Question => Answer::Said(Said::of(value)),
@@ -182,6 +183,7 @@ fn read_error(
             log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
             Ok(Answer::Nothing)
         }
+        Expect::Period => Ok(period::refused(error, setting.in_cluster)),
         Expect::NoteRemoved => Ok(Answer::Nothing),
         Expect::Publish | Expect::Pong if code == "BUSY" => Ok(Answer::Nothing),
         // A refusal is an answer too. A server refuses pings if it cannot save its data, for example.

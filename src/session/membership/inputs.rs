@@ -12,7 +12,7 @@ use crate::protocol::{
     Timer,
 };
 use crate::resp::{self, Commands, Deferrable, RespStream, rule};
-use crate::session::request::RequestEvent;
+use crate::session::request::{Period, RequestEvent};
 use crate::session::reserved::Usage;
 use crate::transport::Transport;
 
@@ -172,6 +172,12 @@ impl Membership {
             }
             Answer::Killed(count) => {
                 self.killed(count);
+                return None;
+            }
+            Answer::Period { is_stored } => {
+                if self.request.period == Period::Sent {
+                    self.request.period = if is_stored { Period::Stored } else { Period::Refused };
+                }
                 return None;
             }
             Answer::Alive => {

@@ -6,6 +6,7 @@
 mod databases;
 mod inputs;
 mod outputs;
+mod period;
 mod reaping;
 mod reserving;
 mod scan_state;
@@ -241,6 +242,7 @@ impl Membership {
         {
             self.ask_alive(now, stream);
         }
+        self.request.period = self.send_period(&self.request, now, stream);
     }
 
     /// Does the same for another request that holds by this membership.
@@ -257,6 +259,7 @@ impl Membership {
         if is_fresh.is_some_and(|is_fresh| other.report_grant(self.contender.id(), is_fresh)) {
             self.ask_alive(now, stream);
         }
+        other.period = self.send_period(other, now, stream);
     }
 
     /// Passes the confirmed time on, and returns whether it is recent enough for a grant. `None` if no grant is possible
@@ -298,12 +301,13 @@ impl Membership {
     ) -> Request {
         let mut before = std::mem::replace(&mut self.request, next);
         self.unreserve(&mut before, now, stream);
+        let mut commands = Commands::of(&self.owner.names);
+        self.leave_period(&before, &mut commands);
         self.request.notify(RequestEvent::Freed);
         if self.request.is_waiting() {
-            let mut commands = Commands::of(&self.owner.names);
             self.request.grant(&mut commands, &self.owner.names, now);
-            self.send(commands, now, stream);
         }
+        self.send(commands, now, stream);
         before
     }
 

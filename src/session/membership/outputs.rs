@@ -204,6 +204,7 @@ impl Membership {
     fn leave(&mut self, commands: &mut Commands) {
         if self.contender.phase() != Phase::BackingOff && !self.mutation().is(Mutant::KeepEntry) {
             self.request.unreserve(commands, &self.owner.names);
+            self.leave_period(&self.request, commands);
         }
         commands.leave(&self.channels());
         if !self.leaves_quietly() {

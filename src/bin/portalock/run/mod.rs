@@ -1,12 +1,12 @@
 //! `portalock run`: waits for a lock, runs a command, and releases the lock.
 
-mod afterwards;
 mod deadline;
 mod guard;
 mod job;
 mod live;
 mod notify;
 mod orphans;
+mod period;
 mod processes;
 mod release;
 mod spawn;
@@ -15,9 +15,9 @@ mod waiting;
 mod watch;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use portalock::{Client, Lock, LockOptions, Mode, Status};
+use portalock::{Client, Lock, LockOptions, Mode};
 use rustix::process::Signal;
 
 use crate::arguments::{OnLost, Run};
@@ -31,12 +31,21 @@ use crate::voice;
 pub use guard::Guard;
 use guard::Order;
 use job::stop_here;
-use release::release_lock;
+use period::Period;
+use release::{release_after_loss, release_lock};
 use waiting::WaitEnd;
 use watch::Watch;
 
-/// Runs the command under the lock, and returns the exit status.
-pub fn run(client: &Client, guard: Guard, arguments: &Run) -> Outcome {
+/// The session timeout, unless the user sets one, or a failover needs more.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs the command under the lock, and returns the exit status. Each further campaign needs a new guard.
+pub fn run(
+    client: &Client,
+    mut guard: Guard,
+    start_guard: impl Fn() -> Result<Guard, Failure>,
+    arguments: &Run,
+) -> Outcome {
     if let Some(why) = arguments.refusal() {
         return Err(Failure::new(exit::USAGE, why));
     }
@@ -45,15 +54,19 @@ pub fn run(client: &Client, guard: Guard, arguments: &Run) -> Outcome {
             "--campaign has to end the command after a loss, so it cannot have --on-lost=ignore";
         return Err(Failure::new(exit::USAGE, why));
     }
-    let lock = Arc::new(lock_of(client, arguments)?);
     let mut inbox = Inbox::open(client)?;
-    match run_once(client, &guard, &lock, &mut inbox, arguments)? {
-        End::Status(code) => Ok(code),
-        End::Lost if !arguments.campaign || inbox.was_asked_to_end() => Ok(exit::LOST),
-        End::Lost => {
-            drop(guard);
-            Err(afterwards::campaign_again())
+    loop {
+        let lock = Arc::new(lock_of(client, arguments)?);
+        match run_once(client, &guard, &lock, &mut inbox, arguments)? {
+            End::Status(code) => return Ok(code),
+            End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
+            End::Lost => say("the run campaigns again"),
         }
+        // The client stays: its files may be pipes, or be gone by now.
+        lock.close();
+        inbox.forget_lock();
+        drop(guard);
+        guard = start_guard()?;
     }
 }
 
@@ -77,30 +90,42 @@ fn run_once(
     }
     drop(standby);
     guard.manager.start_job(arguments);
-    let granted = Instant::now();
+    let reservations = lock.reservations();
+    guard.entrust(&reservations);
     if arguments.verbose {
         say(&format!("{} acquired after {}", quote(&arguments.name), span(begun.elapsed())));
     }
     voice::settle();
+    let span = arguments.hold_at_least.filter(|span| !span.is_zero());
+    let period = span.map(|span| Period::begin(span, lock, inbox));
     if let Some(code) = is_over(lock, inbox) {
+        period.into_iter().for_each(|period| period.cancel(client));
         let loss = release_lock(lock, inbox, arguments);
         if code == exit::LOST {
             let why = loss.unwrap_or_else(|| "the lock was lost".to_owned());
             say(&format!("{}: {why}; the command did not start", quote(&arguments.name)));
+            release_after_loss(client, lock, &reservations);
             return Ok(End::Lost);
         }
         return Ok(End::Status(code));
     }
     let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
-    if let (Ok((code, _)), Some(span)) = (&outcome, arguments.hold_at_least)
-        && is_confirmed(lock, inbox)
-    {
-        // What the command has left in the background is not under the lock.
-        guard.socket.order(Order::RunUntil(None));
-        let _standby = guard.manager.standby("keeps", arguments);
-        afterwards::keep_until(granted + span, &arguments.name, inbox);
-        release_lock(lock, inbox, arguments);
-        return Ok(End::Status(*code));
+    match (period, &outcome) {
+        (Some(period), Err(_)) => period.cancel(client),
+        (Some(period), Ok((code, _)))
+            if !(arguments.no_linger && period.is_stored())
+                && inbox.until_answered(|| lock.check()).is_ok() =>
+        {
+            // What the command has left in the background is not under the lock.
+            guard.socket.order(Order::RunUntil(None));
+            let _standby = guard.manager.standby("keeps", arguments);
+            period.wait(&arguments.name, inbox);
+            if release_lock(lock, inbox, arguments).is_some() {
+                release_after_loss(client, lock, &reservations);
+            }
+            return Ok(End::Status(*code));
+        }
+        _ => {}
     }
     let loss = release_lock(lock, inbox, arguments);
     let (code, is_told) = outcome?;
@@ -110,33 +135,28 @@ fn run_once(
     if !is_told {
         say(&format!("{}: {loss}", quote(&arguments.name)));
     }
-    Ok(if arguments.on_lost == OnLost::Ignore { End::Status(code) } else { End::Lost })
+    if arguments.on_lost == OnLost::Ignore {
+        return Ok(End::Status(code));
+    }
+    if orphans::ARE_ADOPTED {
+        release_after_loss(client, lock, &reservations);
+    }
+    Ok(End::Lost)
 }
 
 /// Returns the exit status if the run has to end before the command starts: a signal has come since the end of the
 /// wait, or the lock is already lost.
 fn is_over(lock: &Lock, inbox: &mut Inbox) -> Option<u8> {
     while let Some(news) = inbox.next(Some(Instant::now())) {
-        match news {
-            News::Signal(notice) if notice.is_end() => return Some(notice.code()),
-            News::Signal(Notice { signal: Signal::TSTP, .. }) => stop_here(),
-            _ => {}
+        if let News::Signal(Notice { signal: Signal::TSTP, .. }) = news {
+            stop_here();
         }
+    }
+    if let Some(notice) = inbox.asked_to_end_by() {
+        return Some(notice.code());
     }
     // This process may have been stopped since the grant, and other clients then end its connection.
     lock.check().is_err().then_some(exit::LOST)
-}
-
-/// Whether the lock has been held until now. A slow server is asked until the hold is lost, or a signal ends the run.
-fn is_confirmed(lock: &Lock, inbox: &mut Inbox) -> bool {
-    loop {
-        match lock.check() {
-            Err(error) if error.status() == Status::Timeout && !inbox.was_asked_to_end() => {
-                while inbox.next(Some(Instant::now())).is_some() {}
-            }
-            outcome => return outcome.is_ok(),
-        }
-    }
 }
 
 /// The lock object of the run: a semaphore, a lock set, or one lock.
@@ -159,7 +179,10 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
     options.fencing(arguments.fence_env).fencing_clock(arguments.fence_clock);
     options.fencing_expiry(arguments.fence_expiry.unwrap_or_default())?;
     options.reconnect(arguments.reconnect);
-    options.session_timeout(arguments.session_timeout)?;
+    match arguments.session_timeout {
+        Some(timeout) => options.session_timeout(timeout)?,
+        None => options.least_session_timeout(SESSION_TIMEOUT),
+    };
     options.grace(deadline::announced(arguments.grace))?;
     if let Some(label) = &arguments.label {
         options.label(label)?;

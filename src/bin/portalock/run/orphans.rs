@@ -5,6 +5,9 @@
 
 use rustix::process::{WaitOptions, wait};
 
+/// Whether [`adopt`] works. Only then can a process know that none is left below it.
+pub const ARE_ADOPTED: bool = cfg!(target_os = "linux");
+
 /// Makes this process the parent of such processes. Works only on Linux.
 pub fn adopt() {
     #[cfg(target_os = "linux")]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use portalock::{Error, Lock, Status};
+use portalock::{Client, Error, Lock, Status, StoredEntry};
 
 use crate::arguments::Run;
 use crate::news::{self, Inbox, News};
@@ -20,7 +20,8 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
         return is_in_doubt.then(|| error.message().to_owned());
     }
     // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
-    match release_unless_signalled(lock, inbox, arguments.session_timeout) {
+    let limit = arguments.session_timeout.or(lock.certain_for()).unwrap_or(RELEASE);
+    match release_unless_signalled(lock, inbox, limit) {
         Some(Ok(())) => None,
         Some(Err(error)) if error.status() == Status::Lost => Some(error.message().to_owned()),
         Some(Err(_)) | None => {
@@ -31,6 +32,18 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
             None
         }
     }
+}
+
+/// Frees a lost lock whose job has ended. Nobody needs to wait for its grace, or for its reservations to expire.
+pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEntry]) {
+    lock.end_grace();
+    // The server may be away. Then the next command only has to wait longer.
+    let _ = remove(client, reservations);
+}
+
+/// Removes entries over a connection of its own.
+pub fn remove(client: &Client, entries: &[StoredEntry]) -> Result<(), Error> {
+    client.remove_entries(entries, RELEASE)
 }
 
 /// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.

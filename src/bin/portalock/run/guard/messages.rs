@@ -5,11 +5,14 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
+use portalock::{Mode, StoredEntry};
 use rustix::process::Pid;
 
 /// A message to the guard.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Order {
+    /// If portalock is killed, remove these reservations when the job has ended.
+    Reservations(Vec<StoredEntry>),
     /// The command will have this slot of a semaphore.
     Slot(u32),
     /// Start the command, with this fencing token.
@@ -40,7 +43,7 @@ pub enum Report {
 /// The process at the other end has ended.
 pub struct Gone;
 
-/// One end of the socket between the two processes. It never blocks.
+/// One end of the socket between the two processes. It blocks only for the rest of a long order.
 pub struct Socket {
     stream: UnixStream,
     /// Times are sent as their distance from this one, which both ends know.
@@ -67,6 +70,13 @@ impl Socket {
             Order::WakeMe => self.send(4, 0),
             Order::Leave => self.send(5, 0),
             Order::Slot(slot) => self.send(6, slot.into()),
+            Order::Reservations(entries) => {
+                let rows =
+                    entries.iter().map(|it| (&it.channel, it.mode == Mode::Shared, &it.field));
+                let text = serde_json::to_vec(&rows.collect::<Vec<_>>()).unwrap_or_default();
+                self.send(7, text.len() as u64);
+                let _ = self.blocking(|mut stream| stream.write_all(&text));
+            }
         }
     }
 
@@ -79,6 +89,7 @@ impl Socket {
             4 => Some(Order::WakeMe),
             5 => Some(Order::Leave),
             6 => value.try_into().ok().map(Order::Slot),
+            7 => self.reservations(value).map(Order::Reservations),
             _ => None,
         }))
     }
@@ -103,6 +114,23 @@ impl Socket {
             (4, _) => Some(Report::Empty),
             _ => None,
         }))
+    }
+
+    fn reservations(&self, length: u64) -> Option<Vec<StoredEntry>> {
+        let mut text = Vec::new();
+        self.blocking(|stream| stream.take(length).read_to_end(&mut text)).ok()?;
+        let rows: Vec<(String, bool, String)> = serde_json::from_slice(&text).ok()?;
+        let entry = |(channel, is_shared, field)| {
+            let mode = if is_shared { Mode::Shared } else { Mode::Exclusive };
+            StoredEntry { channel, mode, field }
+        };
+        Some(rows.into_iter().map(entry).collect())
+    }
+
+    fn blocking<T>(&self, act: impl FnOnce(&UnixStream) -> io::Result<T>) -> io::Result<T> {
+        self.stream.set_nonblocking(false)?;
+        let outcome = act(&self.stream);
+        self.stream.set_nonblocking(true).and(outcome)
     }
 
     /// The system does not split so short a write. If the other end is gone, the next read says so.

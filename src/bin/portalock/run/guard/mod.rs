@@ -8,17 +8,21 @@ mod process;
 
 use std::io;
 
+use portalock::{Client, StoredEntry};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 
 use super::notify::Manager;
-use super::orphans;
 use super::spawn::Setup;
 use super::tree::Tree;
+use super::{orphans, release};
 use crate::arguments::Run;
 use crate::exit;
 use crate::failure::Failure;
 
 pub use messages::{Gone, Order, Report, Socket};
+
+/// The longest time that the guard outlives the job of a killed portalock.
+const REMOVAL_SECONDS: u32 = 10;
 
 /// The guard as portalock sees it. Dropping this value ends the guard, and leaves the job's remaining processes alone.
 pub struct Guard {
@@ -33,14 +37,16 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Starts the guard, which waits for [`Order::Start`]. `url` is the URL of the server.
-    ///
-    /// # Safety
-    /// This process must have only one thread.
+    /// Starts the guard, which waits for [`Order::Start`]. `url` is the URL of the server. The guard makes a
+    /// `client` for it only if portalock is killed.
     ///
     /// # Errors
     /// The system allows no more processes or open files.
-    pub unsafe fn start(arguments: &Run, url: &str) -> Result<Self, Failure> {
+    pub fn start(
+        arguments: &Run,
+        url: &str,
+        client: &dyn Fn() -> Option<Client>,
+    ) -> Result<Self, Failure> {
         let failed =
             |error| Failure::of_system(&error, exit::NOT_EXECUTABLE, "cannot start a process");
         // On a terminal the shell controls jobs by their process groups, so the command has to stay in that of portalock.
@@ -53,23 +59,34 @@ impl Guard {
             adopted.leave_out_present();
         }
         orphans::adopt();
-        // SAFETY: there is no other thread, so the child may use everything that it inherits.
+        // SAFETY: before the first campaign there is no other thread. Later the child uses none of their mutexes: it has no
+        // log and no messages, and the library and the allocator are prepared for a fork.
         let forked = unsafe { libc::fork() };
         if forked < 0 {
             return Err(failed(io::Error::last_os_error()));
         }
         let Some(pid) = Pid::from_raw(forked) else {
             drop(socket);
-            if let Err(error) = process::run(
-                portalock,
-                &other,
-                &Setup { arguments, url, shares_group, manager: &manager },
-            ) {
-                other.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
+            log::set_max_level(log::LevelFilter::Off);
+            let setup = Setup { arguments, url, shares_group, manager: &manager };
+            match process::run(portalock, &other, &setup) {
+                Ok(reservations) => remove(&reservations, client),
+                Err(error) => {
+                    other.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
+                }
             }
-            std::process::exit(0);
+            // SAFETY: a plain system call.
+            unsafe { libc::_exit(0) };
         };
         Ok(Self { pid, socket, shares_group, adopted, manager })
+    }
+
+    /// Tells the guard the reservations of the hold.
+    pub fn entrust(&self, reservations: &[StoredEntry]) {
+        if !reservations.is_empty() {
+            self.keep_running();
+            self.socket.order(Order::Reservations(reservations.to_vec()));
+        }
     }
 
     /// Continues the guard if somebody has stopped it.
@@ -85,6 +102,18 @@ impl Guard {
         self.socket.order(Order::Leave);
         self.keep_running();
         let _ = waitpid(Some(self.pid), WaitOptions::empty());
+    }
+}
+
+/// Frees the lock of a dead job at once. If that fails, the reservations expire.
+fn remove(reservations: &[StoredEntry], client: &dyn Fn() -> Option<Client>) {
+    if reservations.is_empty() {
+        return;
+    }
+    // SAFETY: a plain system call. Nobody else would end the guard if a file system hangs.
+    unsafe { libc::alarm(REMOVAL_SECONDS) };
+    if let Some(client) = client() {
+        let _ = release::remove(&client, reservations);
     }
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
+use portalock::StoredEntry;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, setpgid, setsid, wait,
 };
@@ -19,18 +20,19 @@ use crate::signals::{Notice, Signals};
 /// The longest pause between two tries to kill the job. A process of another user outlasts all of them.
 const KILL_EVERY: Duration = Duration::from_secs(10);
 
-/// Starts the command when portalock says so, and guards it until portalock has ended.
+/// Starts the command when portalock says so, and guards it until portalock has ended. Returns the reservations that a
+/// killed portalock has left, if nothing of the job is left.
 ///
 /// # Errors
 /// The command cannot be started.
-pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<()> {
+pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<StoredEntry>> {
     let mut signals = Signals::open()?;
     tree::name_as_guard();
     orphans::adopt();
     if !setup.shares_group {
         setpgid(None, None)?;
     }
-    let (mut early, mut until, mut slot) = (None, None, None);
+    let (mut early, mut until, mut slot, mut reservations) = (None, None, None, Vec::new());
     let token = loop {
         // portalock does not pass on a signal of the terminal. If it comes just before the start, the guard has to.
         early =
@@ -39,7 +41,9 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<()> {
             Ok(Some(Order::Start(token))) => break token,
             Ok(Some(Order::Slot(own))) => slot = Some(own),
             Ok(Some(Order::RunUntil(time))) => until = time,
-            Ok(Some(Order::Leave)) | Err(Gone) => return Ok(()),
+            Ok(Some(Order::Reservations(all))) => reservations = all,
+            Ok(Some(Order::Leave)) => return Ok(Vec::new()),
+            Err(Gone) => return Ok(reservations),
             Ok(_) => signals.wait(&[socket.as_fd()], None),
         }
     };
@@ -61,8 +65,9 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<()> {
         command: Command::Running,
         wakes_portalock: false,
     };
-    guarding.until_the_end(&mut signals, setup.arguments.on_lost);
-    Ok(())
+    let is_orphaned = guarding.until_the_end(&mut signals, setup.arguments.on_lost).is_err();
+    let is_dead = guarding.command == Command::AllEnded && orphans::ARE_ADOPTED;
+    Ok(if is_orphaned && is_dead { reservations } else { Vec::new() })
 }
 
 /// Whether the job may run.
@@ -92,7 +97,7 @@ struct Guarding<'a> {
 }
 
 impl Guarding<'_> {
-    fn until_the_end(&mut self, signals: &mut Signals, on_lost: OnLost) {
+    fn until_the_end(&mut self, signals: &mut Signals, on_lost: OnLost) -> Result<(), Gone> {
         // Only the latest time is acted on, because that can take longer than portalock needs to send the next.
         let mut latest = None;
         loop {
@@ -102,8 +107,14 @@ impl Guarding<'_> {
                     latest = Some(until);
                 }
                 Ok(Some(Order::WakeMe)) => self.wakes_portalock = true,
-                Ok(Some(Order::Leave)) => return self.permit(None),
-                Err(Gone) => return self.end_job(on_lost),
+                Ok(Some(Order::Leave)) => {
+                    self.permit(None);
+                    return Ok(());
+                }
+                Err(Gone) => {
+                    self.end_job(on_lost);
+                    return Err(Gone);
+                }
                 Ok(_) => {
                     if let Some(until) = latest.take() {
                         self.permit(until);
@@ -205,6 +216,7 @@ impl Guarding<'_> {
                 self.job.signal_all(Signal::CONT);
                 // At the end of the guard, the system would send the command a second signal.
                 while wait(WaitOptions::empty()).is_ok() {}
+                self.collect();
             }
             OnLost::Ignore => {}
         }

@@ -1,0 +1,30 @@
+//! What a hold has on the server beside its subscription: its reservation, and its period.
+
+use std::time::Duration;
+
+use super::lock_core::LockCore;
+use crate::protocol::{Entry, Mode};
+use crate::session::Period;
+
+impl LockCore {
+    /// Sends a period of this length, unless the hold's present connection has sent one. Returns what has become of it.
+    pub(crate) fn begin_period(&self, span: Duration) -> Period {
+        let held = self.inner().machine.held();
+        let (Ok((attempt, _)), Some(connection)) = (held, self.connection()) else {
+            return Period::Off;
+        };
+        connection.begin_period(&self.names, attempt, span)
+    }
+
+    /// The name with its prefix, the mode and the reservation of the hold.
+    pub(crate) fn entry(&self) -> Option<(&str, Mode, Option<Entry>)> {
+        let (attempt, _) = self.inner().machine.held().ok()?;
+        let (mode, entry) = self.connection()?.entry_of(&self.names, attempt)?;
+        Some((self.names.channel(), mode, entry))
+    }
+
+    /// Ends the grace of holds that are over.
+    pub(crate) fn end_grace(&self) {
+        self.change(&mut self.inner(), |machine, now| machine.end_grace(now.instant));
+    }
+}

@@ -1,0 +1,88 @@
+//! For the command: what a hold has on the server, and its removal when the job is known to be dead. Not part of the
+//! stable interface.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::{Client, Lock};
+use crate::base::error::Result;
+use crate::base::options::MAX_SPAN;
+use crate::protocol::Mode;
+use crate::resp::PERIOD_FIELD;
+use crate::session::Period;
+
+/// One entry among the reservations of a lock.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// The name of the lock, with its prefix.
+    pub channel: String,
+    /// The mode of the hold.
+    pub mode: Mode,
+    /// The field of the entry.
+    pub field: String,
+}
+
+impl Lock {
+    /// Keeps the held lock taken for `span`, as `hold_at_least` does, but leaves the release as it is. Returns whether the
+    /// server has stored that. Fails as [`verify`](Self::verify), and can then be called again.
+    #[doc(hidden)]
+    pub fn store_period(&self, span: Duration, timeout: Duration) -> Result<bool> {
+        let until = Instant::now() + timeout.min(MAX_SPAN);
+        loop {
+            let parts = self.core.clone().parts();
+            let periods: Vec<_> = parts.iter().map(|part| part.begin_period(span)).collect();
+            if periods.iter().all(|period| matches!(period, Period::Stored | Period::Refused)) {
+                return Ok(!periods.contains(&Period::Refused));
+            }
+            self.verify(until.saturating_duration_since(Instant::now()))?;
+        }
+    }
+
+    /// Where the periods of the held lock are.
+    #[doc(hidden)]
+    pub fn periods(&self) -> Vec<Entry> {
+        self.entries(|_| Some(PERIOD_FIELD.to_owned()))
+    }
+
+    /// The reservations of the held lock.
+    #[doc(hidden)]
+    pub fn reservations(&self) -> Vec<Entry> {
+        self.entries(|reservation| reservation)
+    }
+
+    /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of its grace.
+    #[doc(hidden)]
+    pub fn end_grace(&self) {
+        self.core.clone().parts().iter().for_each(|part| part.end_grace());
+    }
+
+    fn entries(&self, field: impl Fn(Option<String>) -> Option<String>) -> Vec<Entry> {
+        let parts = self.core.clone().parts();
+        let held = parts.iter().filter_map(|part| part.entry());
+        held.filter_map(|(channel, mode, reservation)| {
+            let field = field(reservation.map(|entry| entry.id.to_string()))?;
+            Some(Entry { channel: channel.to_owned(), mode, field })
+        })
+        .collect()
+    }
+}
+
+impl Client {
+    /// Removes entries, also those of another process. Nothing may work under their holds any more.
+    #[doc(hidden)]
+    pub fn remove_entries(&self, entries: &[Entry], timeout: Duration) -> Result<()> {
+        let until = Instant::now() + timeout.min(MAX_SPAN);
+        let mut by_slot = BTreeMap::<_, Vec<_>>::new();
+        for Entry { channel, mode, field } in entries {
+            let names =
+                self.names_of(channel.strip_prefix(self.pool.prefix()).unwrap_or(channel))?;
+            by_slot.entry(names.slot()).or_default().push((names, *mode, field.as_str()));
+        }
+        by_slot.iter().try_for_each(|(slot, entries)| {
+            let entries: Vec<_> =
+                entries.iter().map(|(names, mode, field)| (names, *mode, *field)).collect();
+            let left = until.saturating_duration_since(Instant::now());
+            self.converse(*slot, left, |dialogue| dialogue.remove_entries(&entries))
+        })
+    }
+}

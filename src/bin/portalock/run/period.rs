@@ -1,0 +1,56 @@
+//! The period of `--hold-at-least`.
+
+use std::time::{Duration, Instant};
+
+use portalock::{Client, Lock, StoredEntry};
+use rustix::process::Signal;
+
+use super::job::stop_here;
+use super::{orphans, release};
+use crate::news::{Inbox, News};
+use crate::output::{quote, say};
+
+/// How long the server has to answer before portalock looks for signals.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The time for which the lock stays taken.
+pub struct Period {
+    end: Instant,
+    /// `None` unless the server has confirmed them. Then only this process keeps the lock.
+    entries: Option<Vec<StoredEntry>>,
+}
+
+impl Period {
+    /// Has the server store the period. That comes before the job, so no kill can make it run twice.
+    pub fn begin(span: Duration, lock: &Lock, inbox: &mut Inbox) -> Self {
+        let is_stored = inbox.until_answered(|| lock.store_period(span, PATIENCE)).unwrap_or(false);
+        Self { end: Instant::now() + span, entries: is_stored.then(|| lock.periods()) }
+    }
+
+    /// Whether the period outlives this process.
+    pub fn is_stored(&self) -> bool {
+        self.entries.is_some()
+    }
+
+    /// Leaves the period to another run, because the job has not started.
+    pub fn cancel(self, client: &Client) {
+        if let Err(error) = release::remove(client, &self.entries.unwrap_or_default()) {
+            say(&format!("the lock stays taken for --hold-at-least: {}", error.message()));
+        }
+    }
+
+    /// Waits for the end of the period, a signal that ends the run, or a loss. A loss now has done no harm to the job.
+    pub fn wait(&self, name: &str, inbox: &mut Inbox) {
+        while !inbox.was_asked_to_end() {
+            match inbox.next(Some(self.end)) {
+                None => return,
+                Some(News::Lost(loss)) => {
+                    let (name, why) = (quote(name), loss.message);
+                    return say(&format!("{name} is lost after the end of the command: {why}"));
+                }
+                Some(News::Signal(notice)) if notice.signal == Signal::TSTP => stop_here(),
+                Some(_) => _ = orphans::reap(),
+            }
+        }
+    }
+}

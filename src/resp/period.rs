@@ -1,0 +1,73 @@
+//! The commands for the period of `hold_at_least`, and for entries that another process has left on the server.
+
+use std::sync::Once;
+use std::time::Duration;
+
+use redis::ServerError;
+
+use super::answer::{Answer, Expect, Said};
+use super::commands::{Commands, words};
+use super::dialogue::Dialogue;
+use super::reservations::UNRESERVE_READER;
+use super::script::{self, lua};
+use super::writer::Word;
+use super::{refusal, rule};
+use crate::base::error::{Error, Result};
+use crate::protocol::{Mode, Names};
+
+pub(crate) const PERIOD: &str = lua!(named_errors, "period.lua");
+/// The field of a period among the reservations.
+pub(crate) const PERIOD_FIELD: &str = "period";
+
+impl Commands {
+    /// Keeps the lock taken for this time. `pong` is what observers learn of the holder.
+    pub(crate) fn begin_period(&mut self, names: &Names, mode: Mode, span: Duration, pong: &[u8]) {
+        let (key, span) = (names.reservation_key(mode), span.as_nanos().div_ceil(1_000_000) as u64);
+        self.push(Expect::Period, words!["EVAL", PERIOD, "1", key, span, pong]);
+    }
+
+    /// Takes back the time that renewals have given the key of a period, after the removal of their reservation.
+    pub(crate) fn leave_period(&mut self, names: &Names, mode: Mode) {
+        self.remove_field(Expect::BestEffort, names, mode, "");
+    }
+
+    /// Ends the period of this mode, as a question.
+    pub(crate) fn end_period(&mut self, names: &Names, mode: Mode) {
+        self.remove_field(Expect::Question, names, mode, PERIOD_FIELD);
+    }
+
+    /// Removes an entry. The key then lives only as long as the others.
+    fn remove_field(&mut self, expect: Expect, names: &Names, mode: Mode, field: &str) {
+        self.push(
+            expect,
+            words!["EVAL", UNRESERVE_READER, "1", names.reservation_key(mode), field],
+        );
+    }
+}
+
+impl Dialogue<'_> {
+    /// Removes these fields from the reservations of their locks.
+    pub(crate) fn remove_entries(&mut self, entries: &[(&Names, Mode, &str)]) -> Result<()> {
+        let mut commands = Commands::default();
+        for (names, mode, field) in entries {
+            commands.remove_field(Expect::Question, names, *mode, field);
+        }
+        self.send(commands);
+        entries.iter().try_for_each(|_| {
+            let Said::Refused { code, words } = self.answer()? else { return Ok(()) };
+            let text = format!("the server says: {}", refusal::join(&code, &words));
+            Err(Error::new(refusal::status_of(&code, &words), text))
+        })
+    }
+}
+
+/// Reads the error in reply to [`Commands::begin_period`]. The hold goes on.
+pub(super) fn refused(error: &ServerError, in_cluster: bool) -> Answer {
+    static SAID: Once = Once::new();
+    SAID.call_once(|| {
+        let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
+        let why = script::failure("the period", error, keys, in_cluster);
+        log::warn!(target: "portalock::setup", "the least hold ends with this process or its connection, because {why}");
+    });
+    Answer::Period { is_stored: false }
+}

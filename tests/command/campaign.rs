@@ -1,0 +1,57 @@
+//! `--campaign`: after a lost term there is always another campaign.
+
+use std::io::Write;
+use std::process::Stdio;
+
+use crate::portalock;
+use crate::process::{LONG, Running};
+use crate::support::{Server, wait_until};
+
+/// Far longer than any test waits.
+const CAMPAIGN: [&str; 7] =
+    ["run", "--campaign", "--grace", "10m", "boss", "-c", "echo leads; exec sleep 60"];
+
+fn await_term(candidate: &Running, term: usize) {
+    candidate.await_out(&"leads\n".repeat(term));
+}
+
+#[test]
+fn a_campaign_goes_on_if_its_files_cannot_be_read_again() {
+    let server = Server::start();
+    server.run::<()>(&["ACL", "SETUSER", "own", "on", ">pw", "&*", "~*", "+@all"]);
+    let url = |login| format!("redis://{login}@127.0.0.1:{}", server.port());
+    let file = server.dir().join("secret");
+    for (option, line) in [("--password-file", "pw".to_owned()), ("--url-file", url("own:pw"))] {
+        let pipe = if option == "--url-file" { "-" } else { "/dev/stdin" };
+        for source in [pipe, file.to_str().unwrap()] {
+            std::fs::write(&file, &line).unwrap();
+            let mut program = portalock(&server).args(&[option, source]).args(&CAMPAIGN);
+            program.env("PORTALOCK_URL", &url("own")).command().stdin(Stdio::piped());
+            let mut candidate = program.start();
+            writeln!(candidate.input(), "{line}").unwrap();
+            await_term(&candidate, 1);
+            std::fs::remove_file(&file).unwrap();
+            for term in 2..=3 {
+                assert!(server.kill_client(&server.member("boss").unwrap()));
+                await_term(&candidate, term);
+            }
+            candidate.signal(libc::SIGTERM);
+            assert_eq!(candidate.wait().code(), 143, "{option} {source}");
+        }
+    }
+}
+
+#[test]
+fn an_evicted_leader_campaigns_again_when_its_job_has_ended_and_has_a_guard_again() {
+    let server = Server::start();
+    let job = "sleep 60 & echo $! >\"$0\"; echo leads; wait";
+    let file = server.dir().join("pid");
+    let candidate =
+        portalock(&server).args(&CAMPAIGN[..5]).args(&["sh", "-c", job]).arg(&file).start();
+    await_term(&candidate, 1);
+    assert_eq!(portalock(&server).args(&["evict", "boss"]).code(), 0);
+    await_term(&candidate, 2);
+    let pid = std::fs::read_to_string(file).unwrap().trim().parse().unwrap();
+    candidate.signal(libc::SIGKILL);
+    assert!(wait_until(LONG, || !crate::support::is_alive(pid) && server.members("boss") == 0));
+}
