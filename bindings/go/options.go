@@ -198,7 +198,7 @@ func WithHealthCheckInterval(d time.Duration) MutexOption {
 }
 
 // WithHoldAtLeast keeps a lock taken for this time after its grant, even if the program unlocks or closes it
-// earlier: 0 to a year. Unlock does not wait. A loss, or the end of the process, frees the lock before this time.
+// earlier: 0 to a year. Unlock does not wait. The server keeps this time, also after a loss or the end of the process.
 func WithHoldAtLeast(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_hold_at_least(s.raw, milliseconds(d), e)

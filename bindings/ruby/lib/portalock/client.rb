@@ -61,7 +61,8 @@ module Portalock
     #   with the server the acquire still tries again until the time is up
     # @param fencing [Boolean] give every exclusive grant a fencing token: {Lock#fencing_token}
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
-    #   closed earlier. The release does not wait. The end of the process frees the lock. The default is 0
+    #   closed earlier. The release does not wait. The server keeps this time, also beyond the end of the process.
+    #   The default is 0
     # @param fencing_clock [Boolean] like fencing, and each token is at least the server's time in microseconds.
     #   Tokens then rise even if the server loses the counter
     # @param fencing_expiry [Numeric] how long the server keeps the counter after the latest token, or 0 for ever.
