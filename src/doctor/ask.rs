@@ -2,11 +2,10 @@
 
 use std::time::Instant;
 
-use uuid::Uuid;
-
 use super::rights::{IN_CLUSTER, Permission, RIGHTS, Right};
 use super::seen::{Map, Reading, ServerInfo, number};
 use crate::base::error::{Result, Status};
+use crate::base::random::unique_id;
 use crate::protocol::Names;
 use crate::resp::{Commands, Dialogue, Said, rule};
 
@@ -224,7 +223,7 @@ fn rights(
     names: &Names,
     has_users: bool,
 ) -> Result<Vec<(Right, Permission)>> {
-    let response = names.token_channel(Uuid::now_v7().as_u128()).to_string();
+    let response = names.token_channel(unique_id()).to_string();
     let (fence, tickets) = (names.fence_key().to_string(), names.ticket_key().to_string());
     let words = Words { has_users, names, response, fence, tickets };
     let in_cluster = names.slot().is_some();

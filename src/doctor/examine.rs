@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use uuid::Uuid;
-
 use super::finding::{Finding, Severity};
-use super::{ask, certificate, cluster, judge, reservations, rights, sentinels};
+use super::{ask, certificate, cluster, failover, judge, reservations, rights, sentinels};
 use crate::api::{Client, Member, UnknownSubscribers};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
+use crate::base::random::unique_id;
 use crate::protocol::Names;
 use crate::resp::Dialogue;
 
@@ -24,12 +23,17 @@ impl Client {
     /// # Errors
     /// The server cannot be reached, or refuses the login.
     pub fn examine(&self, name: Option<&str>, timeout: Duration) -> Result<Vec<Finding>> {
-        let unnamed = || format!("portalock-doctor-{}", Uuid::now_v7().simple());
+        let unnamed = || format!("portalock-doctor-{:032x}", unique_id());
         let names = self.names_of(&name.map_or_else(unnamed, str::to_owned))?;
         self.check_process()?;
         let user = &self.target().user();
         let until = Instant::now() + timeout.min(MAX_SPAN);
-        let examine = |dialogue: &mut Dialogue| examine_one(dialogue, user, &names, name.is_some());
+        let examine = |dialogue: &mut Dialogue| {
+            let sentinels = failover::hidden_sentinels(dialogue, self.target())?;
+            let mut findings = examine_one(dialogue, user, &names, name.is_some())?;
+            findings.extend(failover::of_plain_url(sentinels, self.target()));
+            Ok(findings)
+        };
         let mut findings = match self.target().cluster() {
             Some(cluster) => cluster::examine(cluster, user, &names, name.is_some(), until)?,
             None => self

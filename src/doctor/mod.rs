@@ -1,16 +1,18 @@
 //! Checks a server for problems that endanger locks.
 //!
-//! `ask` and `cluster` send the questions. The other files judge the answers, and know no connection. The doctor
-//! changes nothing on the server. Start with `examine`.
+//! `ask` sends the questions for every server, and `judge`, `settings` and `rights` judge the answers. Each other file asks
+//! about one subject. The doctor leaves no change on the server. Start with `examine`.
 
 mod ask;
 mod certificate;
 mod cluster;
 mod examine;
+mod failover;
 mod finding;
 mod judge;
 mod reservations;
 mod rights;
+mod scripts;
 mod seen;
 mod sentinels;
 mod settings;

@@ -1,13 +1,15 @@
 //! What the options `reconnect` and `fencing_clock` need from the master of a lock. `docs/reconnect.md` has the rules.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::ask::{config, questions};
+use super::ask::{config, info_fields, questions};
 use super::finding::Finding;
 use super::rights::Permission;
 use super::seen::{Reading, number};
+use super::{failover, scripts};
 use crate::api::Client;
 use crate::base::error::Result;
+use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Mode, Names};
 use crate::resp::{Dialogue, rule};
 
@@ -39,18 +41,55 @@ const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
 
 impl Client {
     /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond [`examine`](Self::examine): the
-    /// permissions of the user, and that the server evicts no reservation. In a cluster it asks the master of the lock.
-    /// Changes nothing on the server.
+    /// permissions of the user, the settings that end holds, and the times of a failover. It runs the scripts of these
+    /// options on keys of its own, and removes those. In a cluster it asks the master of the lock.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
     pub fn examine_reconnect(&self, name: Option<&str>, timeout: Duration) -> Result<Vec<Finding>> {
-        let names = self.names_of(name.unwrap_or("portalock-doctor"))?;
-        self.converse(names.slot(), timeout, |dialogue| {
-            let missing =
-                missing_rules(dialogue, &names, name.is_some(), &[&NEEDED[..], &TO_SEE].concat())?;
-            Ok(vec![of_rights(&missing), of_settings(&config(dialogue)?, names.slot().is_some())])
-        })
+        self.examine_reconnect_with(name, &LockOptions::new(), timeout)
+    }
+
+    /// Like [`examine_reconnect`](Self::examine_reconnect), for locks with the session timeout and the grace of `options`.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses the login.
+    pub fn examine_reconnect_with(
+        &self,
+        name: Option<&str>,
+        options: &LockOptions,
+        timeout: Duration,
+    ) -> Result<Vec<Finding>> {
+        let until = Instant::now() + timeout.min(MAX_SPAN);
+        let (named, name) = (name.is_some(), name.unwrap_or("portalock-doctor"));
+        let (names, target) = (self.names_of(name)?, self.target());
+        let (mut findings, has_rights, holders) =
+            self.converse(names.slot(), timeout, |dialogue| {
+                let missing =
+                    missing_rules(dialogue, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
+                let config = config(dialogue)?;
+                let mut findings =
+                    vec![of_rights(&missing), of_settings(&config, names.slot().is_some())];
+                findings.extend(of_replicas(dialogue, &config)?);
+                let holders = failover::times_of_holders(dialogue, &names)?;
+                let sentinels = failover::hidden_sentinels(dialogue, target)?;
+                findings
+                    .extend(failover::of_reservation_time(sentinels, target, options, &holders));
+                Ok((findings, missing.is_empty(), holders))
+            })?;
+        // Without a right, the scripts could leave a key behind.
+        if has_rights {
+            let unused = self.names_of(&scripts::unused_name(name))?;
+            let left = until.saturating_duration_since(Instant::now());
+            let run = |dialogue: &mut Dialogue| scripts::examine(dialogue, &unused);
+            findings.push(self.converse(unused.slot(), left, run)?);
+        }
+        if target.single().is_none() {
+            target.learn_overlap(&target.addresses(names.slot())?)?;
+            findings.push(failover::of_session(target, options, &holders));
+            findings.extend(failover::of_majority(target));
+        }
+        Ok(findings)
     }
 }
 
@@ -144,4 +183,23 @@ fn of_settings(config: &Reading, in_cluster: bool) -> Finding {
         }
         _ => Finding::fine(NAME, "the server evicts none"),
     }
+}
+
+/// A finding if the master refuses writes as soon as one replica is away.
+fn of_replicas(dialogue: &mut Dialogue, config: &Reading) -> Result<Option<Finding>> {
+    const NAME: &str = "min-replicas-to-write";
+    let Some(least @ 1..) = config.as_ref().ok().and_then(|config| number(config, NAME)) else {
+        return Ok(None);
+    };
+    let info = questions(dialogue, [&["INFO", "replication"][..]])?.remove(0).text();
+    let replicas = number(&info_fields(&info.unwrap_or_default()), "connected_slaves");
+    Ok(replicas.is_none_or(|replicas| replicas <= least).then(|| {
+        Finding::warning(
+            NAME,
+            format!("{least}, and the master has no replica to spare"),
+            "while a replica is away, as after each failover, the master renews no reservation: holds with reconnect \
+             end after their session timeout",
+            "CONFIG SET min-replicas-to-write 0, or add a replica",
+        )
+    }))
 }

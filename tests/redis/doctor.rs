@@ -1,5 +1,7 @@
 //! Each test gives the server one problem. The doctor has to find it, and nothing else.
 
+mod reconnect;
+
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 

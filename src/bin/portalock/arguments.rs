@@ -385,6 +385,9 @@ pub struct Doctor {
     /// Also check what the options reconnect and fencing_clock need
     #[arg(long)]
     pub reconnect: bool,
+    /// With --reconnect: check that this session timeout outlasts a failover
+    #[arg(long, value_name = "SECONDS", value_parser = session_seconds, requires = "reconnect")]
+    pub session_timeout: Option<Duration>,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,

@@ -17,7 +17,12 @@ const ROUNDS: usize = 20;
 pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     let mut findings = client.examine(arguments.lock.as_deref(), arguments.timeout)?;
     if arguments.reconnect {
-        findings.extend(client.examine_reconnect(arguments.lock.as_deref(), arguments.timeout)?);
+        let mut options = LockOptions::new();
+        if let Some(timeout) = arguments.session_timeout {
+            options.session_timeout(timeout)?;
+        }
+        let name = arguments.lock.as_deref();
+        findings.extend(client.examine_reconnect_with(name, &options, arguments.timeout)?);
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     }
     let usage = match arguments.stats {

@@ -120,8 +120,9 @@ fn a_full_server_keeps_its_holders_and_refuses_new_ones() {
     let error =
         failure(own.lock("job", options()).unwrap().acquire_mode(Mode::Shared, Wait::For(ms(100))));
     assert!(error.message().contains("refuses the reservation: OOM"), "{error}");
-    assert_eq!(dangers(&server.url()), []);
+    assert!(dangers(&server.url())[0].found.contains("OOM"));
     server.run::<()>(&["CONFIG", "SET", "maxmemory", "1gb"]);
+    assert_eq!(dangers(&server.url()), []);
     server.run::<()>(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
     assert!(dangers(&server.url())[0].found.contains("volatile-lru"));
 }

@@ -1,0 +1,123 @@
+//! Judges whether locks are safe in a failover, and whether holds with `reconnect` outlast it.
+
+use std::time::Duration;
+
+use super::ask::questions;
+use super::finding::Finding;
+use super::seen::span;
+use crate::base::error::Result;
+use crate::base::options::LockOptions;
+use crate::protocol::{HolderId, Mode, Names, announced_in};
+use crate::resp::{Dialogue, Said};
+use crate::topology::Target;
+
+/// For how long after a failover a master may go on before the sentinels make it a replica.
+const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
+/// The default session timeout and grace of the command, which are longer than those of the library.
+const OF_COMMAND: Duration = Duration::from_secs(20);
+
+/// Returns how many sentinels watch a server that the URL names by its address. They all subscribe to one channel there.
+pub(super) fn hidden_sentinels(dialogue: &mut Dialogue, target: &Target) -> Result<i64> {
+    if target.single().is_none() {
+        return Ok(0);
+    }
+    let said = questions(dialogue, [&["PUBSUB", "NUMSUB", "__sentinel__:hello"][..]])?.remove(0);
+    Ok(match said.pairs().pop() {
+        Some((_, Said::Number(count))) => count,
+        _ => 0,
+    })
+}
+
+/// Returns the session timeout plus grace of each holder that has a reservation.
+pub(super) fn times_of_holders(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Duration>> {
+    let keys = [Mode::Exclusive, Mode::Shared].map(|mode| names.reservation_key(mode).to_string());
+    let asked = keys.each_ref().map(|key| ["HGETALL", key]);
+    let answers = questions(dialogue, asked.iter().map(|words| &words[..]))?;
+    let ids = answers.into_iter().flat_map(Said::pairs).filter_map(|(id, _)| id.text());
+    Ok(ids.filter_map(|id| announced_in(HolderId::parse(&id)?.0)).collect())
+}
+
+fn plain_url(sentinels: i64) -> String {
+    format!("{sentinels} watch this server, but the URL does not name them")
+}
+
+/// A finding for locks without `reconnect`, if sentinels watch the server behind a plain URL.
+pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
+    let why =
+        "after a failover the old master goes on for some seconds, and two clients can hold a lock";
+    let fix = "use redis-sentinel://HOST:PORT,…/NAME, or reconnect with the URL parameter reservation_time: \
+               see portalock doctor --reconnect";
+    (sentinels > 0).then(|| {
+        if target.least_reservation_time().is_zero() {
+            Finding::warning("sentinels", plain_url(sentinels), why, fix)
+        } else {
+            let found = format!("{}: only locks with reconnect are safe", plain_url(sentinels));
+            Finding::fine("sentinels", found)
+        }
+    })
+}
+
+/// The same for locks with `reconnect`. `holders` are the [`times_of_holders`].
+pub(super) fn of_reservation_time(
+    sentinels: i64,
+    target: &Target,
+    options: &LockOptions,
+    holders: &[Duration],
+) -> Option<Finding> {
+    const NAME: &str = "reservation_time";
+    let longest = holders.iter().copied().fold(options.terms().reap_after(), Duration::max);
+    let set = target.least_reservation_time();
+    (sentinels > 0).then(|| {
+        if set >= longest + DEMOTED_WITHIN {
+            let found = format!("{} covers a failover, but no split of the network", span(set));
+            return Finding::fine(NAME, found);
+        }
+        let seconds = (longest.max(OF_COMMAND) + DEMOTED_WITHIN).as_millis().div_ceil(1_000);
+        Finding::danger(
+            NAME,
+            format!("sentinels: {}", plain_url(sentinels)),
+            "after a failover the old master goes on renewing reservations, while the new one grants the same locks",
+            &format!(
+                "use redis-sentinel://HOST:PORT,…/NAME, or add reservation_time={seconds} to the URL of all clients"
+            ),
+        )
+    })
+}
+
+/// Judges the session timeouts, with sentinels and in a cluster. The target has to know the times of its failovers.
+pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Duration]) -> Finding {
+    const NAME: &str = "session_timeout";
+    let (outage, enough) = (span(target.failover_time()), target.session_for_failover());
+    let set = options.session_timeout.filter(|set| *set < enough);
+    let of_holder = holders.iter().copied().min().filter(|least| *least < enough);
+    let seconds = enough.as_secs();
+    let short = match (set, of_holder) {
+        (Some(set), _) => format!("it is set to {}", span(set)),
+        (None, Some(least)) => format!("a holder has {} with its grace", span(least)),
+        (None, None) => {
+            let found = format!(
+                "a failover can take {outage}: leave it unset, or set at least {seconds} s"
+            );
+            return Finding::fine(NAME, found);
+        }
+    };
+    Finding::warning(
+        NAME,
+        format!("a failover can take {outage}, but {short}"),
+        "the hold is lost before there is a new master",
+        &format!("set session_timeout to {seconds} s, or leave it unset"),
+    )
+}
+
+/// A finding if the URL names too few sentinels for a majority.
+pub(super) fn of_majority(target: &Target) -> Option<Finding> {
+    (!target.sentinels()?.counts_majority()).then(|| {
+        Finding::warning(
+            "majority",
+            "with this URL, reservations rely on the answer of one sentinel",
+            "a sentinel that has just restarted, or stood still, can vouch for a master that was replaced: two clients \
+             then hold the lock",
+            "name all sentinels in the URL, and do not use sentinel_majority=ignored",
+        )
+    })
+}

@@ -1,0 +1,63 @@
+//! Runs the scripts of `reconnect` and `fencing_clock`. Some services refuse in a script what they allow outside.
+
+use super::ask::info_fields;
+use super::finding::Finding;
+use crate::base::error::Result;
+use crate::base::random::unique_id;
+use crate::protocol::Names;
+use crate::resp::{Commands, Dialogue, Said, refusal, rule};
+
+const NAME: &str = "scripts";
+
+/// Returns the name of a lock that nobody uses. The ACL pattern for the reservations of `name` covers all its keys.
+pub(super) fn unused_name(name: &str) -> String {
+    format!("{name}-lock-hold-doctor-{:032x}", unique_id())
+}
+
+/// Runs the scripts for a lock that nobody uses. They leave no key if the user has the rights that reservations need.
+pub(super) fn examine(dialogue: &mut Dialogue, unused: &Names) -> Result<Finding> {
+    let mut answers = run(dialogue, unused, true)?;
+    // The library does the same at a node of a cluster behind a plain URL.
+    if answers.iter().any(|said| matches!(said, Said::Refused { code, .. } if code == "CROSSSLOT"))
+    {
+        answers = run(dialogue, unused, false)?;
+    }
+    Ok(judge(&answers))
+}
+
+fn run(dialogue: &mut Dialogue, unused: &Names, declares_all: bool) -> Result<Vec<Said>> {
+    let mut commands = Commands::default();
+    let count = commands.try_scripts(unused, declares_all);
+    dialogue.send(commands);
+    (0..count).map(|_| dialogue.answer()).collect()
+}
+
+fn judge(answers: &[Said]) -> Finding {
+    let why = "acquires with reconnect or fencing_clock fail, and holds with reconnect may end";
+    for said in answers {
+        let Said::Refused { code, words } = said else { continue };
+        if code == "NOPERM" && rule::is_about_names(words) {
+            let found = "this user may not use the keys with which the doctor runs them";
+            let fix = "name a lock with --lock, or run the doctor as a user with wider patterns";
+            return Finding::unclear(NAME, found, "the server may refuse them", fix);
+        }
+        let said = refusal::join(code, words);
+        let found = match said.rsplit_once(" @") {
+            Some((said, command)) => {
+                format!("the server refuses {} in a script: {said}", command.to_uppercase())
+            }
+            None => format!("the server refuses them: {said}"),
+        };
+        let fix = "remove the cause that the server names, or use another server";
+        return Finding::danger(NAME, found, why, fix);
+    }
+    match answers.last() {
+        Some(Said::Text(info)) if info_fields(info).contains_key("master_replid") => {
+            Finding::fine(NAME, "the server runs those of reconnect and fencing_clock")
+        }
+        _ => {
+            let found = "INFO replication has no master_replid, by which clients know a new master";
+            Finding::danger(NAME, found, why, "use another server")
+        }
+    }
+}
