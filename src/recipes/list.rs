@@ -185,14 +185,15 @@ impl Client {
             Some(_) => ("SHARDCHANNELS", "+pubsub|shardchannels"),
             None => ("CHANNELS", "+pubsub|channels"),
         };
-        send(dialogue, &["PUBSUB", command, &pattern]);
+        // The server stands still while it lists channels. So it lists one for each lock, and the pattern is matched here.
         send(dialogue, &["PUBSUB", command, BESIDE_LOCKS]);
         send(dialogue, &["CLIENT", "LIST"]);
-        let mut channels = || accepted(dialogue.answer()?, rule).map(texts);
-        let (fitting, beside) = (channels()?, channels()?);
+        let beside = texts(accepted(dialogue.answer()?, rule)?);
         // Without the right to this list, the locks that only portalocker uses are left out.
         let list = dialogue.answer()?.text().unwrap_or_default();
-        let subscribed = list.lines().filter(|line| !line.contains(" sub=0 "));
+        // Members of portalocker have no sharded channels, so they are no members in a cluster.
+        let is_single = self.target().cluster().is_none();
+        let subscribed = list.lines().filter(|line| is_single && !line.contains(" sub=0 "));
         let foreign =
             subscribed.flat_map(connections).filter_map(|(_, name)| channel_of_member(name));
         let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
@@ -201,8 +202,7 @@ impl Client {
         let locks: HashSet<_> =
             own.chain(foreign).chain(reserved.iter().map(String::as_str)).collect();
         let fits = |channel: &str| glob::matches(pattern.as_bytes(), channel.as_bytes());
-        let subscribed = fitting.into_iter().filter(|channel| locks.contains(channel.as_str()));
-        let fitting = subscribed.chain(reserved.iter().filter(|channel| fits(channel)).cloned());
+        let fitting = locks.iter().filter(|channel| fits(channel)).map(|it| (*it).to_owned());
         let mut found = Found { fitting: fitting.collect(), semaphores: Vec::new() };
         for size in &locks {
             match SemaphoreNames::of_size(self, size) {

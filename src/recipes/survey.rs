@@ -207,6 +207,8 @@ pub(super) fn ping_all(
                 until = Instant::now() + patience;
                 if survey.answers(number).is_complete() {
                     all[number as usize] = survey.close(dialogue, number);
+                    // A member that was only slow sets the pace again.
+                    window = window.min(survey.open.len() + UNANSWERED);
                 }
             }
             None if batches.peek().is_none() => break,
