@@ -204,7 +204,7 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
         Usage::Returning => {}
     }
     let entry = |id, mode| {
-        let master_key = target.master_key(core.names.slot());
+        let master_key = Names::master_key(core.names.slot());
         Entry { id, mode, life: target.reservation_life(terms, &core.handle.options), master_key }
     };
     core.change(&mut core.inner(), |machine, now| {

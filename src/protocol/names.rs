@@ -1,6 +1,8 @@
 //! The channels, keys and connection names that belong to a lock.
 
 use std::fmt;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crc16::{State, XMODEM};
 
@@ -382,8 +384,17 @@ fn tag_of(name: &str) -> Option<&str> {
 
 /// Returns the lowest number whose decimal form is in this slot.
 fn number_in(slot: u16) -> u32 {
-    let is_there = |number: &u32| slot_of(&number.to_string()) == slot;
-    (0..).find(is_there).unwrap_or_default()
+    /// One more than the result for each slot that a search has passed. A client can have locks in thousands of slots.
+    static FOUND: [AtomicU32; 1 << 14] = [const { AtomicU32::new(0) }; 1 << 14];
+    let mut numbers = 0..;
+    loop {
+        if let Some(number) = FOUND[usize::from(slot)].load(Relaxed).checked_sub(1) {
+            return number;
+        }
+        let number: u32 = numbers.next().unwrap_or_default();
+        let place = &FOUND[usize::from(slot_of(&number.to_string()))];
+        let _ = place.compare_exchange(0, number + 1, Relaxed, Relaxed);
+    }
 }
 
 /// Removes an added tag, and returns the name after it or in it.

@@ -212,7 +212,8 @@ impl Commands {
         }
         let expect =
             |part| Expect::Claimed { id: entry.id, is_renewal: claim == Claim::Renewal, part };
-        let belief = &support.tenure.belief(support.mandate(now), now);
+        let mandate = support.mandate(now);
+        let belief = &support.tenure.belief(mandate, now);
         let (pause, declares_all) = (support.office.pause(names, entry), support.declares_all);
         self.need_master = true;
         let run = Run { names, entry, claim, pong, pause, belief, declares_all };

@@ -56,6 +56,14 @@ pub(super) struct Testimony {
     pub(super) anchors: Vec<(String, Duration)>,
 }
 
+/// The questions for the [`Witness`]. One claim takes them along, however many locks share the connection.
+#[derive(Debug, PartialEq, Eq)]
+enum Inquiry {
+    None,
+    Due,
+    Sent,
+}
+
 #[derive(Debug)]
 struct Known {
     replication_id: String,
@@ -68,7 +76,7 @@ struct Known {
 pub(super) struct Tenure {
     pub(super) witness: Witness,
     known: Option<Known>,
-    wants_proof: bool,
+    inquiry: Inquiry,
     /// How many replies in a row have had a new replication id.
     changes: u8,
     pub(super) testimony: Option<Testimony>,
@@ -78,20 +86,24 @@ pub(super) struct Tenure {
 impl Tenure {
     pub(super) fn new(witness: Witness) -> Self {
         let mutation = Mutation::default();
-        Self { witness, known: None, wants_proof: false, changes: 0, testimony: None, mutation }
+        Self { witness, known: None, inquiry: Inquiry::None, changes: 0, testimony: None, mutation }
     }
 
-    pub(super) fn belief(&self, mandate: Option<Mandate>, now: Instant) -> Belief {
+    pub(super) fn belief(&mut self, mandate: Option<Mandate>, now: Instant) -> Belief {
         let epoch = self.epoch(mandate);
         // Without a mandate the epoch is not known.
         let has_epoch = mandate.is_some() || !matches!(self.witness, Witness::Sentinels(_));
         let known = self.known.as_ref().filter(|_| has_epoch);
         let is_sure = known.is_some_and(|known| now < known.at + SURE_FOR);
+        let asks = is_sure && self.inquiry == Inquiry::Due;
+        if asks {
+            self.inquiry = Inquiry::Sent;
+        }
         Belief {
             term: known.map(|known| term(&known.replication_id, epoch)).unwrap_or_default(),
             is_sure,
             proven: self.proven(mandate, now).unwrap_or_default(),
-            asks: is_sure && self.wants_proof,
+            asks,
             epoch,
         }
     }
@@ -116,6 +128,9 @@ impl Tenure {
     /// Reads the reply to `INFO replication`, which ends the testimony. Returns `false` if it has no replication id.
     pub(super) fn observe(&mut self, info: &str, now: Instant) -> bool {
         let testimony = self.testimony.take();
+        if testimony.is_some() {
+            self.inquiry = Inquiry::None;
+        }
         let Some(id) = field(info, "master_replid").filter(|id| is_hex(id)) else { return false };
         let earlier = self.known.take().filter(|known| known.replication_id == id);
         self.changes = if earlier.is_some() { 0 } else { self.changes.saturating_add(1) };
@@ -131,7 +146,6 @@ impl Tenure {
             _ => testimony.uptime,
         });
         let proof = shown.map(|age| (age, now)).or(earlier.and_then(|known| known.proof));
-        self.wants_proof &= proof.is_none();
         self.known = Some(Known { replication_id: id.to_owned(), at: now, proof });
         true
     }
@@ -163,7 +177,9 @@ impl Tenure {
             (Verdict::TooNew(_), None) => Verdict::Void,
             (verdict, _) => verdict,
         };
-        self.wants_proof |= verdict == Verdict::Void && proven.is_none();
+        if verdict == Verdict::Void && proven.is_none() && self.inquiry == Inquiry::None {
+            self.inquiry = Inquiry::Due;
+        }
         verdict
     }
 }

@@ -14,8 +14,8 @@ use crate::transport::Location;
 
 /// The time between two questions: while a majority names the master, and while none does.
 const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(250));
-/// The time between two looks for a majority.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// The first and the longest time between two looks for a majority.
+const LOOK_EVERY: (Duration, Duration) = (Duration::from_micros(500), Duration::from_millis(50));
 
 impl Sentinels {
     /// Whether the known master may make and renew reservations now.
@@ -27,14 +27,15 @@ impl Sentinels {
     /// Waits until the known master may make and renew reservations.
     pub(super) fn await_majority(self: &Arc<Self>) -> Result<()> {
         self.canvass()?;
-        let limit = Instant::now() + PATIENCE * 2;
+        let (limit, mut pause) = (Instant::now() + PATIENCE * 2, LOOK_EVERY.0);
         while !self.is_vouched_for() {
             if limit <= Instant::now() {
                 let text =
                     format!("no majority of the sentinels names {} as {self}", self.whereabouts());
                 return Err(Error::new(Status::Unreachable, text));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(pause);
+            pause = (pause * 2).min(LOOK_EVERY.1);
         }
         Ok(())
     }

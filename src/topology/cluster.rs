@@ -1,13 +1,11 @@
 //! Finds the master of a slot in a cluster, and remembers what the nodes said.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
-use crate::protocol::Names;
 use crate::resp::{Commands, Dialogue, Redirect, Redirects, Said, Server, refusal};
 use crate::transport::{Address, Location};
 
@@ -41,8 +39,6 @@ struct Heard {
     doubt: Option<(Instant, Error)>,
     /// The error of the node that was asked last.
     trouble: Option<Error>,
-    /// The results of [`Names::master_key`], which has to search for a name in the slot.
-    master_keys: BTreeMap<u16, String>,
 }
 
 /// The master of each slot.
@@ -209,12 +205,6 @@ impl Cluster {
         let heard = lock(&self.heard);
         let map = heard.map.as_ref().filter(|map| map.trusted)?;
         Some(map.ranges.iter().any(|range| range.master.is_reached_by(address)))
-    }
-
-    /// The key that says since when the node with this slot is a master.
-    pub(super) fn master_key(&self, slot: u16) -> String {
-        let mut heard = lock(&self.heard);
-        heard.master_keys.entry(slot).or_insert_with(|| Names::master_key(Some(slot))).clone()
     }
 
     /// The slots whose master's keys keep the age of a node for all its other slots. All clients choose the same ones, and

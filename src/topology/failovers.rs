@@ -7,7 +7,7 @@ use super::cluster::PATIENCE;
 use super::target::{Target, Topology};
 use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
-use crate::protocol::{Names, Terms, reservation_life};
+use crate::protocol::{Terms, reservation_life};
 use crate::resp::{Commands, Dialogue, VOUCHES_FOR};
 use crate::transport::Address;
 
@@ -135,13 +135,5 @@ impl Target {
             })
         });
         Ok(())
-    }
-
-    /// The key that says since when the server is the master. In a cluster it is in the lock's slot.
-    pub(crate) fn master_key(&self, slot: Option<u16>) -> String {
-        match (self.cluster(), slot) {
-            (Some(cluster), Some(slot)) => cluster.master_key(slot),
-            _ => Names::master_key(None),
-        }
     }
 }
