@@ -293,7 +293,6 @@ impl Commands {
 
     /// Runs the scripts of `reconnect` and `fencing_clock` as questions, for a lock that nobody uses. They leave no key.
     /// Returns the number of questions. The last one is for the replication id.
-    #[allow(dead_code)]
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
         let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
