@@ -125,8 +125,12 @@ fn shard(cluster: &Cluster) -> [usize; 2] {
     [home, home + 3]
 }
 
+/// A sentinel ends all connections of a server whose role it changes, so the question may need another try.
 fn replication(server: &Server) -> String {
-    server.run(&["INFO", "replication"])
+    let client = redis::Client::open(server.url()).unwrap();
+    let ask =
+        |_| redis::cmd("INFO").arg("replication").query(&mut client.get_connection().ok()?).ok();
+    (0..3).find_map(ask).expect("the server does not answer")
 }
 
 fn is_master(server: &Server) -> bool {
