@@ -14,6 +14,7 @@ mod doctor;
 mod escapes;
 mod examples;
 mod exclusion;
+mod failover;
 #[cfg(target_os = "linux")]
 mod killed;
 mod look;
