@@ -12,6 +12,7 @@ mod languages;
 mod pairs;
 mod recipes;
 mod server;
+mod uses;
 
 use crate::process::{Server, Worker};
 use crate::report::{Report, time};
@@ -29,18 +30,19 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 11] = [
+pub const SECTIONS: [(&str, Steps); 12] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("baseline", &[Bench::baseline]),
     ("languages", &[Bench::languages, Bench::runs]),
     ("hand-overs", &[Bench::hand_overs, Bench::deaths, Bench::stopped_holder]),
     ("idle", &[Bench::held, Bench::cost_of_is_held]),
-    ("contention", &[Bench::closed_loops, Bench::deadlines, Bench::fairness, Bench::timeouts]),
+    ("contention", &[Bench::deadlines, Bench::fairness, Bench::timeouts]),
     ("distance", &[Bench::distance]),
     ("crowds", &[Bench::rushes, Bench::readers]),
     ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),
-    ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs, Bench::waiters_at_rest]),
+    ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs]),
+    ("uses", &[Bench::at_rest, Bench::at_work]),
 ];
 
 pub struct Bench {

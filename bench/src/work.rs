@@ -26,10 +26,20 @@ impl Peer for Lock {
 }
 
 /// The smallest possible lock with a key: `SET NX PX`, and a script that deletes the key.
-struct Minimal {
+pub struct Minimal {
     connection: redis::Connection,
-    name: String,
+    pub name: String,
     digest: String,
+}
+
+impl Minimal {
+    pub fn new(url: &str, name: &str) -> Self {
+        let mut connection = redis::Client::open(url).unwrap().get_connection().unwrap();
+        let script = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) \
+                      else return 0 end";
+        let digest = redis::cmd("SCRIPT").arg("LOAD").arg(script).query(&mut connection).unwrap();
+        Self { connection, name: name.to_owned(), digest }
+    }
 }
 
 impl Peer for Minimal {
@@ -99,14 +109,7 @@ pub fn peer(who: &str, url: &str, name: &str) -> Box<dyn Peer> {
             let client = Client::new(url, ClientOptions::new()).unwrap();
             Box::new(client.lock(name, options_of(who)).unwrap())
         }
-        "minimal" => {
-            let mut connection = redis::Client::open(url).unwrap().get_connection().unwrap();
-            let script = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) \
-                          else return 0 end";
-            let digest =
-                redis::cmd("SCRIPT").arg("LOAD").arg(script).query(&mut connection).unwrap();
-            Box::new(Minimal { connection, name: name.to_owned(), digest })
-        }
+        "minimal" => Box::new(Minimal::new(url, name)),
         "rslock" => Box::new(Rslock {
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(),
             manager: rslock::LockManager::new(vec![url]),

@@ -7,42 +7,6 @@ use portalock::{Client, ClientOptions, LockOptions, Status, Wait};
 use super::{Bench, OURS, Stay, quantile};
 
 impl Bench {
-    /// Measures hand-overs while all processes work: until the first one has finished.
-    pub fn closed_loops(&mut self) {
-        let count = self.pick(200, 10);
-        self.report.table("processes");
-        let mut at_16 = 0.0;
-        for (n, who) in [(2, OURS), (16, OURS), (64, OURS), (16, "minimal")] {
-            let count = if n == 64 { count / 4 + 5 } else { count };
-            let stays = self.stays(who, &format!("crowd-{n}"), n, count, 0);
-            let mut left = vec![count; n];
-            let end = stays.iter().position(|stay| {
-                left[stay.worker] -= 1;
-                left[stay.worker] == 0
-            });
-            let seen = &stays[..=end.unwrap()];
-            let changes = seen.windows(2).filter(|pair| pair[0].worker != pair[1].worker).count();
-            let rate = changes as f64 * 1e9 / (seen[seen.len() - 1].enter - seen[0].enter) as f64;
-            self.report.cell(
-                &n.to_string(),
-                &format!("hand-overs of {who}"),
-                format!("{rate:.0} /s"),
-            );
-            match (who, n) {
-                (OURS, 16) => {
-                    at_16 = rate;
-                    self.report
-                        .target("2500 hand-overs a second with 16 processes", rate >= 2500.0);
-                    self.report.headlines.push(("rate", format!("{rate:.0}")));
-                }
-                (OURS, 64) => self
-                    .report
-                    .target("64 processes reach 80 % of the rate of 16", rate >= 0.8 * at_16),
-                _ => {}
-            }
-        }
-    }
-
     /// Measures the waiting times of 33 processes: one holds and 32 wait. The start and the end of
     /// the run are left out.
     pub fn fairness(&mut self) {

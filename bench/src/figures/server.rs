@@ -3,9 +3,7 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
-use portalock::{Client, ClientOptions, LockOptions, Wait};
-
-use super::{Bench, OURS, all_locks, side_by_side};
+use super::{Bench, OURS, all_locks};
 use crate::process::Worker;
 
 type Counts = BTreeMap<String, u64>;
@@ -59,40 +57,5 @@ impl Bench {
                 self.report.target("at most 6 commands a pair", total(&parts) <= 6.0);
             }
         }
-    }
-
-    /// Measures what waiters at rest add to a held lock. The answers of the holder count, too.
-    pub fn waiters_at_rest(&mut self) {
-        let rates = side_by_side([0, 1, 9], |n| Self::new(self.quick).commands_at_rest(n));
-        let (first, other) = (rates[1] - rates[0], (rates[2] - rates[1]) / 8.0);
-        self.report.table("at rest");
-        for (row, rate) in [
-            ("the holder", rates[0]),
-            ("the first waiter", first),
-            ("each of 8 more waiters", other),
-        ] {
-            self.report.cell(row, "commands", format!("{rate:.1} /s"));
-        }
-        self.report.target("at most 50 commands a second for the first waiter", first <= 50.0);
-        // A fifth of a command is the question whether the server is still the master.
-        self.report.target("at most 1.2 commands a second for each other waiter", other <= 1.2);
-    }
-
-    /// Returns the commands in one second for a holder and `n` waiters.
-    fn commands_at_rest(&self, n: usize) -> f64 {
-        let client = Client::new(&self.server.url, ClientOptions::new()).unwrap();
-        let holder = client.lock("rest", LockOptions::new()).unwrap();
-        holder.acquire(Wait::Forever).unwrap();
-        let mut waiters = self.contenders(OURS, "rest", n, 1, 0);
-        for waiter in &mut waiters {
-            waiter.go();
-            sleep(Duration::from_millis(20));
-        }
-        // Waiters look less often the longer nothing changes.
-        sleep(Duration::from_secs(self.pick(6, 1)));
-        let span = Duration::from_secs(self.pick(10, 1));
-        let before = self.server.command_counts();
-        sleep(span);
-        total(&between(&before, &self.server.command_counts(), span.as_secs_f64()))
     }
 }

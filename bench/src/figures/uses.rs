@@ -1,0 +1,184 @@
+//! What three ordinary uses cost the server: a standby, a lock for each request, and a busy lock.
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use portalock::{Client, ClientOptions, Lock, LockOptions, Wait};
+
+use super::{Bench, side_by_side};
+use crate::report::time;
+use crate::work::{Minimal, Peer};
+
+/// What the server has done, or does in a second.
+#[derive(Clone, Copy)]
+struct Work {
+    commands: f64,
+    processor_seconds: f64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Key,
+    Own,
+    Shared,
+}
+
+/// Who waits for whom at rest.
+#[derive(Clone, Copy)]
+enum Rest {
+    /// This number of locks, each with a holder and a standby.
+    Standbys(Kind, usize),
+    /// One waiter at a full semaphore of this size.
+    Semaphore(u32),
+}
+
+impl Bench {
+    pub fn at_rest(&mut self) {
+        let (few, many, permits) = self.pick((100, 1000, 256), (5, 20, 8));
+        let rows = [
+            (format!("{few} locks with a standby each"), Rest::Standbys(Kind::Own, few), 15.0),
+            (format!("{many} on shared connections"), Rest::Standbys(Kind::Shared, many), 7.0),
+            (
+                format!("one waiter at a full semaphore of {permits}"),
+                Rest::Semaphore(permits),
+                2000.0,
+            ),
+        ];
+        let works = side_by_side(&rows, |(_, rest, _)| Self::new(self.quick).work_at_rest(*rest));
+        self.report.table("at rest");
+        for ((row, rest, most), work) in rows.iter().zip(works) {
+            let each = work.commands
+                / if let Rest::Standbys(_, locks) = rest { *locks as f64 } else { 1.0 };
+            self.report.cell(row, "commands for each waiter", format!("{each:.1} /s"));
+            let share = format!("{:.1} %", 100.0 * work.processor_seconds);
+            self.report.cell(row, "share of the server's core", share);
+            self.report.target(&format!("at most {most} commands a second: {row}"), each <= *most);
+        }
+    }
+
+    fn work_at_rest(&self, rest: Rest) -> Work {
+        let (kind, holders, waiters) = match rest {
+            Rest::Standbys(kind, locks) => (kind, locks, locks),
+            Rest::Semaphore(permits) => (Kind::Own, permits as usize, 1),
+        };
+        let make = |client: &Client, number: usize| match rest {
+            Rest::Standbys(..) => {
+                client.lock(&format!("shard-{number}"), LockOptions::new()).unwrap()
+            }
+            Rest::Semaphore(permits) => {
+                client.semaphore("pool", permits, LockOptions::new()).unwrap()
+            }
+        };
+        let (first, second) = (self.client(kind), self.client(kind));
+        let held: Vec<Lock> = (0..holders).map(|number| make(&first, number)).collect();
+        held.iter().for_each(|lock| lock.acquire(Wait::Forever).unwrap());
+        second.event_descriptor().unwrap();
+        let waiting: Vec<Lock> = (0..waiters).map(|number| make(&second, number)).collect();
+        waiting.iter().for_each(|lock| lock.start_acquire(None, Wait::Forever, None).unwrap());
+        // Waiters count less often the longer they have waited.
+        sleep(Duration::from_millis(self.pick(30_000, 100)));
+        let work = self.work_in(Duration::from_millis(self.pick(8_000, 400)));
+        assert!(held.iter().all(Lock::is_held), "a held lock was lost");
+        work
+    }
+
+    pub fn at_work(&mut self) {
+        self.report.table("at work");
+        let requests = [
+            ("8 threads lock a new name each time: `minimal`", Kind::Key),
+            ("portalock", Kind::Own),
+            ("portalock on a shared connection", Kind::Shared),
+        ];
+        let [key, own, shared] =
+            requests.map(|(row, kind)| self.row_of_work(row, kind, 8, false).0);
+        self.report.target("a lock for each request is as fast as `minimal`", own >= key);
+        self.report.target("so it is on a shared connection", shared >= key);
+
+        let (key, _) =
+            self.row_of_work("16 clients hand one lock over: `minimal`", Kind::Key, 16, true);
+        let (rate, commands) = self.row_of_work("portalock, 16 clients", Kind::Own, 16, true);
+        let (of_64, _) = self.row_of_work("portalock, 64 clients", Kind::Own, 64, true);
+        self.report.target("45 % of the hand-overs of `minimal`", rate >= 0.45 * key);
+        self.report.target("at most 22 commands for such a hand-over", commands <= 22.0);
+        self.report.target("64 clients reach 80 % of the rate of 16", of_64 >= 0.8 * rate);
+        self.report.headlines.push(("rate", format!("{rate:.0}")));
+    }
+
+    /// Lets threads acquire and release, each time with a new lock object. If the lock `is_busy`, all want the same one, each
+    /// has its own client, and only a change of the holder counts. Returns the rate, and the commands for each.
+    fn row_of_work(&mut self, row: &str, kind: Kind, threads: usize, is_busy: bool) -> (f64, f64) {
+        let (is_over, done, holder) =
+            (AtomicBool::new(false), AtomicU64::new(0), AtomicUsize::new(usize::MAX));
+        let (common, bench) = (self.client(kind), &*self);
+        let work = |thread: usize| {
+            let client = if is_busy { bench.client(kind) } else { common.clone() };
+            let mut key = (kind == Kind::Key).then(|| Minimal::new(&bench.server.url, ""));
+            for round in (0_u64..).take_while(|_| !is_over.load(Relaxed)) {
+                let name =
+                    if is_busy { "order".to_owned() } else { format!("order:{thread}:{round}") };
+                let mut own;
+                let lock: &mut dyn Peer = match &mut key {
+                    Some(key) => {
+                        key.name = name;
+                        key
+                    }
+                    None => {
+                        own = client.lock(&name, LockOptions::new()).unwrap();
+                        &mut own
+                    }
+                };
+                lock.acquire();
+                done.fetch_add(
+                    u64::from(!is_busy || holder.swap(thread, Relaxed) != thread),
+                    Relaxed,
+                );
+                lock.release();
+            }
+        };
+        let (rate, server) = std::thread::scope(|scope| {
+            (0..threads).for_each(|thread| drop(scope.spawn(move || work(thread))));
+            sleep(Duration::from_millis(bench.pick(300, 50)));
+            let (before, begun) = (done.load(Relaxed), Instant::now());
+            let server = bench.work_in(Duration::from_millis(bench.pick(4_000, 150)));
+            let rate = (done.load(Relaxed) - before) as f64 / begun.elapsed().as_secs_f64();
+            is_over.store(true, Relaxed);
+            (rate, server)
+        });
+        self.report.cell(row, "rate", format!("{rate:.0} /s"));
+        self.report.cell(row, "commands each", format!("{:.1}", server.commands / rate));
+        self.report.cell(
+            row,
+            "processor time of the server",
+            time(1e9 * server.processor_seconds / rate),
+        );
+        (rate, server.commands / rate)
+    }
+
+    fn client(&self, kind: Kind) -> Client {
+        let mut options = ClientOptions::new();
+        options.shared_connection(kind == Kind::Shared);
+        Client::new(&self.server.url, options).unwrap()
+    }
+
+    /// Watches the server for this time, and returns its work in a second.
+    fn work_in(&self, span: Duration) -> Work {
+        let mut connection = self.server.connection();
+        let mut so_far = || {
+            let info: redis::InfoDict = redis::cmd("INFO").query(&mut connection).unwrap();
+            let number = |name| info.get::<f64>(name).unwrap();
+            let processor_seconds = number("used_cpu_sys") + number("used_cpu_user");
+            (
+                Instant::now(),
+                Work { commands: number("total_commands_processed"), processor_seconds },
+            )
+        };
+        let (begun, before) = so_far();
+        sleep(span);
+        let (ended, after) = so_far();
+        let seconds = (ended - begun).as_secs_f64();
+        Work {
+            commands: (after.commands - before.commands) / seconds,
+            processor_seconds: (after.processor_seconds - before.processor_seconds) / seconds,
+        }
+    }
+}
