@@ -624,8 +624,8 @@ public:
         return *this;
     }
 
-    /// Sets how long a waiter backs off when a writer of portalocker comes first: above 0, at most a year.
-    /// The waiter stays off the lock channel for one to three times this time at most. The default is 250 ms.
+    /// Sets the longest time between two looks of a waiter for a crashed holder: above 0, at most a year. For
+    /// portalocker, a waiter backs off for one to three times this time at most. The default is 250 ms.
     template <class Rep, class Period>
     lock_options &check_interval(std::chrono::duration<Rep, Period> span) noexcept
     {

@@ -146,9 +146,9 @@ func WithTimeout(d time.Duration) MutexOption {
 	}}
 }
 
-// WithCheckInterval sets how long a waiter backs off when a writer of portalocker comes first: 1 ms to a
-// year. The waiter stays off the lock channel for one to three times this time at most. The default is 250
-// ms.
+// WithCheckInterval sets the longest time between two looks of a waiter for a crashed holder: 1 ms to a
+// year. The default is 250 ms. When a writer of portalocker comes first, a waiter backs off for one to three
+// times this time at most.
 func WithCheckInterval(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_check_interval(s.raw, milliseconds(d), e)

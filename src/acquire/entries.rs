@@ -7,13 +7,15 @@ use crate::protocol::{Entry, Mode};
 use crate::session::Period;
 
 impl LockCore {
-    /// Sends a period of this length, unless the hold's present connection has sent one. Returns what has become of it.
-    pub(crate) fn begin_period(&self, span: Duration) -> Period {
-        let held = self.inner().machine.held();
-        let (Ok((attempt, _)), Some(connection)) = (held, self.connection()) else {
-            return Period::Off;
-        };
-        connection.begin_period(&self.names, attempt, span)
+    /// Sends a period of this length, unless the hold's present connection has sent one. Returns whether the server has
+    /// stored it, as soon as that is known.
+    pub(crate) fn begin_period(&self, span: Duration) -> Option<bool> {
+        let (attempt, _) = self.inner().machine.held().ok()?;
+        match self.connection()?.begin_period(&self.names, attempt, span) {
+            Period::Stored => Some(true),
+            Period::Refused => Some(false),
+            _ => None,
+        }
     }
 
     /// The name with its prefix, the mode and the reservation of the hold.

@@ -256,6 +256,9 @@ impl RequestObserver for LockCore {
         if let RequestEvent::Reaped(_) = event {
             self.pool.counters().reaped(1);
         }
+        if let RequestEvent::MetLine(has_line) = event {
+            self.pool.busy_locks.note(self.names.channel(), has_line);
+        }
         self.tell(&mut self.inner(), |machine, now| machine.notify(attempt, event, now));
     }
 

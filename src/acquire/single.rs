@@ -32,6 +32,9 @@ impl LockCore {
             ((self.pool.target().learned(), self.pool.credentials().begin()), random());
         let mut inner = self.inner();
         let hold = self.handle.begin(wait, |hold, wait| {
+            if self.pool.busy_locks.has_line(self.names.channel()) {
+                inner.machine.expect_line();
+            }
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
         })?;
         inner.login = login;

@@ -9,7 +9,6 @@ use crate::base::error::Result;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::Mode;
 use crate::resp::PERIOD_FIELD;
-use crate::session::Period;
 
 /// One entry among the reservations of a lock.
 #[derive(Clone, Debug)]
@@ -30,9 +29,9 @@ impl Lock {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         loop {
             let parts = self.core.clone().parts();
-            let periods: Vec<_> = parts.iter().map(|part| part.begin_period(span)).collect();
-            if periods.iter().all(|period| matches!(period, Period::Stored | Period::Refused)) {
-                return Ok(!periods.contains(&Period::Refused));
+            let stored: Vec<_> = parts.iter().map(|part| part.begin_period(span)).collect();
+            if !stored.contains(&None) {
+                return Ok(!stored.contains(&Some(false)));
             }
             self.verify(until.saturating_duration_since(Instant::now()))?;
         }

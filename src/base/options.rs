@@ -317,9 +317,11 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets how long a waiter backs off when a foreign writer comes first: 1 ms to a year. The waiter stays
-    /// off the lock channel for one to three times this time at most, and comes back at once when the channel
-    /// is empty. The default is 250 ms. Has no effect without foreign members.
+    /// Sets the longest time between two looks of the first waiter for a crashed holder: 1 ms to a year. The default
+    /// is 250 ms. It looks every 22 ms at first, and later after 1 % of the time that it has waited.
+    ///
+    /// When a foreign writer comes first, a waiter stays off the lock channel for one to three times this time at
+    /// most. It comes back at once when the channel is empty.
     pub fn check_interval(&mut self, span: Duration) -> Result<&mut Self> {
         self.check_interval = positive("check_interval", span)?;
         Ok(self)

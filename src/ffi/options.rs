@@ -354,9 +354,9 @@ pub extern "C" fn pl_lock_options_set_timeout(
     set_lock(options, error, |options| options.timeout(wait(ms)?).map(drop))
 }
 
-/// Sets how long a waiter backs off when a writer of portalocker comes first. The waiter stays off the lock
-/// channel for one to three times this time at most. It comes back at once when the channel is empty. Has no
-/// effect if portalocker does not use the lock.
+/// Sets the longest time between two looks of the first waiter for a crashed holder. It looks every 22 ms at
+/// first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a waiter
+/// backs off for one to three times this time at most.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 250

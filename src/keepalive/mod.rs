@@ -10,6 +10,7 @@
 //! Start with `Connection::serve` in `connection/caller.rs` and `Connection::attend` in `connection/polling.rs`.
 
 mod awaiting;
+mod busy_locks;
 mod connection;
 mod credentials;
 mod dispatch;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use super::busy_locks::BusyLocks;
 use super::connection::Connection;
 use super::credentials::Credentials;
 use super::master_monitor::MasterMonitor;
@@ -37,6 +38,7 @@ pub(crate) struct Pool {
     /// The pool whose target, credentials and counters these are, if it is another one.
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
+    pub(crate) busy_locks: BusyLocks,
 }
 
 enum Connections {
@@ -73,6 +75,7 @@ impl Pool {
             generation: Generation::now(),
             counters: Arc::default(),
             origin: None,
+            busy_locks: BusyLocks::default(),
         })
     }
 
@@ -90,6 +93,7 @@ impl Pool {
             credentials: self.credentials.clone(),
             counters: self.counters.clone(),
             origin: Some(self.clone()),
+            busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
         })
     }

@@ -159,6 +159,11 @@ impl<C: Clone> Machine<C> {
         (!left.is_zero()).then(|| now.instant + left)
     }
 
+    /// Lets the next acquire go straight into the line.
+    pub fn expect_line(&mut self) {
+        self.expected.line = true;
+    }
+
     /// Begins [`Job::Acquire`]. `random` has to differ from that of all other acquires.
     ///
     /// # Errors

@@ -50,6 +50,8 @@ pub(crate) enum Expect {
     },
     /// The number of members of a channel.
     Members(Members),
+    /// The numbers of members for several waiters.
+    Counts,
     /// The number of clients that received ping `number`.
     Receivers(u32),
     /// The number of clients that received ping `number`, counted in the same atomic step.
@@ -177,6 +179,8 @@ pub(crate) enum Answer {
     InLine(u32, u64),
     /// What a call to the line has found. `None` if the server refuses calls.
     Called(Option<Front>),
+    /// The numbers of subscribers of the channels that several waiters have asked for.
+    Counts(Vec<u64>),
     /// The number of members of the lock channel.
     Counted(u64),
     /// The number of members of the lock channel, without readers other than this one.

@@ -76,7 +76,23 @@ local function first(from)
   return lowest(4, from, near) or lowest(4, max(from, near + 1), own + 4 * 65536)
 end
 
-local head = first(1)
+-- Returns the first waiter of a short line that stands just behind the caller, as it mostly does. That needs no search.
+local function first_of_few()
+  if waiters > 24 then return end
+  local names, prefix = {}
+  for i = 1, waiters + most_seats do
+    local digit = (own + i) % 16
+    if digit == 0 or not prefix then prefix = stem .. string.format('%015x', floor((own + i) / 16)) end
+    names[i] = prefix .. digits[digit]
+  end
+  local counts, found, lowest = redis.call('PUBSUB', 'NUMSUB', unpack(names)), 0
+  for i = #names, 1, -1 do
+    if counts[2 * i] > 0 then found, lowest = found + counts[2 * i], own + i end
+  end
+  return found == waiters and lowest
+end
+
+local head = first_of_few() or first(1)
 local ticket = head
 if head == passed then ticket = first(resume) end
 for left = max(calls - 1, 0), 0, -1 do

@@ -1,7 +1,7 @@
 //! The commands of the line: tickets and calls. `src/memory/call.rs` has their scripts in Rust.
 
 use super::answer::Expect;
-use super::commands::{Commands, words};
+use super::commands::{Commands, TICKETS_EXPIRE_AFTER, words};
 use super::script::lua;
 use super::writer::Word;
 use crate::protocol::{Call, Cause, Names, Ticket, wire};
@@ -11,8 +11,6 @@ pub const CALL: &str = lua!("call.lua");
 /// Tells the line the [`Counter`](crate::protocol::Counter), if it has tickets of another one.
 pub const CALL_STRAYS: &str = lua!("call_strays.lua");
 
-/// The time in seconds after which the server deletes an unused counter of tickets.
-pub(super) const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
 /// The first ticket is a reason to tend the counter, and then one ticket in this many.
 const TEND_EVERY: u64 = 16;
 

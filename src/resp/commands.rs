@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
-use super::call::TICKETS_EXPIRE_AFTER;
 use super::hello::Product;
 use super::login::Login;
 use super::script::lua;
@@ -28,6 +27,9 @@ const TURNS_EVERY: u64 = 2;
 /// How often a turn is offered. A member that joins at that moment misses an offer, gets the lock, and repeats it.
 const OFFERS_PER_TURN: u64 = 4;
 
+/// The time in seconds after which the server deletes an unused counter of tickets.
+pub(super) const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
+
 /// The time in seconds after which the server deletes a note. A weekly job still finds it.
 const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;
 
@@ -48,6 +50,8 @@ pub(crate) struct Commands {
     guard: Option<String>,
     /// Whether their replies count only if the server is a master.
     pub(super) need_master: bool,
+    /// How old the latest question for the role may be then. Zero if a grant or a confirmation can follow from them.
+    pub(crate) role_age: Duration,
     /// The kind of server that they are for.
     pub(super) product: Product,
 }
@@ -65,11 +69,11 @@ impl Commands {
         self.usual.clear();
         self.leaves.clear();
         self.checks = 0;
-        self.need_master = false;
+        (self.need_master, self.role_age) = (false, Duration::ZERO);
         self.guard = names.slot().map(|_| names.lasting_key());
     }
 
-    /// Frees the usual replies, for which a shared connection has no use.
+    /// Frees the usual replies, because many commands may have to wait.
     pub(super) fn without_usual(self) -> Self {
         Self { usual: Usual::default(), ..self }
     }
@@ -297,7 +301,7 @@ impl Commands {
         self.push_to(Side::Channels, Expect::AfterLeave { confirm }, words!["PING"], &[]);
     }
 
-    fn count_all(&mut self, expect: Expect, channels: &[Name<'_>]) {
+    pub(super) fn count_all(&mut self, expect: Expect, channels: &[Name<'_>]) {
         let count = self.plain_or_sharded("NUMSUB", "SHARDNUMSUB");
         self.push_to(Side::Rest, expect, words!["PUBSUB", count], channels);
     }

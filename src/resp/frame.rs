@@ -17,6 +17,10 @@ const MAX_PAYLOAD: usize = 64 * 1024;
 pub(crate) enum Frame {
     /// The content of a reply.
     Answer(Answer),
+    /// The counts of several waiters.
+    Counted(Vec<(Owner, Answer)>),
+    /// The server refused them on a shared connection.
+    NotCounted(Vec<Owner>, Error),
     /// A message on a channel.
     Message {
         /// The channel.

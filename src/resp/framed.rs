@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use redis::{Parser, Value};
 
 use super::connection_error::ConnectionError;
+use super::usual::{Match, compare};
 use crate::transport::Transport;
 
 /// A connection with more unwritten bytes than this is closed: the server has stopped reading.
@@ -79,25 +80,22 @@ impl<T: Transport> Framed<T> {
         blocked || self.transport.wants_write()
     }
 
-    /// Takes the bytes `text`, if they come next. This does not need the parser.
+    /// Takes the usual replies `text`, if they come next. This does not need the parser.
     ///
     /// The parser could have the beginning of a value that has not arrived completely. The rest of that value would have
     /// to begin with this text, which has the random id of a member or the number of the connection in it.
-    pub(super) fn take(&mut self, text: &[u8]) -> Result<Taken, ConnectionError> {
+    pub(super) fn take(&mut self, text: &[u8]) -> Result<Match, ConnectionError> {
         if !self.parser_is_dry || !self.transport.is_connected() {
-            return Ok(Taken::Other);
+            return Ok(Match::Other);
         }
         loop {
-            let compared = self.received.len().min(text.len());
-            if self.received[..compared] != text[..compared] {
-                return Ok(Taken::Other);
-            }
-            if compared == text.len() {
-                self.received.drain(..compared);
-                return Ok(Taken::All);
-            }
-            if !self.receive()? {
-                return Ok(Taken::TooFew);
+            match compare(text, &self.received) {
+                Match::TooFew if self.receive()? => {}
+                Match::All(length) => {
+                    self.received.drain(..length);
+                    return Ok(Match::All(length));
+                }
+                other => return Ok(other),
             }
         }
     }
@@ -138,16 +136,6 @@ impl<T: Transport> Framed<T> {
             Err(End::Closed(error)) => Err(ConnectionError::Closed(error)),
         }
     }
-}
-
-/// What [`Framed::take`] has found.
-pub(super) enum Taken {
-    /// The text, and has taken it.
-    All,
-    /// Something else.
-    Other,
-    /// Only the beginning of the text. The rest may still come.
-    TooFew,
 }
 
 /// The end of the bytes that have arrived.

@@ -1,18 +1,16 @@
-//! The commands for the period of `hold_at_least`, and for entries that another process has left on the server.
+//! The commands for the period of `hold_at_least`.
 
 use std::sync::Once;
 use std::time::Duration;
 
 use redis::ServerError;
 
-use super::answer::{Answer, Expect, Said};
+use super::answer::{Answer, Expect};
 use super::commands::{Commands, words};
-use super::dialogue::Dialogue;
 use super::reservations::UNRESERVE_READER;
+use super::rule;
 use super::script::{self, lua};
 use super::writer::Word;
-use super::{refusal, rule};
-use crate::base::error::{Error, Result};
 use crate::protocol::{Mode, Names};
 
 pub(crate) const PERIOD: &str = lua!(named_errors, "period.lua");
@@ -37,27 +35,11 @@ impl Commands {
     }
 
     /// Removes an entry. The key then lives only as long as the others.
-    fn remove_field(&mut self, expect: Expect, names: &Names, mode: Mode, field: &str) {
+    pub(super) fn remove_field(&mut self, expect: Expect, names: &Names, mode: Mode, field: &str) {
         self.push(
             expect,
             words!["EVAL", UNRESERVE_READER, "1", names.reservation_key(mode), field],
         );
-    }
-}
-
-impl Dialogue<'_> {
-    /// Removes these fields from the reservations of their locks.
-    pub(crate) fn remove_entries(&mut self, entries: &[(&Names, Mode, &str)]) -> Result<()> {
-        let mut commands = Commands::default();
-        for (names, mode, field) in entries {
-            commands.remove_field(Expect::Question, names, *mode, field);
-        }
-        self.send(commands);
-        entries.iter().try_for_each(|_| {
-            let Said::Refused { code, words } = self.answer()? else { return Ok(()) };
-            let text = format!("the server says: {}", refusal::join(&code, &words));
-            Err(Error::new(refusal::status_of(&code, &words), text))
-        })
     }
 }
 

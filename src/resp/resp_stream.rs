@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use redis::{PushKind, Value};
 
-use super::answer::{ClaimPart, Expect, RoleQuestion, Side};
+use super::answer::{Answer, ClaimPart, Expect, RoleQuestion, Side};
 use super::backlog::{Backlog, Deferrable, Deferred};
 use super::commands::Commands;
 use super::connection_error::ConnectionError;
+use super::counting::Counting;
 use super::frame::{Frame, Owner, Purpose};
-use super::framed::{Framed, Taken};
+use super::framed::Framed;
 use super::hello::Product;
 use super::login::Login;
 use super::redirect::{self, Node};
@@ -23,7 +24,7 @@ use super::resp2::CommandSocket;
 use super::role::RoleWatch;
 use super::server::Server;
 use super::timeline::Timeline;
-use super::usual::Outcome;
+use super::usual::{Match, Outcome};
 use super::version::RespVersion;
 use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
 use crate::transport::Transport;
@@ -81,6 +82,7 @@ pub(crate) struct RespStream<T> {
     pub(crate) confirmation: Confirmation,
     pub(crate) timeline: Timeline,
     pub(crate) reservations: Support,
+    pub(crate) counting: Counting,
     receivers: u64,
     /// Since when the server owes the next reply.
     owed_since: Option<Instant>,
@@ -121,6 +123,7 @@ impl<T: Transport> RespStream<T> {
             answered_to: None,
             timeline: Timeline::new(now),
             reservations: Support::new(server),
+            counting: Counting::new(now),
             receivers: 0,
             owed_since: None,
             stepped: now,
@@ -192,7 +195,8 @@ impl<T: Transport> RespStream<T> {
             self.expedite(&owner.names, now);
         }
         if commands.need_master {
-            let mut questions = self.role.questions(owner.map(|owner| &owner.names), now);
+            let mut questions =
+                self.role.questions(owner.map(|owner| &owner.names), commands.role_age, now);
             match self.second {
                 _ if questions.asked.is_empty() => {}
                 None => self.append(&mut questions, now, None),
@@ -200,6 +204,17 @@ impl<T: Transport> RespStream<T> {
             }
         }
         self.append(commands, now, owner);
+    }
+
+    /// Whether the server has shown within this time that it is the master.
+    pub(crate) fn knows_role_within(&self, span: Duration, now: Instant) -> bool {
+        self.role.is_known_within(span, now)
+    }
+
+    /// Asks for the role, before all later commands.
+    pub(crate) fn ask_role(&mut self, names: &Arc<Names>, now: Instant) {
+        let mut questions = self.role.questions(Some(names), Duration::ZERO, now);
+        self.queue(&mut questions, now, None);
     }
 
     /// Queues a join or a leave. On a shared connection it can have to wait in the [`Backlog`].
@@ -286,10 +301,9 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// Notes the usual replies to these commands, if there are some. On a connection that several locks share, they are
-    /// not known: they contain the number of all subscriptions.
+    /// Notes the usual replies to these commands, if there are some.
     fn expect_usual(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
-        if self.is_shared() || self.second.is_some() {
+        if self.second.is_some() {
             return None;
         }
         let outcome = commands.usual.outcome_of(commands.asked.len())?;
@@ -384,9 +398,9 @@ impl<T: Transport> RespStream<T> {
             && let Some((length, _)) = batch.usual
         {
             match self.main.take(&self.usual[..length])? {
-                Taken::TooFew => return Ok(None),
-                Taken::All => return Ok(self.answered_as_usual(now)),
-                Taken::Other => batch.usual = None,
+                Match::TooFew => return Ok(None),
+                Match::All(_) => return Ok(self.answered_as_usual(now)),
+                Match::Other => batch.usual = None,
             }
             self.usual.drain(..length);
         }
@@ -415,10 +429,14 @@ impl<T: Transport> RespStream<T> {
         self.usual.drain(..length);
         self.pending = None;
         self.expected.drain(..batch.left);
+        self.backlog.vacate(batch.window);
         self.confirmation.answered(batch.at, self.timeline.time(now));
         self.answered_to = batch.owner;
         self.owed_since = (!self.expected.is_empty()).then_some(now);
         self.stepped = now;
+        if let Outcome::SameRole = outcome {
+            self.role.note_answer(Expect::Role(RoleQuestion::Hello3), now);
+        }
         Some(Frame::of_usual(outcome))
     }
 
@@ -484,7 +502,9 @@ impl<T: Transport> RespStream<T> {
         if let (Some(node), Value::ServerError(error)) = (&self.node, &value)
             && !matches!(
                 expect,
-                Expect::PongElsewhere | Expect::Claimed { part: ClaimPart::Anchor, .. }
+                Expect::PongElsewhere
+                    | Expect::Counts
+                    | Expect::Claimed { part: ClaimPart::Anchor, .. }
             )
             && let Some(why) = node.tls_error_text(error)
         {
@@ -578,6 +598,7 @@ impl<T: Transport> RespStream<T> {
             );
         }
         self.check_server(expect, value)?;
+        self.role.note_answer(expect, now);
         let login = self.pending.as_ref().map(|pending| &pending.login);
         let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
         let answer = match self.reservations.read(expect, value, now) {
@@ -588,7 +609,14 @@ impl<T: Transport> RespStream<T> {
             self.pending = None;
         }
         match answer {
+            Ok(Answer::Counts(numbers)) => {
+                let answers = self.counting.divide(&numbers, self.product);
+                answers.map(Frame::Counted).ok_or(ConnectionError::Garbage(false))
+            }
             Ok(answer) => Ok(Frame::Answer(answer)),
+            Err(Refusal::Error(why)) if expect == Expect::Counts && self.is_shared() => {
+                Ok(Frame::NotCounted(self.counting.refused(), why))
+            }
             Err(Refusal::Error(why)) => match (&self.answered_to, purpose_of(expect, value)) {
                 (Some(owner), Some(purpose)) if self.is_shared() => {
                     Ok(Frame::Refused { owner: owner.clone(), purpose, why })

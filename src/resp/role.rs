@@ -1,7 +1,7 @@
 //! Makes sure that a server is the only master. After a failover, a host name or a load balancer may lead to another
 //! server, while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
 //!
-//! The question goes with each join, ping, count and health check, and is answered before them.
+//! The question goes with each command from which a grant or a confirmation can follow, and is answered before it.
 //!
 //! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a write goes with these commands,
 //! which a replica refuses as `READONLY`.
@@ -38,6 +38,7 @@ pub(super) struct RoleWatch {
     /// The latest lock on this connection. The write needs a key that the user may use.
     names: Option<Arc<Names>>,
     asked: Instant,
+    answered: Instant,
     /// The reply of the master to `HELLO 3`. It comes before the replies to a join, and the parser would take these too.
     usual: Option<Vec<u8>>,
     /// `None` if the URL may lead to a node of a cluster.
@@ -54,6 +55,7 @@ impl RoleWatch {
             may_refuse: server.version().is_resp2(),
             names: None,
             asked: now,
+            answered: now,
             usual: None,
             node: server.node_check(),
         }
@@ -69,14 +71,30 @@ impl RoleWatch {
         self.node.as_ref().is_some_and(|node| is_resp2 || node.is_suspected())
     }
 
-    /// The questions that go with commands for a master.
-    pub(super) fn questions(&mut self, names: Option<&Arc<Names>>, now: Instant) -> Commands {
+    /// Whether the server has shown its role within this time, or need not show it.
+    pub(super) fn is_known_within(&self, span: Duration, now: Instant) -> bool {
+        !self.is_on || now.saturating_duration_since(self.answered) < span
+    }
+
+    pub(super) fn note_answer(&mut self, expect: Expect, now: Instant) {
+        if let Expect::Role(_) | Expect::Touched = expect {
+            self.answered = now;
+        }
+    }
+
+    /// The questions that go with commands for a master, which can rely on one of this age.
+    pub(super) fn questions(
+        &mut self,
+        names: Option<&Arc<Names>>,
+        age: Duration,
+        now: Instant,
+    ) -> Commands {
         let mut commands = Commands::default();
         if names.is_some() && (self.may_refuse || self.names.is_none()) {
             self.names = names.cloned();
         }
         if let Some(question) = self.question
-            && now.saturating_duration_since(self.asked) >= FRESH
+            && now.saturating_duration_since(self.asked) >= FRESH.max(age)
         {
             self.asked = now;
             commands.ask_role(question);

@@ -88,6 +88,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         Expect::Subscribed(_) => Some(SUBSCRIBE),
         Expect::Dropped(_) | Expect::Left(_) | Expect::AfterLeave { .. } => Some(UNSUBSCRIBE),
         Expect::Members(_)
+        | Expect::Counts
         | Expect::Writers(_)
         | Expect::Followed
         | Expect::Turn

@@ -4,6 +4,9 @@
 use super::writer::{header, name};
 use crate::protocol::Name;
 
+/// Stands for any number. No name has this byte.
+const ANY: u8 = 0;
+
 /// The usual replies to a series of commands. If anything else comes, the parser reads it.
 #[derive(Debug, Default)]
 pub(super) struct Usual {
@@ -59,15 +62,13 @@ impl Usual {
         };
     }
 
-    /// The connection had no subscriptions before.
     pub(super) fn subscribed(&mut self, channels: &[Name<'_>]) {
-        self.confirmed("subscribe", channels, |at| at + 1);
+        self.confirmed("subscribe", channels);
     }
 
-    /// The connection has no subscriptions after that.
     pub(super) fn unsubscribed(&mut self, channels: &[Name<'_>]) {
         self.outcome = Some(Outcome::Left);
-        self.confirmed("unsubscribe", channels, |at| channels.len() - at - 1);
+        self.confirmed("unsubscribe", channels);
     }
 
     /// The server says the same of itself as before.
@@ -77,13 +78,14 @@ impl Usual {
         self.text.extend_from_slice(hello);
     }
 
-    fn confirmed(&mut self, what: &str, channels: &[Name<'_>], count: impl Fn(usize) -> usize) {
+    fn confirmed(&mut self, what: &str, channels: &[Name<'_>]) {
         self.commands += 1;
-        for (at, channel) in channels.iter().enumerate() {
+        for channel in channels {
             header(&mut self.text, b'>', 3);
             name(&mut self.text, what.into());
             name(&mut self.text, *channel);
-            header(&mut self.text, b':', count(at));
+            // The number of all subscriptions of the connection.
+            self.text.extend_from_slice(&[b':', ANY, b'\r', b'\n']);
         }
     }
 
@@ -97,4 +99,43 @@ impl Usual {
             header(&mut self.text, b':', *count);
         }
     }
+}
+
+/// How the received bytes compare with usual replies.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Match {
+    /// They begin with these replies, which have this length.
+    All(usize),
+    /// They are something else.
+    Other,
+    /// They are only the beginning. The rest may still come.
+    TooFew,
+}
+
+pub(super) fn compare(usual: &[u8], received: &[u8]) -> Match {
+    let mut rest = received;
+    for (number, part) in usual.split(|byte| *byte == ANY).enumerate() {
+        if number > 0 {
+            rest = &rest[rest.iter().take(20).take_while(|byte| byte.is_ascii_digit()).count()..];
+        }
+        match rest.strip_prefix(part) {
+            Some(behind) => rest = behind,
+            None if part.starts_with(rest) => return Match::TooFew,
+            None => return Match::Other,
+        }
+    }
+    Match::All(received.len() - rest.len())
+}
+
+#[test]
+fn only_the_number_of_subscriptions_may_differ() {
+    let mut usual = Usual::default();
+    usual.subscribed(&["a".into()]);
+    usual.unheard();
+    let replies = b">3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:417\r\n:0\r\n+OK";
+    let length = replies.len() - 3;
+    assert_eq!(compare(&usual.text, replies), Match::All(length));
+    assert!((0..length).all(|cut| compare(&usual.text, &replies[..cut]) == Match::TooFew));
+    let heard = [&replies[..length - 3], b"1\r\n"].concat();
+    assert_eq!(compare(&usual.text, &heard), Match::Other);
 }

@@ -102,6 +102,16 @@ impl<T: Transport> Session<T> {
     fn take(&mut self, frame: Frame, now: Instant) {
         match frame {
             Frame::Answer(answer) => self.answered(answer, now),
+            Frame::Counted(answers) => {
+                for (owner, answer) in answers {
+                    self.pass_on(&owner, answer, now);
+                }
+            }
+            Frame::NotCounted(owners, why) => {
+                for owner in owners {
+                    self.refused(&owner, Purpose::Membership, why.clone(), now);
+                }
+            }
             Frame::Message { channel, payload } => self.received(&channel, &payload, now),
             Frame::Unsubscribed { channel } => self.unsubscribed(&channel, now),
             Frame::Refused { owner, purpose, why } => self.refused(&owner, purpose, why, now),
@@ -116,15 +126,19 @@ impl<T: Transport> Session<T> {
 
     fn answered(&mut self, answer: Answer, now: Instant) {
         let owner = self.stream.as_ref().ok().and_then(|stream| stream.answered_to().cloned());
-        if let Some(Owner { names, serial }) = owner {
-            self.change(&names, now, |channel, stream, ended| {
-                channel.answered(serial, answer, now, stream, ended);
-            });
+        if let Some(owner) = owner {
+            self.pass_on(&owner, answer, now);
         } else if let Answer::Followed(followed) = answer
             && let Some(then) = self.counts.pop_front()
         {
             then(followed);
         }
+    }
+
+    fn pass_on(&mut self, owner: &Owner, answer: Answer, now: Instant) {
+        self.change(&owner.names, now, |channel, stream, ended| {
+            channel.answered(owner.serial, answer, now, stream, ended);
+        });
     }
 
     fn received(&mut self, channel: &[u8], payload: &[u8], now: Instant) {

@@ -42,6 +42,8 @@ pub(crate) struct Session<T> {
     pub(super) messages: u32,
     /// When reading stopped before the socket was empty.
     pub(super) unread: Option<Instant>,
+    /// Whether commands stay in the buffer, so that one write can carry those of several calls.
+    is_corked: bool,
     /// Who waits for the counts that no membership has asked for, in their order.
     pub(super) counts: VecDeque<Counted>,
 }
@@ -74,6 +76,7 @@ impl<T: Transport> Session<T> {
             channels: Channels::default(),
             messages: 0,
             unread: None,
+            is_corked: false,
             counts: VecDeque::new(),
         }
     }
@@ -227,9 +230,14 @@ impl<T: Transport> Session<T> {
             .for_each(|mut lingering| lingering.close());
     }
 
+    /// Whether it is for locks with reservations.
+    pub(crate) fn may_reserve(&self) -> bool {
+        self.usage != Usage::Plain
+    }
+
     /// Whether its locks have reservations.
     pub(crate) fn is_reserving(&self) -> bool {
-        self.usage != Usage::Plain && !self.has_no_locks()
+        self.may_reserve() && !self.has_no_locks()
     }
 
     /// Ends a connection that no lock uses.
@@ -278,7 +286,20 @@ impl<T: Transport> Session<T> {
         Some(result)
     }
 
-    pub(super) fn write(&mut self, now: Instant) {
+    /// Keeps all commands back until [`uncork`](Self::uncork).
+    pub(crate) fn cork(&mut self) {
+        self.is_corked = true;
+    }
+
+    /// Lets the next write send the commands that were kept back.
+    pub(crate) fn uncork(&mut self) {
+        self.is_corked = false;
+    }
+
+    pub(crate) fn write(&mut self, now: Instant) {
+        if self.is_corked {
+            return;
+        }
         let flushed = self.stream.as_mut().map_or(Ok(()), |stream| stream.flush(now));
         if let Err(error) = flushed {
             self.fail(&error);

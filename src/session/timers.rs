@@ -21,7 +21,10 @@ impl<T: Transport> Session<T> {
         let owed = self.given_up_at(stream);
         let health =
             self.deadline.next_timer(&stream.confirmation).map(|at| stream.timeline.instant(at));
-        [owed, self.channels.next_timer(), health, self.unread].into_iter().flatten().min()
+        [owed, self.channels.next_timer(), stream.counting.next_timer(), health, self.unread]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// When an owed answer is too late. `None` if the server owes none.
@@ -68,6 +71,11 @@ impl<T: Transport> Session<T> {
         }
         while let Some(names) = self.channels.take_due(now) {
             self.change(&names, now, |channel, stream, _| channel.fire_timers(now, stream));
+        }
+        if let Ok(stream) = &mut self.stream
+            && let Some(mut counts) = stream.counting.poll(now)
+        {
+            stream.queue(&mut counts, now, None);
         }
     }
 }

@@ -17,8 +17,8 @@ mod plain_url;
 mod recipes;
 mod reconnect;
 mod shared;
-#[cfg(feature = "tls")]
 mod terms;
+#[cfg(feature = "tls")]
 mod tls;
 
 use std::time::Duration;

@@ -30,7 +30,7 @@ pub fn monitor(server: &Server) -> BufReader<UnixStream> {
 /// Replaces the names of the line channel and of the channels of all readers and all writers by
 /// words, and the same for the seats and for the script of a call.
 pub fn named_channels(text: &str) -> String {
-    if let Some((before, _)) = text.split_once("EVAL local counts") {
+    if let Some((before, _)) = text.split_once("EVAL local counter = KEYS[1] local line, seats") {
         return format!("{before}EVAL (call)");
     }
     let words = ["line", "readers", "writers"];

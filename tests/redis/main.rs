@@ -55,6 +55,7 @@ mod rollout;
 mod settings;
 mod shared;
 mod sleepers;
+mod standby;
 mod started;
 mod stats;
 mod storm;

@@ -17,8 +17,8 @@ mod finding;
 mod plain_front;
 mod recipes;
 mod reconnect;
-#[cfg(feature = "tls")]
 mod terms;
+#[cfg(feature = "tls")]
 mod tls;
 
 use std::time::Duration;

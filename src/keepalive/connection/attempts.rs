@@ -1,8 +1,9 @@
 //! What the locks ask of a connection: to add an attempt, to check its hold, and to end it.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::{Connection, Rest, ServedBy};
+use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
 use crate::protocol::{Entry, Mode, Names, Stop};
 use crate::session::{Ask, AttemptId, Counted, Membership, Period, Stopped};
@@ -11,16 +12,45 @@ use crate::session::{Ask, AttemptId, Counted, Membership, Period, Stopped};
 const REST: Duration = Duration::from_millis(250);
 /// How long they can stay unread if no other member counts on an answer.
 const LONG_REST: Duration = Duration::from_secs(1);
+/// The most calls whose commands one write carries.
+const CALLS_IN_A_WRITE: u8 = 16;
 
 impl Connection {
+    /// Locks the mutex for a call that ends with [`write_or_pass`](Self::write_or_pass).
+    fn lock_to_write(&self) -> Guard<'_> {
+        self.writers.fetch_add(1, Ordering::SeqCst);
+        let mut core = self.lock();
+        self.writers.fetch_sub(1, Ordering::SeqCst);
+        if core.session.is_shared() && core.session.is_logged_in() {
+            core.session.cork();
+        }
+        core
+    }
+
+    /// Writes the commands, or leaves that to a thread that is about to write its own. Returns `false` in that case.
+    fn write_or_pass(&self, core: &mut Core, now: Instant) -> bool {
+        core.session.uncork();
+        // A process may end right after its release. That frees a subscription, but not a reservation.
+        let passes = self.writers.load(Ordering::SeqCst) > 0
+            && core.put_off < CALLS_IN_A_WRITE
+            && core.session.is_open()
+            && !core.session.may_reserve();
+        core.put_off = if passes { core.put_off + 1 } else { 0 };
+        if !passes {
+            core.session.write(now);
+        }
+        !passes
+    }
+
     /// Adds a membership and lets it join. The caller has to call [`serve`](Self::serve) next. Fails without an effect
     /// if the connection has ended, or if the server is slow to confirm the last leave.
     pub(crate) fn add(&self, membership: Box<Membership>) -> Result<()> {
-        let mut core = self.lock();
+        let mut core = self.lock_to_write();
         let now = core.now();
         let attempt = membership.attempt();
         let limit = membership.silence_limit();
         let added = core.session.add(membership, now, Instant::now);
+        self.write_or_pass(&mut core, now);
         if added.is_err() || !core.session.is_open() {
             self.update(&mut core);
             return added;
@@ -92,14 +122,17 @@ impl Connection {
 
     /// Releases a held lock.
     pub(crate) fn release(&self, names: &Names, attempt: AttemptId, ask: Ask) -> Stopped {
-        let mut core = self.lock();
-        core.now();
+        let mut core = self.lock_to_write();
+        let now = core.now();
         core.rest = Rest::No;
         if matches!(ask, Ask::After(_)) && !core.session.is_shared() && !core.session.is_busy(names)
         {
             self.rest(&mut core, REST);
         }
         let stopped = core.session.release(names, attempt, ask, Instant::now);
+        if !self.write_or_pass(&mut core, now) {
+            return stopped;
+        }
         // All other releases are rare, or somebody waits for their end.
         if stopped != Stopped::Held || !core.session.has_sent_all() {
             core.rest = Rest::No;

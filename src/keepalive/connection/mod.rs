@@ -10,6 +10,7 @@ mod polling;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -38,6 +39,8 @@ pub(crate) struct Connection {
     counters: Arc<Counters>,
     /// How long it stays open without a lock. Zero for no limit.
     idle_timeout: Duration,
+    /// How many threads wait for the mutex in order to join or to release.
+    writers: AtomicUsize,
     core: Mutex<Core>,
 }
 
@@ -52,6 +55,8 @@ struct Core {
     retired: bool,
     /// Whether a socket has an old login that it cannot renew. New locks then use another connection.
     has_old_login: bool,
+    /// How many calls in a row have left their write to the next one.
+    put_off: u8,
     /// When it became idle after its last lock.
     idle_since: Option<Instant>,
 }
@@ -155,6 +160,7 @@ impl Connection {
             counted: false,
             retired: false,
             has_old_login: false,
+            put_off: 0,
             idle_since: None,
         };
         let connection = Arc::new(Self {
@@ -165,6 +171,7 @@ impl Connection {
             confirmed: Arc::default(),
             counters,
             idle_timeout: options.idle_timeout,
+            writers: AtomicUsize::new(0),
             core: Mutex::new(core),
         });
         connection.register()?;

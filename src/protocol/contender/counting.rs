@@ -11,16 +11,29 @@ use crate::protocol::probe::Probe;
 /// timing it is longer than the time between two pings of the first waiter, which all others answer.
 const COUNTS_AT_REST: u32 = 75;
 
+/// The first waiter counts again after this part of the time that it has waited.
+const WAIT_PART: u32 = 100;
+
 impl Contender {
-    /// Returns the time of the next count. The first waiter counts at a fixed interval. A waiter
+    /// Tells whether the contender has waited for so long that it counts less often than at first.
+    pub fn is_standby(&self, now: Time) -> bool {
+        let is_long = |waiting: &Waiting| {
+            now.saturating_sub(waiting.since) / WAIT_PART > self.timing.count_every
+        };
+        self.waiting().is_some_and(is_long)
+    }
+
+    /// Returns the time of the next count. The first waiter counts less often the longer it has waited. A waiter
     /// behind it counts less often the longer no member has left. It can miss its turn only when a
     /// member leaves, and the waiters ahead watch the others. After a long time without a change,
     /// an answer to a ping replaces a count.
     pub(super) fn next_count(&self, waiting: &Waiting) -> Time {
-        let gap = self.timing.count_every.saturating_mul(self.place());
+        let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
+        let first = part.max(self.timing.count_every).min(self.timing.check_interval);
         if self.place() == 1 {
-            return waiting.counted_at.saturating_add(gap);
+            return waiting.counted_at.saturating_add(first);
         }
+        let gap = first.max(self.timing.count_every.saturating_mul(self.place()));
         let rest = self.timing.count_every.saturating_mul(COUNTS_AT_REST);
         let calm = waiting.counted_at.saturating_sub(waiting.queue_changed_at) / 2;
         match calm < rest {

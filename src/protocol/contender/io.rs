@@ -344,14 +344,15 @@ pub enum KnownBy {
 /// Intervals and time limits. Sections 4.6 and 4.7 of `docs/protocol.md` explain them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// The time between two counts of the first waiter. The k-th waiter counts k times less often.
+    /// The time between two counts of the first waiter, until it has waited for long. The k-th waiter counts k times less often.
     pub count_every: Time,
     /// How long to wait for the answers to the first ping.
     pub ask_again: Time,
     /// The longest time to wait for the answers to further pings. A member that is silent for this
     /// time is reaped, unless it announces a longer one.
     pub unavailable: Time,
-    /// A contender that backs off for a foreign member stays away for one to three times this.
+    /// A contender that backs off for a foreign member stays away for one to three times this. The first
+    /// waiter counts at least once in this time.
     pub check_interval: Time,
     /// The number of waiters that stay on the lock channel. Later waiters go into the line.
     pub channel_waiters: u32,

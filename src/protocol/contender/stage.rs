@@ -47,6 +47,8 @@ pub(super) enum Stage {
 #[derive(Clone, Debug)]
 pub(super) struct Waiting {
     pub(super) probe: Probe,
+    /// The time of its first ping.
+    pub(super) since: Time,
     /// The time of the first ping that some members have not answered.
     pub(super) asked_since: Time,
     /// The number of repeated pings since `asked_since`.
@@ -78,6 +80,7 @@ impl Waiting {
     pub(super) fn new(now: Time, probe: Probe) -> Self {
         Self {
             probe,
+            since: now,
             asked_since: now,
             repeats: 0,
             reap_scan: None,

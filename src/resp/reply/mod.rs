@@ -62,6 +62,7 @@ pub(super) fn read(
             Answer::Ticket(number.map(Ticket))
         }
         Expect::Called => Answer::Called(front(value)),
+        Expect::Counts => Answer::Counts(counts(value).ok_or(Refusal::Nonsense)?),
         Expect::Turn => Answer::Turn(members()?),
         Expect::InLine(number) => Answer::InLine(number, beside()?),
         Expect::Members(Members::Now) => Answer::Counted(members()?),
@@ -339,8 +340,13 @@ fn members_and_readers(value: &Value) -> Result<(u64, u64), Refusal> {
 /// An upper limit for the number of members without the readers, but with the one that asks.
 fn most_writers(value: &Value, product: Product) -> Result<u64, Refusal> {
     let (members, readers) = members_and_readers(value)?;
+    Ok(writers_at_most(members, readers, product))
+}
+
+/// The same, from the counts of the lock channel and of the readers.
+pub(super) fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
     let writers = counts::without_other_readers(members, readers);
-    Ok(writers.filter(|_| product.counts_atomically()).unwrap_or(members))
+    writers.filter(|_| product.counts_atomically()).unwrap_or(members)
 }
 
 /// Whether each channel has subscribers, from the same reply.

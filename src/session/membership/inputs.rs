@@ -185,7 +185,9 @@ impl Membership {
                 return None;
             }
             Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Entries(_) => return None,
-            Answer::Nothing | Answer::Said(_) | Answer::InLine(..) => return None,
+            Answer::Nothing | Answer::Counts(_) | Answer::Said(_) | Answer::InLine(..) => {
+                return None;
+            }
         })
     }
 

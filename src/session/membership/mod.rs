@@ -49,6 +49,10 @@ pub(crate) struct Membership {
     lookout: Lookout,
     /// Whether the server answers looks for reservations, as far as the connection knows.
     may_look: bool,
+    /// Whether it has looked for reservations since its latest join.
+    has_looked: bool,
+    /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
+    needs_role: bool,
     /// Whether it is subscribed to the events channel.
     follows_events: bool,
     /// Whether it has a seat.
@@ -105,6 +109,8 @@ impl Membership {
             usage: Usage::Plain,
             lookout: Lookout::default(),
             may_look: true,
+            has_looked: false,
+            needs_role: false,
             follows_events: false,
             has_seat: false,
             marks_turn: false,
@@ -240,9 +246,13 @@ impl Membership {
         let is_fresh = self.confirm_grant(&self.request, now, stream);
         if is_fresh.is_some_and(|is_fresh| self.request.report_grant(self.contender.id(), is_fresh))
         {
+            if self.needs_role {
+                stream.ask_role(self.names(), now);
+            }
             self.ask_alive(now, stream);
         }
         self.request.period = self.send_period(&self.request, now, stream);
+        self.needs_role &= !self.request.is_held();
     }
 
     /// Does the same for another request that holds by this membership.
@@ -282,7 +292,9 @@ impl Membership {
             recent = recent.min(timeout / 4);
         }
         request.confirm(stream.confirmation.confirmed());
-        Some(stream.is_confirmed_within(recent, now))
+        let is_master =
+            !self.needs_role || stream.knows_role_within(self.contender.timing().count_every, now);
+        Some(is_master && stream.is_confirmed_within(recent, now))
     }
 
     /// Asks the server for a sign of life.

@@ -7,7 +7,7 @@ use crate::protocol::{
     Answer, Asker, Audience, Event, Mode, Mutant, Name, Names, Output, Phase, Ping, ReplyTo, State,
     wire,
 };
-use crate::resp::{Commands, Deferrable, Members, RespStream};
+use crate::resp::{Commands, Count, Deferrable, Members, RespStream};
 use crate::session::request::RequestEvent;
 use crate::transport::Transport;
 
@@ -33,15 +33,33 @@ impl Membership {
         self.database = stream.database();
         self.may_look = stream.reservations.may_look(now);
         let mut commands = stream.commands(&self.owner.names);
-        self.perform(first, urgency, now, &mut commands);
-        while let Some(output) = self.contender.next_output() {
-            self.perform(output, urgency, now, &mut commands);
+        if self.contender.is_standby(self.time(now)) {
+            self.put_off_role(&mut commands);
+        }
+        let mut next = Some(first);
+        while let Some(output) = next {
+            match output {
+                Output::Count(audience) if self.contender.is_resolved() => {
+                    stream.counting.add(Count {
+                        owner: self.owner.clone(),
+                        audience,
+                        role_age: commands.role_age,
+                    });
+                }
+                output => self.perform(output, urgency, now, &mut commands),
+            }
+            next = self.contender.next_output();
         }
         match urgency {
             Urgency::Deferrable(kind) => stream.queue_paced(kind, &mut commands, now, &self.owner),
             Urgency::AtOnce | Urgency::Owed => stream.queue(&mut commands, now, Some(&self.owner)),
         }
         stream.keep(commands);
+    }
+
+    /// Lets these commands rely on an earlier answer about the server's role, because no grant is likely to follow them.
+    fn put_off_role(&mut self, commands: &mut Commands) {
+        (commands.role_age, self.needs_role) = (self.contender.timing().unavailable, true);
     }
 
     fn perform(&mut self, output: Output, urgency: Urgency, now: Instant, commands: &mut Commands) {
@@ -80,6 +98,8 @@ impl Membership {
             Output::Ask { number, exact, subscribe, drop, audience } => {
                 self.ask(number, exact, subscribe, audience, commands);
                 self.look(commands, Mutant::NoLookAtPing);
+                self.has_looked = true;
+                self.needs_role = !commands.role_age.is_zero();
                 self.responses(drop).for_each(|old| commands.drop_response(old));
             }
             Output::ListMembers => self.list_members(commands),
@@ -108,7 +128,12 @@ impl Membership {
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
                 }
             }
-            Output::Granted => self.request.grant(commands, names, now),
+            Output::Granted => {
+                if !std::mem::replace(&mut self.has_looked, true) {
+                    self.look(commands, Mutant::NoLookAtJoin);
+                }
+                self.request.grant(commands, &self.owner.names, now);
+            }
             Output::Queued { ahead } => {
                 self.is_queued = true;
                 self.request.notify(RequestEvent::Queued(ahead));
@@ -168,7 +193,13 @@ impl Membership {
             }
             Mode::Shared => commands.join_readers(&channels),
         }
-        self.look(commands, Mutant::NoLookAtJoin);
+        // A writer with a seat is seldom alone. Its ping makes up for what is left out here, or else its grant.
+        self.has_looked = !seated;
+        if seated {
+            self.put_off_role(commands);
+        } else {
+            self.look(commands, Mutant::NoLookAtJoin);
+        }
         if number == 0 {
             self.request.joins(commands, &self.owner.names);
         }

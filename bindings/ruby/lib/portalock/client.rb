@@ -72,7 +72,8 @@ module Portalock
     # @param label [String] a text for people who ask who holds the lock: at most 256 bytes
     # @param disclose [Boolean] show these people the host, the process, the label and the time. The default
     #   is true
-    # @param check_interval [Numeric] how long to back off for portalocker: one to three times this. The
+    # @param check_interval [Numeric] the longest time between two looks for a crashed holder, and
+    #   how long to back off for portalocker: one to three times this. The
     #   default is 0.25
     # @param session_timeout [Numeric] how long a holder believes in its lock without a confirmation of the
     #   server: 0.1 or more. The lock survives a pause of less than three quarters of this. The default is 4
