@@ -3,7 +3,13 @@
 //   jobs URL NAME JOBS MILLISECONDS
 //
 // Each job awaits the lock, and works for MILLISECONDS. A loss of the lock cancels its work.
-#include <utility> // Before asio: version 1.22 forgets it.
+
+// asio 1.22 forgets <utility>, and does not find the coroutines of clang.
+#include <utility>
+#if defined(__clang__) && !defined(ASIO_HAS_CO_AWAIT)
+#define ASIO_HAS_CO_AWAIT 1
+#define ASIO_HAS_STD_COROUTINE 1
+#endif
 
 #include <asio/awaitable.hpp>
 #include <asio/co_spawn.hpp>
