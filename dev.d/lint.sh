@@ -54,8 +54,11 @@ lint_clang_tidy() {
         language=(-xc -std=c11)
         [[ $file != *pp ]] || language=(-xc++ -std=c++17)
         [[ $file != examples/asio/* ]] || language=(-xc++ -std=c++20)
+        # The analyzer takes the frame of a coroutine for uninitialized.
+        local checks=()
+        [[ $file != examples/asio/* ]] || checks=(--checks=-clang-analyzer-core.CallAndMessage)
         # The filter keeps out findings in the headers that the file includes.
-        clang-tidy --quiet --config-file=.config/clang-tidy.yml "--line-filter=[{\"name\":\"$file\"}]" "$file" -- \
+        clang-tidy --quiet --config-file=.config/clang-tidy.yml "${checks[@]}" "--line-filter=[{\"name\":\"$file\"}]" "$file" -- \
             "${language[@]}" -D_GNU_SOURCE -Iinclude || code=1
     done
     return "$code"

@@ -2,25 +2,19 @@
 
 #[cfg(target_os = "linux")]
 mod relay;
+mod socket;
 
-use std::ffi::OsStr;
-use std::io;
-#[cfg(target_os = "linux")]
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use self::socket::{Socket, WATCHDOG_VARIABLE, has_watchdog};
 use crate::arguments::Run;
 use crate::output::quote;
 
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
-/// The process that has to send `WATCHDOG=1`.
-const WATCHDOG_VARIABLE: &str = "WATCHDOG_PID";
 /// The time between two messages while no job runs.
 const EVERY: Duration = Duration::from_secs(1);
 /// Puts off the manager's timeout by its usual time for a start. The job has that time after the grant.
@@ -31,12 +25,6 @@ pub struct Manager {
     socket: Option<Arc<Socket>>,
     #[cfg(target_os = "linux")]
     relay: Option<relay::Relay>,
-}
-
-/// Sends to the manager, by its address: it makes its socket anew when it restarts.
-struct Socket {
-    own: UnixDatagram,
-    manager: SocketAddr,
 }
 
 impl Manager {
@@ -110,30 +98,4 @@ fn message(doing: &str, arguments: &Run) -> String {
     let names: String = names.join(" and ").chars().take(500).collect();
     let watchdog = if has_watchdog() { "WATCHDOG=1\n" } else { "" };
     format!("STATUS={doing} {names}\n{MORE_TIME}\n{watchdog}")
-}
-
-/// Whether the manager expects signs of life from this process.
-fn has_watchdog() -> bool {
-    let is_own = |pid: String| pid == std::process::id().to_string();
-    std::env::var_os("WATCHDOG_USEC").is_some()
-        && std::env::var(WATCHDOG_VARIABLE).ok().is_none_or(is_own)
-}
-
-impl Socket {
-    fn to(name: &OsStr) -> io::Result<Self> {
-        let manager = match name.as_bytes() {
-            [b'/', ..] => SocketAddr::from_pathname(name)?,
-            #[cfg(target_os = "linux")]
-            [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
-            _ => return Err(io::ErrorKind::Unsupported.into()),
-        };
-        let own = UnixDatagram::unbound()?;
-        // A manager that does not read must not hold up the run.
-        own.set_write_timeout(Some(Duration::from_millis(200)))?;
-        Ok(Self { own, manager })
-    }
-
-    fn send(&self, message: &str) {
-        let _ = self.own.send_to_addr(message.as_bytes(), &self.manager);
-    }
 }

@@ -19,7 +19,7 @@ use rustix::net::{
 };
 use rustix::process::{geteuid, getpid};
 
-use super::{Socket, has_watchdog};
+use super::socket::{Socket, has_watchdog};
 use crate::run::tree::Tree;
 
 /// The most bytes that the manager accepts in one message, and the most descriptors that Linux passes.

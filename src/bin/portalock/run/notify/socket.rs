@@ -1,0 +1,44 @@
+//! The way to the service manager.
+
+use std::ffi::OsStr;
+use std::io;
+#[cfg(target_os = "linux")]
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+/// The process that has to send `WATCHDOG=1`.
+pub(super) const WATCHDOG_VARIABLE: &str = "WATCHDOG_PID";
+
+/// Sends to the manager, by its address: it makes its socket anew when it restarts.
+pub(super) struct Socket {
+    own: UnixDatagram,
+    manager: SocketAddr,
+}
+
+/// Whether the manager expects signs of life from this process.
+pub(super) fn has_watchdog() -> bool {
+    let is_own = |pid: String| pid == std::process::id().to_string();
+    std::env::var_os("WATCHDOG_USEC").is_some()
+        && std::env::var(WATCHDOG_VARIABLE).ok().is_none_or(is_own)
+}
+
+impl Socket {
+    pub(super) fn to(name: &OsStr) -> io::Result<Self> {
+        let manager = match name.as_bytes() {
+            [b'/', ..] => SocketAddr::from_pathname(name)?,
+            #[cfg(target_os = "linux")]
+            [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+            _ => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        let own = UnixDatagram::unbound()?;
+        // A manager that does not read must not hold up the run.
+        own.set_write_timeout(Some(Duration::from_millis(200)))?;
+        Ok(Self { own, manager })
+    }
+
+    pub(super) fn send(&self, message: &str) {
+        let _ = self.own.send_to_addr(message.as_bytes(), &self.manager);
+    }
+}
