@@ -190,7 +190,7 @@ impl<'a> Topology<'a> {
             let span = Duration::from_millis(dice.lock().unwrap().below(limit));
             sleep(span);
         };
-        side_by_side(&cases, |(kind, (silence, waits_already)), name| {
+        let check = |(kind, (silence, waits_already)): (Kind, (_, bool)), name: &str| {
             let (holder, network) = self.holder(kind, name);
             let next = lock(&kind.client(&self.url), name);
             thread::scope(|scope| {
@@ -210,7 +210,10 @@ impl<'a> Topology<'a> {
             network.mend();
             next.release_wait(LONG).unwrap();
             holder.lock.acquire(Wait::For(LONG)).unwrap();
-        });
+        };
+        // Under a sanitizer all cases together need more than a core, and a starved holder cannot stop in time.
+        let at_once = if super::crowd::slowdown() > 1 { 8 } else { cases.len() };
+        cases.chunks(at_once).for_each(|cases| side_by_side(cases, check));
     }
 
     /// Pauses of the holders, of their network and of the masters lose no hold, no release and no
