@@ -16,9 +16,14 @@ const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
 /// The default session timeout and grace of the command, which are longer than those of the library.
 const OF_COMMAND: Duration = Duration::from_secs(20);
 
+/// Whether the URL names one server, and neither sentinels nor a cluster.
+pub(super) fn is_plain(target: &Target) -> bool {
+    target.sentinels().is_none() && target.cluster().is_none()
+}
+
 /// Returns how many sentinels watch a server that the URL names by its address. They all subscribe to one channel there.
 pub(super) fn hidden_sentinels(dialogue: &mut Dialogue, target: &Target) -> Result<i64> {
-    if target.single().is_none() {
+    if !is_plain(target) {
         return Ok(0);
     }
     let said = questions(dialogue, [&["PUBSUB", "NUMSUB", "__sentinel__:hello"][..]])?.remove(0);

@@ -84,7 +84,7 @@ impl Client {
             let run = |dialogue: &mut Dialogue| scripts::examine(dialogue, &unused);
             findings.push(self.converse(unused.slot(), left, run)?);
         }
-        if target.single().is_none() {
+        if !failover::is_plain(target) {
             target.learn_overlap(&target.addresses(names.slot())?)?;
             findings.push(failover::of_session(target, options, &holders));
             findings.extend(failover::of_majority(target));
