@@ -18,7 +18,7 @@ use crate::support::{Server, die_with_parent, go};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// A project that was written for an earlier minor version.
-const EARLIER: &str = "-DWANTED=0.0.9";
+const EARLIER: &str = "-DWANTED=0.1";
 const LANGUAGES: [&str; 2] = ["c", "cpp"];
 /// With these settings, cargo finds the library compiled by `./dev test`, or compiles it once for all tests of this file.
 /// They are about the installation, and `./dev package test` is about optimised builds. An example needs the same

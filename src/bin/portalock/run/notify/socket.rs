@@ -13,8 +13,8 @@ pub(super) const WATCHDOG_VARIABLE: &str = "WATCHDOG_PID";
 
 /// Sends to the manager, by its address: it makes its socket anew when it restarts.
 pub(super) struct Socket {
-    own: UnixDatagram,
-    manager: SocketAddr,
+    pub(super) own: UnixDatagram,
+    pub(super) manager: SocketAddr,
 }
 
 /// Whether the manager expects signs of life from this process.
