@@ -78,7 +78,7 @@ fn main() {
         let section = std::thread::spawn(move || {
             let begun = std::time::Instant::now();
             let report = figures::measure(steps, quick);
-            println!("## {name}\n\n{}", report.markdown());
+            println!("## {name}\n\n{}\n{}", report.markdown(), report.verdict());
             eprintln!("{name}: {:.1} s", begun.elapsed().as_secs_f64());
             // Each run checks that the pages have a place for its figures.
             let files = pages::updated(name, &report);

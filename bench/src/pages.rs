@@ -5,15 +5,17 @@ use crate::report::Report;
 
 /// Returns the files that show a section, each with its new text.
 pub fn updated(section: &str, report: &Report) -> Vec<(PathBuf, String)> {
+    // The comparison with an earlier commit is only printed.
+    if section == "baseline" {
+        return Vec::new();
+    }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let [mut readme, mut page] = ["README.md", "docs/performance.md"]
         .map(|name| (root.join(name), std::fs::read_to_string(root.join(name)).unwrap()));
     for (name, value) in &report.headlines {
         assert!(fill(&mut readme.1, name, value), "README.md has no place for {name}");
     }
-    // Tables that the README shows are not repeated.
-    let in_readme = fill(&mut readme.1, section, &format!("\n\n{}", report.tables()));
-    let mut text = if in_readme { report.footer() } else { report.markdown() };
+    let mut text = report.markdown();
     let mut files = Vec::new();
     if let Some(chart) = &report.chart {
         let path = format!("pictures/{section}.svg");

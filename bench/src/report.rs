@@ -81,12 +81,12 @@ impl Report {
         self.targets[at].1 &= met;
     }
 
-    pub fn tables(&self) -> String {
+    fn tables(&self) -> String {
         self.tables.iter().map(|table| table.markdown() + "\n").collect()
     }
 
-    /// Returns what stands below the tables: the targets and the origin.
-    pub fn footer(&self) -> String {
+    /// Returns which targets are missed and which are met.
+    pub fn verdict(&self) -> String {
         let mut text = String::new();
         for (title, met) in [("**Targets missed:**", false), ("Targets met:", true)] {
             let targets = self.targets.iter().filter(|target| target.1 == met);
@@ -95,11 +95,12 @@ impl Report {
                 text += &format!("{title} {}.\n\n", words.join(";\n"));
             }
         }
-        text + &format!("<sub>{}</sub>\n", self.origin)
+        text
     }
 
+    /// Returns what a page shows: the tables and their origin.
     pub fn markdown(&self) -> String {
-        self.tables() + &self.footer()
+        format!("{}<sub>{}</sub>\n", self.tables(), self.origin)
     }
 }
 

@@ -180,7 +180,7 @@ func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 // NewMutex makes a Mutex. It sends nothing to the server. It fails with [ErrInvalid] or [ErrClosed].
 //
 // The name is also the name of the lock channel: 1 to 1024 bytes of UTF-8. Names that end like another
-// channel of a lock, for example in "-lock-events", are refused. docs/migrating.md lists these endings.
+// channel of a lock, for example in "-lock-events", are refused. docs/options.md lists these endings.
 //
 // Two Mutexes with the same name exclude each other, as if they were in different processes.
 func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {

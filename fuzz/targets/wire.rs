@@ -68,7 +68,7 @@ fn rewrite(names: &Names, ping: Option<Ping>, event: Option<Event>, health: Opti
     }
 }
 
-// --- A second implementation of sections 2 and 3 of docs/protocol.md, to compare with -------------
+// --- A second implementation of sections 2 and 3 of docs/internals/protocol.md, to compare with -------------
 
 fn text<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or("")

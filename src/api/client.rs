@@ -34,8 +34,8 @@ impl Client {
     ///
     /// * `redis://[user[:password]@]host[:port][/db]`
     /// * `unix:///path[?db=N&user=…&pass=…]`
-    /// * `redis-sentinel://host[:port][,…]/master[/db]` (`docs/sentinel.md`)
-    /// * `redis-cluster://host[:port][,…]` (`docs/cluster.md`)
+    /// * `redis-sentinel://host[:port][,…]/master[/db]` (`docs/failover.md`)
+    /// * `redis-cluster://host[:port][,…]` (`docs/failover.md`)
     /// * `memory://name`: locks inside this process, for tests
     ///
     /// # Errors
@@ -73,7 +73,7 @@ impl Client {
     ///
     /// # Errors
     /// * `Invalid`: the name is empty, too long or contains a NUL byte, or it ends like another channel of a
-    ///   lock, for example in `-lock-events`. `docs/migrating.md` lists these endings. Or the options have
+    ///   lock, for example in `-lock-events`. `docs/options.md` lists these endings. Or the options have
     ///   `fencing_expiry` without `fencing_clock`.
     /// * `Forked`: a parent of this process made the client.
     pub fn lock(&self, name: &str, options: LockOptions) -> Result<Lock> {

@@ -42,7 +42,7 @@ pub(crate) fn judge_own(validity: Validity) -> Finding {
         false => format!("it expires in {}", span(left)),
     };
     let why = "after that, a server that asks for a certificate refuses this client";
-    let fix = "renew it, and restart the programs that use it: they read the file only once";
+    let fix = "renew it. Running programs read the changed files, and use them for new connections";
     by_urgency(left, SUBJECT, found, why, fix)
 }
 

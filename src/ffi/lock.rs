@@ -40,7 +40,7 @@ opaque!(pl_lock, LockHandle, 5);
 /// @param client   the client; may be freed before the lock
 /// @param name     the name of the lock, which is also the name of its channel: 1 to 1024 bytes of UTF-8;
 ///                 copied. Names that end like another channel of a lock, for example in `-lock-events`, are
-///                 refused. docs/migrating.md lists these endings
+///                 refused. docs/options.md lists these endings
 /// @param options  the settings, or `NULL` for the defaults; copied
 /// @param lock     receives the lock; free it with `pl_lock_free`
 /// @param error    receives the error; may be `NULL`

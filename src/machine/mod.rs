@@ -1,5 +1,5 @@
 //! The life of one lock object, as a state machine without I/O, mutex or clock. The library and the simulator drive the
-//! same code. `docs/architecture.md` has the diagram.
+//! same code. `docs/internals/architecture.md` has the diagram.
 //!
 //! This folder may use types of `session` and `protocol`. Start with `io`, then read `lock`.
 

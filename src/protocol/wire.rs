@@ -1,4 +1,4 @@
-//! Converts messages to bytes and back. Section 2 of `docs/protocol.md` has the form that deployed
+//! Converts messages to bytes and back. Section 2 of `docs/internals/protocol.md` has the form that deployed
 //! versions of portalocker fix. Section 3 has the fields that portalock adds. portalocker ignores
 //! them.
 

@@ -1,4 +1,4 @@
-//! The operator's side of an eviction. `docs/protocol.md` has the messages.
+//! The operator's side of an eviction. `docs/internals/protocol.md` has the messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

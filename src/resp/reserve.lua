@@ -1,4 +1,4 @@
--- Makes or renews the entry of a hold. `docs/protocol.md`, section 6, has the rules, and `src/memory/reservations.rs` the
+-- Makes or renews the entry of a hold. `docs/internals/protocol.md`, section 6, has the rules, and `src/memory/reservations.rs` the
 -- same in Rust. Returns the result, the term that it has gone by, its age, and for how long the master makes no new entry.
 --
 -- An entry is `<term> <expiry> <pong>`. Only the expiry of the whole key ends a reservation; that of an entry serves to

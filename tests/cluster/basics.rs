@@ -166,12 +166,12 @@ fn a_server_without_a_cluster_is_refused() {
     assert_eq!(error.status(), Status::Unreachable, "{error}");
 }
 
-/// The rule in `docs/cluster.md` is enough. If a part is missing, the error names it.
+/// The rule for plain locks is enough. If a part is missing, the error names it.
 #[test]
 fn the_documented_rule_is_enough_and_missing_parts_are_named() {
     let cluster = Cluster::start();
-    let page = include_str!("../../docs/cluster.md");
-    let line = page.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
+    let file = include_str!("../rules/cluster.acl");
+    let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
     let set = |user: &str, without: &str| {
         let rule = line.replace("portalock", user);
         let words: Vec<_> = rule.split(' ').filter(|word| *word != without).collect();
@@ -202,6 +202,27 @@ fn the_documented_rule_is_enough_and_missing_parts_are_named() {
     let error = client(&set("blind", "+cluster|slots")).ping(LONG).unwrap_err();
     assert_eq!(error.status(), Status::Denied, "{error}");
     assert!(error.message().contains("+cluster|slots"), "{error}");
+}
+
+/// The rule of 0.2.0 is that of the test above.
+#[test]
+fn the_rule_of_the_first_release_and_that_of_the_page_work() {
+    let cluster = Cluster::start();
+    let url = cluster.url().replace("//", "//portalock:secret@");
+    for text in
+        [include_str!("../rules/cluster-0.1.0.acl"), include_str!("../../docs/operations.md")]
+    {
+        let rule = text.lines().find(|line| line.contains("+ssubscribe")).unwrap();
+        cluster.nodes.iter().for_each(|node| node.run(&rule.split(' ').collect::<Vec<_>>()));
+        let [holder, next] = [(); 2].map(|()| fenced_lock(&client(&url), "jobs"));
+        holder.acquire(wait(LONG)).unwrap();
+        holder.verify(LONG).unwrap();
+        assert_eq!(next.try_acquire().unwrap_err().status(), Status::Locked);
+        holder.release_wait(LONG).unwrap();
+        next.acquire(wait(LONG)).unwrap();
+        next.release_wait(LONG).unwrap();
+    }
+    crate::support::recipes::check_all(&url);
 }
 
 /// If the nodes speak only RESP2, each lock has two connections to its node.

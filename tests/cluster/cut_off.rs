@@ -9,7 +9,7 @@ fn topology(cluster: &Cluster) -> Topology<'_> {
         node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
     }
     Topology::new(cluster.url_of(&[0, 1, 2]), &cluster.nodes[..3], &[])
-        .with_user_of(include_str!("../../docs/cluster.md"))
+        .with_user_of(include_str!("../rules/cluster.acl"))
 }
 
 #[test]

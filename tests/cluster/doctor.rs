@@ -75,8 +75,8 @@ fn nodes_with_different_settings_are_named() {
     set(4, &["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
 
     // One node lacks one part of the rule, for each part.
-    let page = include_str!("../../docs/cluster.md");
-    let line = page.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
+    let file = include_str!("../rules/cluster.acl");
+    let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
     let sight = ["+acl|dryrun", "+info", "+config|get", "+cluster|nodes"];
     let allow = |at: usize, without: &str| {
         let words = line.split(' ').chain(sight).filter(|word| *word != without);

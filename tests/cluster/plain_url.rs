@@ -17,8 +17,8 @@ pub fn pinned(node: &Server) -> String {
 
 /// Returns the URL of a user with the documented rule for one server, which allows no `CLUSTER INFO`.
 fn as_documented_user(node: &Server, user: &str) -> String {
-    let mut page = include_str!("../../docs/operations.md").lines();
-    let rule = page.find(|line| line.starts_with(&format!("ACL SETUSER {user}"))).unwrap();
+    let mut file = include_str!("../rules/server.acl").lines();
+    let rule = file.find(|line| line.starts_with(&format!("ACL SETUSER {user}"))).unwrap();
     node.run::<()>(&rule.split(' ').chain(["&portalock-*"]).collect::<Vec<_>>());
     format!("redis://{user}:secret@127.0.0.1:{}", node.port())
 }

@@ -10,8 +10,8 @@ use crate::{LONG, client, wait};
 #[test]
 fn recipes_keep_exclusion_for_the_documented_user() {
     let cluster = Cluster::start();
-    let page = include_str!("../../docs/cluster.md");
-    let topology = Topology::new(cluster.url(), &cluster.nodes, &[]).with_user_of(page);
+    let file = include_str!("../rules/cluster.acl");
+    let topology = Topology::new(cluster.url(), &cluster.nodes, &[]).with_user_of(file);
     cluster.nodes.iter().for_each(allow_recipes);
     check_all(topology.url());
 

@@ -15,8 +15,8 @@ use crate::{LONG, client, wait};
 
 /// Creates the user of the documentation on each node. Returns its URL.
 fn documented_user(cluster: &Cluster) -> String {
-    let pages = [include_str!("../../docs/cluster.md"), include_str!("../../docs/reconnect.md")];
-    let rules = pages.iter().flat_map(|page| page.lines());
+    let files = [include_str!("../rules/cluster.acl"), include_str!("../rules/reconnect.acl")];
+    let rules = files.iter().flat_map(|file| file.lines());
     let rules = rules.filter(|line| line.starts_with("ACL SETUSER portalock "));
     for rule in rules.chain(["ACL SETUSER portalock +config|get"]) {
         let words: Vec<_> = rule.split(' ').collect();

@@ -237,8 +237,8 @@ fn a_master_without_a_majority_ends_all_its_locks() {
 #[test]
 fn one_health_check_covers_all_locks_with_the_documented_rule() {
     let cluster = Cluster::start();
-    let page = include_str!("../../docs/cluster.md");
-    let line = page.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
+    let file = include_str!("../rules/cluster.acl");
+    let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
     let words: Vec<_> = line.split(' ').collect();
     cluster.nodes.iter().for_each(|node| node.run(&words));
     let client = sharing_client(&cluster.url().replace("//", "//portalock:secret@"));

@@ -8,14 +8,14 @@ use crate::support::Server;
 use crate::support::peers::python;
 use crate::support::worker::Worker;
 
-const OPERATIONS: &str = include_str!("../../docs/operations.md");
+const RULES: &str = include_str!("../rules/server.acl");
 const MIGRATING: &str = include_str!("../../docs/migrating.md");
 const NAME: &str = "jobs";
 
 /// A server with the user, and its URL.
 fn server_with(more: &[&str]) -> (Server, String) {
     let server = Server::start();
-    let mut user = OPERATIONS.lines().filter(|line| line.starts_with("ACL SETUSER portalock "));
+    let mut user = RULES.lines().filter(|line| line.starts_with("ACL SETUSER portalock "));
     let words: Vec<_> =
         user.next().expect("no rule for the user").split(' ').chain(more.iter().copied()).collect();
     server.run::<()>(&words);

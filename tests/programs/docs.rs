@@ -7,6 +7,7 @@
 mod compiled;
 mod fencing;
 mod interpreted;
+mod manual;
 mod markdown;
 mod names;
 mod run;

@@ -1,7 +1,9 @@
-//! Tests the ACL rules in `docs/operations.md`: they are enough, each has the documented purpose,
+//! Tests the ACL rules for plain locks: they are enough, each has a known purpose,
 //! and the error names a missing rule.
 
 mod changes;
+mod effects;
+mod published;
 mod rotation;
 
 use std::collections::BTreeMap;
@@ -12,15 +14,18 @@ use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, fenced_lock, lock, lone_lock, ms, status, wait};
 
-const PAGE: &str = include_str!("../../docs/operations.md");
+const RULES: &str = include_str!("../rules/server.acl");
 /// The steps that every lock needs. A rule that one of them needs is not optional.
 const ESSENTIALS: [&str; 4] = ["exclusive", "shared", "hand-over", "late"];
 
-/// The words of the page's `ACL SETUSER` command for this user.
+/// The words of the `ACL SETUSER` command for this user.
 fn documented_user(name: &str) -> Vec<&'static str> {
+    user_in(RULES, name)
+}
+
+fn user_in(rules: &'static str, name: &str) -> Vec<&'static str> {
     let start = format!("ACL SETUSER {name} on >secret ");
-    let line =
-        PAGE.lines().find(|line| line.starts_with(&start)).expect("the page has no such user");
+    let line = rules.lines().find(|line| line.starts_with(&start)).expect("no such user");
     line.split(' ').collect()
 }
 
@@ -28,9 +33,9 @@ fn is_grant(word: &str) -> bool {
     word.starts_with(['+', '~', '&'])
 }
 
-/// The cells of all table rows on the page whose first cell passes `first`.
-fn rows(first: fn(&str) -> bool) -> impl Iterator<Item = Vec<String>> {
-    PAGE.lines().filter_map(move |line| {
+/// The cells of all rows of a table whose first cell passes `first`.
+fn rows(table: &'static str, first: fn(&str) -> bool) -> impl Iterator<Item = Vec<String>> {
+    table.lines().filter_map(move |line| {
         let line = line.strip_prefix("| ")?.strip_suffix(" |")?.replace("\\|", "¦");
         let cells = line.split(" | ").map(|cell| cell.replace('¦', "|").replace('`', ""));
         Some(cells.collect::<Vec<_>>()).filter(|cells| first(&cells[0]))
@@ -207,8 +212,8 @@ fn named(rule: &str) -> String {
     format!("(missing rule: {})", rule.replace("jobs", "NAME"))
 }
 
-/// The steps that fail for a user with these rules, by status, as in the page's table. Also checks
-/// that the page knows each message, and that the message names the lacking rule.
+/// The steps that fail for a user with these rules, by status, as in the table of effects. Also checks
+/// that the table knows each message, and that the message names the lacking rule.
 fn failed_steps(words: &[&str], lacking: Option<&str>) -> Vec<(String, Vec<&'static str>)> {
     let mut found: Vec<(String, Vec<_>)> = Vec::new();
     for (step, outcome) in Setup::new(words).try_everything() {
@@ -217,9 +222,9 @@ fn failed_steps(words: &[&str], lacking: Option<&str>) -> Vec<(String, Vec<&'sta
         };
         println!("{step}: {status}, {said:?}");
         if let Some(said) = said {
-            let known = rows(|cell| cell.starts_with("PL_"))
+            let known = rows(effects::MESSAGES, |cell| cell.starts_with("PL_"))
                 .any(|cells| cells[0] == status && said.contains(&cells[1]));
-            assert!(known, "the page does not say that {step} ends with {status}: {said}");
+            assert!(known, "the table does not say that {step} ends with {status}: {said}");
             let told = lacking.is_some_and(|rule| match status.as_str() {
                 "PL_TIMEOUT" => {
                     said.contains(&format!("refuses what the rule {rule} allows: NOPERM"))
@@ -263,7 +268,7 @@ fn each_missing_rule_has_the_documented_effect() {
     for (rule, found) in &found {
         println!("| `{}` | {} | |", rule.replace('|', "\\|"), cell(found));
     }
-    let documented: BTreeMap<_, _> = rows(is_grant)
+    let documented: BTreeMap<_, _> = rows(effects::WITHOUT_A_RULE, is_grant)
         .map(|cells| (cells[0].clone(), (cells[1].clone(), cells[2].clone())))
         .collect();
     assert!(found.keys().eq(documented.keys()), "a rule without a row, or a row without a rule");
@@ -292,7 +297,8 @@ fn a_user_of_one_lock_needs_only_its_channels_and_keys() {
         "&jobs",
         "&jobs-*",
     ]);
-    assert!(PAGE.contains("`%RW~jobs-fence %RW~jobs-lock-line %RW~jobs-lock-turn &jobs &jobs-*`"));
+    let page = include_str!("../../docs/internals/servers.md");
+    assert!(page.contains("`%RW~jobs-fence %RW~jobs-lock-line %RW~jobs-lock-turn &jobs &jobs-*`"));
     let setup = Setup::new(&words);
     setup.hand_over("jobs").unwrap();
     let fenced = fenced_lock(&setup.client, "jobs");

@@ -1,4 +1,4 @@
-//! Captures the hand-over of `docs/hand-over.md` again: the traffic between two members and a real
+//! Captures the hand-over of `docs/internals/hand-over.md` again: the traffic between two members and a real
 //! server, and the order in which the server runs the commands.
 
 use std::io::{BufRead, BufReader, Write};
@@ -11,7 +11,7 @@ use crate::lone_lock;
 use crate::support::Server;
 use crate::support::relay::{forward, listen};
 
-const PAGE: &str = include_str!("../../docs/hand-over.md");
+const PAGE: &str = include_str!("../../docs/internals/hand-over.md");
 
 /// The direction of a piece of traffic.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The numbers in `docs/timeouts.md`: the arithmetic of its examples, and what it promises of the
+//! The numbers in `docs/choosing.md`: the arithmetic of its examples, and what it promises of the
 //! options.
 
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status, wait};
 
-const PAGE: &str = include_str!("../../docs/timeouts.md");
+const PAGE: &str = include_str!("../../docs/choosing.md");
 /// Extra time for a busy machine.
 const SLACK: Duration = ms(2_000);
 

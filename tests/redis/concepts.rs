@@ -1,4 +1,4 @@
-//! Compares the hand-over in `docs/concepts.md` with the commands that a server runs.
+//! Compares the hand-over in `docs/internals/concepts.md` with the commands that a server runs.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -8,7 +8,7 @@ use portalock::Lock;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, wait};
 
-const PAGE: &str = include_str!("../../docs/concepts.md");
+const PAGE: &str = include_str!("../../docs/internals/concepts.md");
 
 fn documented() -> Vec<&'static str> {
     let block = PAGE.split_once("```text\n").expect("no block").1;

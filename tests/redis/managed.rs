@@ -1,4 +1,4 @@
-//! The properties of managed servers that `docs/managed.md` lists.
+//! The properties of managed servers that `docs/servers.md` lists.
 
 use std::io::Write;
 use std::net::Shutdown;

@@ -142,9 +142,9 @@ impl<'a> Topology<'a> {
     }
 
     /// Creates the user `portalock` as a page of the documentation says, and logs in as that user.
-    pub fn with_user_of(self, page: &str) -> Self {
-        let rule = page.lines().find(|line| line.starts_with("ACL SETUSER portalock on >secret "));
-        let words: Vec<_> = rule.expect("the page has no such user").split(' ').collect();
+    pub fn with_user_of(self, rules: &str) -> Self {
+        let rule = rules.lines().find(|line| line.starts_with("ACL SETUSER portalock on >secret "));
+        let words: Vec<_> = rule.expect("no such user").split(' ').collect();
         self.masters.iter().for_each(|master| master.run::<()>(&words));
         Self { url: self.url.replace("://", "://portalock:secret@"), ..self }
     }

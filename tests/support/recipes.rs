@@ -73,10 +73,10 @@ pub fn check_failover(url: &str, stem: &str, fail_over: impl FnOnce()) {
     assert_eq!(operator.evict(&names[7], LONG).unwrap().holders.len(), 1);
 }
 
-/// Gives the documented user the further rules of the page about recipes.
+/// Gives the documented user the further rules for recipes.
 pub fn allow_recipes(server: &Server) {
-    let mut page = include_str!("../../docs/recipes.md").lines();
-    let rule = page.find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
+    let mut file = include_str!("../rules/recipes.acl").lines();
+    let rule = file.find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
     server.run::<()>(&rule.split(' ').collect::<Vec<_>>());
 }
 

@@ -29,7 +29,8 @@ pub struct Block {
 /// All pages for users and contributors.
 pub fn pages() -> Vec<Page> {
     let mut paths: Vec<PathBuf> = ["README.md", "CONTRIBUTING.md"].map(PathBuf::from).into();
-    paths.extend(files("docs").filter(|path| path.extension().is_some_and(|end| end == "md")));
+    let docs = files("docs").chain(files("docs/internals"));
+    paths.extend(docs.filter(|path| path.extension().is_some_and(|end| end == "md")));
     paths.extend(files("bindings").map(|path| path.join("README.md")));
     paths.sort();
     paths.iter().map(|path| Page::read(path)).collect()
@@ -115,6 +116,20 @@ impl Page {
             _ => None,
         });
         code.collect()
+    }
+
+    /// The text without code and without the targets of links.
+    pub fn prose(&self) -> String {
+        let (mut prose, mut is_code) = (String::new(), false);
+        for (event, _) in self.events() {
+            match event {
+                Event::Start(Tag::CodeBlock(_)) => is_code = true,
+                Event::End(TagEnd::CodeBlock) => is_code = false,
+                Event::Text(text) if !is_code => prose.push_str(&text),
+                _ => prose.push(' '),
+            }
+        }
+        prose
     }
 
     /// The anchors that GitHub makes from the headings.

@@ -1,4 +1,4 @@
-//! The library refuses exactly the lock names that docs/migrating.md lists.
+//! The library refuses exactly the lock names that docs/options.md lists.
 
 use portalock::{Client, ClientOptions, LockOptions, Status};
 
@@ -50,8 +50,8 @@ fn is_refused(url: &str, name: &str) -> bool {
 
 #[test]
 fn the_library_refuses_the_listed_names_and_no_others() {
-    let page = std::fs::read_to_string(root().join("docs/migrating.md")).unwrap();
-    let section = page.split("### Names").nth(1).unwrap().split("###").next().unwrap();
+    let page = std::fs::read_to_string(root().join("docs/options.md")).unwrap();
+    let section = page.split("## Names").nth(1).unwrap().split("##").next().unwrap();
     let endings: Vec<_> = section.lines().filter_map(Ending::read).collect();
     assert_eq!(endings.len(), 7);
     for (row, name) in [

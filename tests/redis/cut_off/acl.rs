@@ -6,10 +6,10 @@ use crate::support::network::BOTH_WAYS;
 use crate::{lock, wait};
 
 fn restricted(server: &Server) -> Topology<'_> {
-    Topology::of(server).with_user_of(include_str!("../../../docs/operations.md"))
+    Topology::of(server).with_user_of(include_str!("../../rules/server.acl"))
 }
 
-/// The page asks for one more rule for shared connections.
+/// Shared connections need one more rule.
 fn with_shared_connections(server: &Server) -> Topology<'_> {
     let topology = restricted(server);
     server.run::<()>(&["ACL", "SETUSER", "portalock", "&portalock-*"]);

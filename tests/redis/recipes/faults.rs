@@ -16,12 +16,12 @@ use crate::support::recipes::{
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, status};
 
-const PAGE: &str = include_str!("../../../docs/operations.md");
+const RULES: &str = include_str!("../../rules/server.acl");
 
 #[test]
 fn recipes_keep_exclusion_for_the_documented_user() {
     let server = Server::start();
-    let topology = Topology::of(&server).with_user_of(PAGE);
+    let topology = Topology::of(&server).with_user_of(RULES);
     let error = failure(client(topology.url()).list("*", LONG));
     assert!(error.message().contains("missing rule: +pubsub|channels"), "{error}");
     allow_recipes(&server);
@@ -48,7 +48,7 @@ fn a_silent_holder_of_a_permit_has_its_grace_and_exclusion_holds() {
 #[test]
 fn a_user_who_can_only_publish_cannot_evict() {
     let server = Server::start();
-    let rule = PAGE.lines().find(|line| line.starts_with("ACL SETUSER watcher ")).unwrap();
+    let rule = RULES.lines().find(|line| line.starts_with("ACL SETUSER watcher ")).unwrap();
     server.run::<()>(&rule.split(' ').collect::<Vec<_>>());
     let url = server.tcp_url().replace("://", "://watcher:secret@");
     let holder = lone_lock(&server.url(), "jobs");
@@ -113,7 +113,7 @@ fn a_hundred_watchers_ask_the_leader_as_often_as_one() {
 #[test]
 fn sets_and_semaphores_need_no_rule_for_shared_connections() {
     let server = Server::start();
-    let topology = Topology::of(&server).with_user_of(PAGE);
+    let topology = Topology::of(&server).with_user_of(RULES);
     let own = client(topology.url());
     let quick = || options("quick").session_timeout(ms(1_000)).unwrap().clone();
     let names = (0..8).map(|number| (format!("jobs{number}"), Mode::Exclusive));

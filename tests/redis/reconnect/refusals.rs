@@ -10,9 +10,9 @@ use crate::{LONG, failure, ms};
 
 /// The rule for all locks, and what `reconnect` adds to it.
 fn documented() -> [Vec<&'static str>; 2] {
-    [include_str!("../../../docs/operations.md"), include_str!("../../../docs/reconnect.md")].map(
-        |page| {
-            let line = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER portalock "));
+    [include_str!("../../rules/server.acl"), include_str!("../../rules/reconnect.acl")].map(
+        |file| {
+            let line = file.lines().find_map(|line| line.strip_prefix("ACL SETUSER portalock "));
             line.unwrap().split(' ').collect()
         },
     )

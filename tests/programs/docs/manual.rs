@@ -1,0 +1,63 @@
+//! The pages for users stay short, use the user's words, and have one form.
+
+use super::markdown::{Page, pages};
+
+const MOST_WORDS: usize = 28_000;
+
+/// "Line" and "call" also have ordinary meanings, so only their phrases are here.
+const INTERNAL: [&str; 12] = [
+    "seat",
+    "ticket",
+    "note",
+    "witness",
+    "roster",
+    "contender",
+    "in line",
+    "in the line",
+    "from the line",
+    "is called to",
+    "targets met",
+    "targets missed",
+];
+
+/// The README comes first.
+fn for_users() -> Vec<Page> {
+    let is_for_users = |page: &Page| match page.name.strip_prefix("docs/") {
+        Some(name) => !name.contains('/'),
+        None => page.name == "README.md",
+    };
+    let found: Vec<_> = pages().into_iter().filter(is_for_users).collect();
+    assert!(found.len() > 10 && found[0].name == "README.md");
+    found
+}
+
+/// Counts as `wc -w` does.
+#[test]
+fn the_pages_for_users_stay_within_their_length() {
+    let words: usize = for_users().iter().map(|page| page.text.split_whitespace().count()).sum();
+    assert!(words <= MOST_WORDS, "{words} words");
+}
+
+#[test]
+fn the_pages_for_users_have_no_internal_words_and_name_no_tests() {
+    for page in for_users() {
+        let prose = page.prose().to_lowercase();
+        let words = prose.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+        let prose = format!(" {} ", words.collect::<Vec<_>>().join(" "));
+        for word in INTERNAL {
+            let found = ["", "s"].iter().any(|end| prose.contains(&format!(" {word}{end} ")));
+            assert!(!found, "{}: \"{word}\" belongs in docs/internals", page.name);
+        }
+        assert!(!page.text.contains("tests/"), "{} names a test", page.name);
+    }
+}
+
+#[test]
+fn each_page_begins_with_an_example_and_ends_with_its_limits() {
+    for page in &for_users()[1..] {
+        let first_section = page.text.lines().position(|line| line.starts_with("## ")).unwrap();
+        let has_example = page.blocks().first().is_some_and(|block| block.line <= first_section);
+        assert!(has_example, "{}: no example before the first section", page.name);
+        assert_eq!(page.anchors().last().unwrap(), "limits", "{}", page.name);
+    }
+}
