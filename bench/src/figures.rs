@@ -42,7 +42,7 @@ pub const SECTIONS: [(&str, Steps); 12] = [
     ("crowds", &[Bench::rushes, Bench::readers]),
     ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),
     ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs]),
-    ("uses", &[Bench::at_rest, Bench::at_work]),
+    ("uses", &[Bench::uses_at_rest, Bench::uses_at_work]),
 ];
 
 pub struct Bench {

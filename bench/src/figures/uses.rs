@@ -33,7 +33,7 @@ enum Rest {
 }
 
 impl Bench {
-    pub fn at_rest(&mut self) {
+    pub fn uses_at_rest(&mut self) {
         let (few, many, permits) = self.pick((100, 1000, 256), (5, 20, 8));
         let rows = [
             (format!("{few} locks with a standby each"), Rest::Standbys(Kind::Own, few), 15.0),
@@ -82,7 +82,7 @@ impl Bench {
         work
     }
 
-    pub fn at_work(&mut self) {
+    pub fn uses_at_work(&mut self) {
         self.report.table("at work");
         let requests = [
             ("8 threads lock a new name each time: `minimal`", Kind::Key),
