@@ -205,7 +205,14 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
     }
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
-        Entry { id, mode, life: target.reservation_life(terms, &core.handle.options), master_key }
+        let life = target.reservation_life(terms, &core.handle.options);
+        Entry {
+            id,
+            mode,
+            life,
+            needed: target.needed_life(terms, &core.handle.options),
+            master_key,
+        }
     };
     core.change(&mut core.inner(), |machine, now| {
         machine.joins_on(plan, connection.clone());

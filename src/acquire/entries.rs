@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::lock_core::LockCore;
-use crate::protocol::{Entry, Mode};
+use crate::protocol::{Entry, HolderId, Mode};
 use crate::session::Period;
 
 impl LockCore {
@@ -18,11 +18,11 @@ impl LockCore {
         }
     }
 
-    /// The name with its prefix, the mode and the reservation of the hold.
-    pub(crate) fn entry(&self) -> Option<(&str, Mode, Option<Entry>)> {
+    /// The name with its prefix, the mode, the member id and the reservation of the hold.
+    pub(crate) fn entry(&self) -> Option<(&str, Mode, HolderId, Option<Entry>)> {
         let (attempt, _) = self.inner().machine.held().ok()?;
         let (mode, entry) = self.connection()?.entry_of(&self.names, attempt)?;
-        Some((self.names.channel(), mode, entry))
+        Some((self.names.channel(), mode, self.inner().machine.id()?, entry))
     }
 
     /// Ends the grace of holds that are over.

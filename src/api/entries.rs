@@ -8,7 +8,6 @@ use super::{Client, Lock};
 use crate::base::error::Result;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::Mode;
-use crate::resp::PERIOD_FIELD;
 
 /// One entry among the reservations of a lock.
 #[derive(Clone, Debug)]
@@ -17,8 +16,10 @@ pub struct Entry {
     pub channel: String,
     /// The mode of the hold.
     pub mode: Mode,
-    /// The field of the entry.
-    pub field: String,
+    /// The id of the holder that has made it.
+    pub holder: String,
+    /// Whether it is a period, and not a reservation.
+    pub is_period: bool,
 }
 
 impl Lock {
@@ -37,16 +38,18 @@ impl Lock {
         }
     }
 
-    /// Where the periods of the held lock are.
+    /// The periods that the held lock has for itself. Readers share theirs.
     #[doc(hidden)]
     pub fn periods(&self) -> Vec<Entry> {
-        self.entries(|_| Some(PERIOD_FIELD.to_owned()))
+        let mut periods = self.entries(true);
+        periods.retain(|period| period.mode == Mode::Exclusive);
+        periods
     }
 
     /// The reservations of the held lock.
     #[doc(hidden)]
     pub fn reservations(&self) -> Vec<Entry> {
-        self.entries(|reservation| reservation)
+        self.entries(false)
     }
 
     /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of its grace.
@@ -55,12 +58,12 @@ impl Lock {
         self.core.clone().parts().iter().for_each(|part| part.end_grace());
     }
 
-    fn entries(&self, field: impl Fn(Option<String>) -> Option<String>) -> Vec<Entry> {
+    fn entries(&self, is_period: bool) -> Vec<Entry> {
         let parts = self.core.clone().parts();
         let held = parts.iter().filter_map(|part| part.entry());
-        held.filter_map(|(channel, mode, reservation)| {
-            let field = field(reservation.map(|entry| entry.id.to_string()))?;
-            Some(Entry { channel: channel.to_owned(), mode, field })
+        held.filter_map(|(channel, mode, member, reservation)| {
+            let holder = if is_period { member } else { reservation?.id }.to_string();
+            Some(Entry { channel: channel.to_owned(), mode, holder, is_period })
         })
         .collect()
     }
@@ -72,14 +75,21 @@ impl Client {
     pub fn remove_entries(&self, entries: &[Entry], timeout: Duration) -> Result<()> {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let mut by_slot = BTreeMap::<_, Vec<_>>::new();
-        for Entry { channel, mode, field } in entries {
+        for Entry { channel, mode, holder, is_period } in entries {
             let names =
                 self.names_of(channel.strip_prefix(self.pool.prefix()).unwrap_or(channel))?;
-            by_slot.entry(names.slot()).or_default().push((names, *mode, field.as_str()));
+            by_slot.entry(names.slot()).or_default().push((
+                names,
+                *mode,
+                holder.as_str(),
+                *is_period,
+            ));
         }
         by_slot.iter().try_for_each(|(slot, entries)| {
-            let entries: Vec<_> =
-                entries.iter().map(|(names, mode, field)| (names, *mode, *field)).collect();
+            let entries: Vec<_> = entries
+                .iter()
+                .map(|(names, mode, id, is_period)| (names, *mode, *id, *is_period))
+                .collect();
             let left = until.saturating_duration_since(Instant::now());
             self.converse(*slot, left, |dialogue| dialogue.remove_entries(&entries))
         })

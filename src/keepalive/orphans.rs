@@ -105,7 +105,7 @@ impl Orphans {
             let mut dialogue = Dialogue::open(&server, address, Instant::now() + patience)?;
             dialogue.observe(names);
             let mut commands = Commands::of(names);
-            batch.iter().for_each(|orphan| commands.unreserve(&orphan.names, &orphan.entry));
+            batch.iter().for_each(|orphan| commands.unreserve_orphan(&orphan.names, &orphan.entry));
             dialogue.send(commands);
             batch.iter().try_for_each(|_| await_removal(&mut dialogue))
         };

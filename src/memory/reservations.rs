@@ -99,8 +99,14 @@ impl Reservations {
                     fields.flat_map(|(id, entry)| [Reply::Text(id), Reply::Text(entry)]).collect(),
                 )
             }
-            [b"EVAL", script, b"1", key, id] if *script == UNRESERVE_READER.as_bytes() => {
-                Reply::Number(self.remove_reader(key, id, now).into())
+            [b"EVAL", script, b"1", key, id, holder @ ..]
+                if *script == UNRESERVE_READER.as_bytes() =>
+            {
+                let entry = self.hash(key, now).and_then(|hash| hash.fields.get(*id));
+                let is_of_other = entry.zip(holder.first()).is_some_and(|(entry, holder)| {
+                    !String::from_utf8_lossy(entry).contains(&*String::from_utf8_lossy(holder))
+                });
+                Reply::Number((!is_of_other && self.remove_reader(key, id, now)).into())
             }
             [b"EVAL" | b"EVALSHA", script, _, words @ ..] if is_claim(script) => {
                 self.claim(words, now, count)?
@@ -255,13 +261,17 @@ impl Reservations {
     }
 
     fn write_entry(&mut self, claim: &Claim<'_>, pong: &[u8]) {
-        let Claim { now, life, ref term, .. } = *claim;
+        let Claim { now, life, pause, ref term, .. } = *claim;
         let Hash { expires, fields } = self.hash_until(claim.own, now, now + life);
+        let has_period = fields.contains_key(PERIOD);
         fields.retain(|_, entry| match parts(entry) {
             Some((its, expiry, _)) if its == term || its == NO_TERM => expiry >= now,
             found => {
                 let rest = found.map_or(&[][..], |(.., rest)| rest);
-                *entry = [format!("{term} {expires}").as_bytes(), rest].concat();
+                let own =
+                    found.filter(|_| has_period).map(|(_, expiry, _)| expiry.max(now + pause));
+                let expiry = own.map_or(*expires, |own| own.min(*expires));
+                *entry = [format!("{term} {expiry}").as_bytes(), rest].concat();
                 true
             }
         });

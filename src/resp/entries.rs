@@ -8,11 +8,14 @@ use crate::base::error::{Error, Result};
 use crate::protocol::{Mode, Names};
 
 impl Dialogue<'_> {
-    /// Removes these fields from the reservations of their locks.
-    pub(crate) fn remove_entries(&mut self, entries: &[(&Names, Mode, &str)]) -> Result<()> {
+    /// Removes the reservations of the holders with these ids, or with `true` their periods.
+    pub(crate) fn remove_entries(&mut self, entries: &[(&Names, Mode, &str, bool)]) -> Result<()> {
         let mut commands = Commands::default();
-        for (names, mode, field) in entries {
-            commands.remove_field(Expect::Question, names, *mode, field);
+        for (names, mode, id, is_period) in entries {
+            match is_period {
+                true => commands.cancel_period(names, id),
+                false => commands.remove_field(Expect::Question, names, *mode, id),
+            }
         }
         self.send(commands);
         entries.iter().try_for_each(|_| {

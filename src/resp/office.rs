@@ -53,9 +53,8 @@ impl Office {
             return;
         };
         let Some(more) = its.checked_sub(mine).filter(|more| !more.is_zero()) else { return };
-        // The parameter is meant to cover all members, so nothing is added to it.
-        let is_by_url = own.life <= self.least_reservation_time();
-        let its = if is_by_url { its + drift_in(its) } else { own.life + more + drift_in(more) };
+        // The parameter of the URL is meant to cover all members, so nothing is added to it.
+        let its = own.needed + more + drift_in(more);
         if its <= self.pause(names, own) {
             return;
         }

@@ -34,6 +34,15 @@ impl Commands {
         self.remove_field(Expect::Question, names, mode, PERIOD_FIELD);
     }
 
+    /// Ends the period of a writer, as a question, if the member with this id has begun it.
+    pub(super) fn cancel_period(&mut self, names: &Names, holder: &str) {
+        let key = names.reservation_key(Mode::Exclusive);
+        self.push(
+            Expect::Question,
+            words!["EVAL", UNRESERVE_READER, "1", key, PERIOD_FIELD, holder],
+        );
+    }
+
     /// Removes an entry. The key then lives only as long as the others.
     pub(super) fn remove_field(&mut self, expect: Expect, names: &Names, mode: Mode, field: &str) {
         self.push(

@@ -278,6 +278,11 @@ impl Commands {
         self.remove_entry(Expect::Unreserved(entry.id), names, entry);
     }
 
+    /// Does the same if nobody knows whether a period is beside the entry, whose key its renewals have prolonged.
+    pub(crate) fn unreserve_orphan(&mut self, names: &Names, entry: &Entry) {
+        self.remove_field(Expect::Unreserved(entry.id), names, entry.mode, &entry.id.to_string());
+    }
+
     fn remove_entry(&mut self, expect: Expect, names: &Names, entry: &Entry) {
         let (key, id) = (names.reservation_key(entry.mode).into(), entry.id.hex());
         match entry.mode {
@@ -302,6 +307,7 @@ impl Commands {
             id: HolderId(id),
             mode: Mode::Shared,
             life: second,
+            needed: second,
             master_key: master_key.clone(),
         });
         for entry in &readers {

@@ -76,13 +76,15 @@ local function write_entry()
   -- After this write, a full server lets the script go on.
   local left = math.max(life, call('pttl', own))
   call('pexpire', own, left)
+  local has_period = left > pause and call('hexists', own, PERIOD) == 1
   local all = call('hlen', own) <= MOST_VISITED and call('hgetall', own)
     or redis.pcall('hscan', own, 0, 'count', MOST_VISITED)[2] or {}
   for i = 2, #all, 2 do
     local field, its_term, expiry, rest = all[i - 1], all[i]:match('^(%x+) (%d+)(.*)')
     if its_term ~= term and its_term ~= '0' then
-      -- The expiry is by the clock of another master.
-      call('hset', own, field, term .. ' ' .. (now + left) .. (rest or ''))
+      -- The expiry is by the clock of another master. But the time of a key with a period says nothing about a holder.
+      local its = has_period and expiry and math.max(expiry - now, pause) or left
+      call('hset', own, field, term .. ' ' .. (now + math.min(its, left)) .. (rest or ''))
     elseif tonumber(expiry) < now then
       call('hdel', own, field)
     end

@@ -1,8 +1,15 @@
 -- Removes the entry of a reader. The key then lives only as long as the other entries, which may be of dead readers with
--- shorter times. In a crowd that is left to the last ones.
+-- shorter times. In a crowd that is left to the last ones. With `holder`, only an entry that names this id is removed.
 
-local key, id = KEYS[1], ARGV[1]
+local key, id, holder = KEYS[1], ARGV[1], ARGV[2]
 local MOST_VISITED = 64
+
+if holder then
+  local all = redis.call('hgetall', key)
+  for i = 1, #all, 2 do
+    if all[i] == id and not all[i + 1]:find(holder, 1, true) then return 0 end
+  end
+end
 
 local removed = redis.call('hdel', key, id)
 local others = redis.call('hlen', key)

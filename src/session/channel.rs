@@ -260,7 +260,7 @@ impl ChannelState {
             Phase::Held => Stopped::Held,
             Phase::Leaving | Phase::Gone => return Stopped::Ended,
         };
-        let successor = self.take_successor();
+        let successor = self.take_successor(now);
         let membership = &mut self.memberships[at];
         match successor {
             Some(next) => {
@@ -339,7 +339,7 @@ impl ChannelState {
     /// Removes and returns the request that can take over from a holder that leaves, without a message to other
     /// members: another reader that holds by the same membership, or the next request, if no member of another process
     /// comes first.
-    fn take_successor(&mut self) -> Option<Request> {
+    fn take_successor(&mut self, now: Instant) -> Option<Request> {
         let holder = self.memberships.back()?;
         if holder.phase() != Phase::Held {
             return None;
@@ -347,7 +347,8 @@ impl ChannelState {
         if let Some(reader) = self.readers.pop() {
             return Some(reader);
         }
-        self.waiting.front().filter(|next| holder.lets_in(next))?;
+        // Behind a period the next request has to join, and so to look.
+        self.waiting.front().filter(|next| holder.lets_in(next) && !holder.is_in_period(now))?;
         self.waiting.pop_front().map(|next| next.into_request())
     }
 

@@ -54,11 +54,16 @@ impl Target {
 
     /// How long a reservation lives, and how long a new master makes none.
     pub(crate) fn reservation_life(&self, terms: Terms, options: &LockOptions) -> Duration {
+        self.needed_life(terms, options).max(self.least_reservation_time())
+    }
+
+    /// The same without the parameter of the URL.
+    pub(crate) fn needed_life(&self, terms: Terms, options: &LockOptions) -> Duration {
         let by_majority = self.sentinels().is_some_and(|sentinels| sentinels.counts_majority());
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
         // Members of earlier versions believe one sentinel, and their session does not follow the topology.
         let earlier = reservation_life(options.terms(), self.overlap());
-        reservation_life(terms, overlap).max(earlier).max(self.least_reservation_time())
+        reservation_life(terms, overlap).max(earlier)
     }
 
     /// The parameter `reservation_time` of the URL, or zero.

@@ -102,6 +102,38 @@ fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
     is_free_at_once(&node.tcp_url(), "plain");
 }
 
+#[test]
+fn a_reservation_time_that_is_too_small_does_not_shorten_the_pause() {
+    let node = lone_node();
+    settle(&node);
+    let since: String = node.run(&["GET", "portalock-master"]);
+    node.run::<()>(&["SET", &portalock::protocol::Names::master_key(Some(16_383)), &since]);
+    node.run::<()>(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+    let url = format!("redis-cluster://127.0.0.1:{}", node.port());
+    let pause_with = |parameter: &str| {
+        let patient = options().session_timeout(Duration::from_secs(120)).unwrap().clone();
+        let holder = client(&url).lock("job", patient).unwrap();
+        holder.acquire(Wait::For(LONG)).unwrap();
+        let next = client(&format!("{url}{parameter}")).lock("job", options()).unwrap();
+        assert!(next.try_acquire().is_err());
+        holder.release_wait(LONG).unwrap();
+        node.run::<()>(&["SLOWLOG", "RESET"]);
+        next.acquire(Wait::For(LONG)).unwrap();
+        next.release_wait(LONG).unwrap();
+        let log: Vec<Vec<redis::Value>> = node.run(&["SLOWLOG", "GET", "128"]);
+        let mut commands = log
+            .into_iter()
+            .map(|it| redis::from_redis_value::<Vec<String>>(it[3].clone()).unwrap());
+        // In a claim the mode comes before the life and the pause.
+        let claim = commands.find(|words| words.get(9).is_some_and(|mode| mode == "exclusive"));
+        claim.unwrap()[11].parse::<u64>().unwrap()
+    };
+    let without = pause_with("");
+    assert!(without > 120_000, "{without}");
+    assert_eq!(pause_with("?reservation_time=70"), without);
+    assert_eq!(pause_with("?reservation_time=200"), 200_000);
+}
+
 /// A cluster of one node.
 fn lone_node() -> Server {
     let bus = free_port().to_string();

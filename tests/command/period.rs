@@ -183,3 +183,46 @@ fn a_server_that_is_slow_at_the_end_of_the_job_does_not_shorten_the_least_hold()
     first.signal(libc::SIGTERM);
     assert_eq!(first.wait().code(), 0);
 }
+
+/// These waiters have looked before there was a period.
+#[test]
+fn of_the_runs_that_wait_in_a_queue_only_one_starts_in_a_period() {
+    let server = settled();
+    let check = |name: &str, first: &str, others: [&str; 3]| {
+        let gate = server.dir().join(name);
+        let job = format!("echo in; until [ -e {} ]; do sleep 0.05; done", gate.display());
+        let holder = run(portalock(&server), &format!("{first} {name}"), &job);
+        holder.await_out("in");
+        let waiters = others.map(|words| {
+            let words = format!("{words} -w 4 -E 9 --hold-at-least 1h --no-linger {name}");
+            run(portalock(&server), &words, "true")
+        });
+        // The holder of a permit is on another channel.
+        let members = if first.is_empty() { 4 } else { 3 };
+        assert!(wait_until(LONG, || server.members(name) == members), "{name}");
+        std::fs::write(gate, "").unwrap();
+        let mut codes: Vec<_> = waiters.into_iter().map(|waiter| waiter.wait().code()).collect();
+        codes.sort_unstable();
+        assert_eq!((holder.wait().code(), codes), (0, vec![0, 9, 9]), "{name}");
+    };
+    std::thread::scope(|scope| {
+        for (name, first, others) in [
+            ("plain", "", [""; 3]),
+            ("mixed", "", [RECONNECT, "", "-s"]),
+            ("reader", "", ["-s", "", ""]),
+            ("set", "", ["--with x", "--with y", ""]),
+            ("permit", "--permits 1", ["--permits 1"; 3]),
+        ] {
+            scope.spawn(move || check(name, first, others));
+        }
+    });
+}
+
+#[test]
+fn a_reader_that_cannot_start_leaves_the_period_of_another() {
+    let server = Server::start();
+    let words = ["run", "-s", "--hold-at-least", "1h", "--no-linger", "cache"];
+    assert_eq!(portalock(&server).args(&words).arg("true").code(), 0);
+    assert_eq!(portalock(&server).args(&words).arg("/no/such/program").code(), 127);
+    assert!(!runs(&server, "cache"));
+}

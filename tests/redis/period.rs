@@ -4,6 +4,9 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
+use crate::proxy::Proxy;
+use crate::support::locks::sharing_client;
+use crate::support::reconnect::{options, settle};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, ms, status};
 
@@ -69,4 +72,84 @@ fn a_set_that_fails_leaves_no_period() {
     let set = own.lock_set([("a", Mode::Exclusive), ("b", Mode::Exclusive)], at_least(LONG * 10));
     assert_eq!(status(set.unwrap().try_acquire()), Status::Locked);
     held(lock(&own, "a"));
+}
+
+#[test]
+fn the_next_writer_of_a_shared_connection_waits_for_the_period() {
+    let server = Server::start();
+    let own = sharing_client(&server.url());
+    let (first, next) = (held(lock(&own, "job")), lock(&own, "job"));
+    let (sender, granted) = std::sync::mpsc::channel();
+    let done = move |outcome: &portalock::Result<()>| sender.send(outcome.is_ok()).unwrap();
+    next.start_acquire(None, Wait::For(LONG), Some(Box::new(done))).unwrap();
+    // The request has reached the connection by then.
+    assert!(granted.recv_timeout(ms(100)).is_err());
+    let begun = Instant::now();
+    assert!(first.store_period(ms(500), LONG).unwrap());
+    first.release().unwrap();
+    assert!(granted.recv().unwrap() && begun.elapsed() >= ms(500));
+}
+
+#[test]
+fn a_writer_that_is_late_cancels_only_its_own_period() {
+    let server = Server::start();
+    let own = client(&server.url());
+    let [late, latest] = [ms(1), LONG * 10].map(|span| {
+        let holder = held(lock(&own, "job"));
+        assert!(holder.store_period(span, LONG).unwrap());
+        let periods = holder.periods();
+        holder.release_wait(LONG).unwrap();
+        periods
+    });
+    own.remove_entries(&late, LONG).unwrap();
+    assert_eq!(status(lock(&own, "job").try_acquire()), Status::Locked);
+    own.remove_entries(&latest, LONG).unwrap();
+    held(lock(&own, "job"));
+}
+
+#[test]
+fn a_dead_reader_does_not_inherit_a_period_in_a_new_term() {
+    let server = Server::with_debug();
+    settle(&server);
+    let (own, proxy) = (client(&server.url()), Proxy::before(server.open_port()));
+    let [reader, dead] = [&own, &client(&proxy.url())]
+        .map(|client| held(client.lock("job", options().mode(Mode::Shared).clone()).unwrap()));
+    assert!(reader.store_period(Duration::from_secs(20 * 3_600), LONG).unwrap());
+    dead.verify(LONG).unwrap();
+    proxy.hold();
+    assert!(server.kill_client(&dead.client_name().unwrap()));
+    server.run::<()>(&["DEBUG", "CHANGE-REPL-ID"]);
+    reader.verify(LONG).unwrap();
+    reader.release_wait(LONG).unwrap();
+    // The eviction ends the period, but cannot tell the reader that is away.
+    assert!(own.evict("job", LONG).err().is_none_or(|error| error.status() == Status::Unclear));
+    held(lock(&own, "job"));
+}
+
+#[test]
+fn a_release_after_a_reset_frees_the_lock_at_the_end_of_the_period() {
+    let server = Server::with(&[]);
+    settle(&server);
+    for (name, has_returned) in [("returned", true), ("away", false)] {
+        let proxy = Proxy::before(server.port());
+        let own = client(&proxy.url());
+        let holder = held(own.lock(name, options().grace(LONG * 10).unwrap().clone()).unwrap());
+        assert!(holder.store_period(LONG, LONG).unwrap());
+        if !has_returned {
+            proxy.hold();
+        }
+        assert!(server.kill_client(&holder.client_name().unwrap()));
+        assert!(!has_returned || wait_until(LONG, || own.stats().unwrap().returns == 1));
+        if has_returned {
+            holder.release_wait(LONG).unwrap();
+        } else {
+            holder.release().unwrap();
+            // The release must not reach the server on the old connection.
+            proxy.silence_open_connections();
+            proxy.resume();
+        }
+        let key = format!("{name}-lock-hold");
+        assert!(wait_until(LONG, || server.run::<Vec<String>>(&["HKEYS", &key]) == ["period"]));
+        assert!(ms(server.run(&["PTTL", &key])) <= LONG, "{name}");
+    }
 }

@@ -11,6 +11,7 @@ mod reaping;
 mod reserving;
 mod scan_state;
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,6 +48,8 @@ pub(crate) struct Membership {
     fault: Option<Fault>,
     usage: Usage,
     lookout: Lookout,
+    /// The end of the latest period that it has sent, for any of its requests.
+    period_ends: Cell<Option<Instant>>,
     /// Whether the server answers looks for reservations, as far as the connection knows.
     may_look: bool,
     /// Whether it has looked for reservations since its latest join.
@@ -108,6 +111,7 @@ impl Membership {
             fault: None,
             usage: Usage::Plain,
             lookout: Lookout::default(),
+            period_ends: Cell::new(None),
             may_look: true,
             has_looked: false,
             needs_role: false,

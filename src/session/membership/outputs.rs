@@ -115,7 +115,7 @@ impl Membership {
                 );
             }
             Output::LookForTurn => commands.look_for_turn(names),
-            Output::Pong { .. } if self.leaves_quietly() => {}
+            Output::Pong { .. } if self.leaves_quietly(now) => {}
             Output::Pong { to, answer } => {
                 let (channel, payload) = (names.response_channel(&to), self.pong(answer, now));
                 match to {
@@ -144,7 +144,7 @@ impl Membership {
             }
             Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
             Output::Leave => {
-                self.leave(commands);
+                self.leave(now, commands);
                 self.marks_turn |= self.contender.gives_turn();
             }
             Output::BackOff { until } => {
@@ -232,13 +232,13 @@ impl Membership {
         commands.ask_members(names.channel(), &wire::write_ping(names, &ping));
     }
 
-    fn leave(&mut self, commands: &mut Commands) {
+    fn leave(&mut self, now: Instant, commands: &mut Commands) {
         if self.contender.phase() != Phase::BackingOff && !self.mutation().is(Mutant::KeepEntry) {
             self.request.unreserve(commands, &self.owner.names);
             self.leave_period(&self.request, commands);
         }
         commands.leave(&self.channels());
-        if !self.leaves_quietly() {
+        if !self.leaves_quietly(now) {
             self.say_left(commands);
         }
         // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off takes its seat

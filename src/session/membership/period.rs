@@ -33,12 +33,24 @@ impl Membership {
         let mut commands = Commands::of(names);
         commands.begin_period(names, mode, span, &pong);
         self.send(commands, now, stream);
+        self.period_ends.set(self.period_ends.get().max(now.checked_add(span)));
         Period::Sent
+    }
+
+    /// Whether a period that it has sent still runs. The looks of waiters may be from before that.
+    pub(in crate::session) fn is_in_period(&self, now: Instant) -> bool {
+        self.period_ends.get().is_some_and(|end| now < end)
     }
 
     /// Comes behind the removal of a request's reservation, whose renewals have prolonged the key of its period.
     pub(super) fn leave_period(&self, request: &Request, commands: &mut Commands) {
-        if self.usage != Usage::Plain && matches!(request.period, Period::Sent | Period::Stored) {
+        let may_have_one = match self.usage {
+            Usage::Plain => false,
+            Usage::Reserving => matches!(request.period, Period::Sent | Period::Stored),
+            // An earlier connection may have sent it.
+            Usage::Returning => !request.has_ended(),
+        };
+        if may_have_one {
             commands.leave_period(&self.owner.names, self.wants());
         }
     }

@@ -45,11 +45,11 @@ impl Membership {
     }
 
     /// Whether it leaves the lock channel without giving the lock back. Others must not learn that it has left: they have
-    /// to miss it, and to look for its reservation.
-    pub(super) fn leaves_quietly(&self) -> bool {
-        self.usage != Usage::Plain
-            && self.request.has_ended()
-            && !self.mutation().is(Mutant::LeaveAloud)
+    /// to miss it, and to look for its reservation or its period.
+    pub(super) fn leaves_quietly(&self, now: Instant) -> bool {
+        let leaves_entry = self.usage != Usage::Plain && self.request.has_ended();
+        let leaves_period = self.phase() != Phase::Held && self.is_in_period(now);
+        (leaves_entry || leaves_period) && !self.mutation().is(Mutant::LeaveAloud)
     }
 
     /// Looks for reservations, unless its own would meet them.

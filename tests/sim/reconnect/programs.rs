@@ -397,7 +397,8 @@ impl Driver for World {
         let at = open.unwrap_or_else(|| self.open(host, usage));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
         let life = reservation_life(terms, span(overlap));
-        let entry = |id, mode| Entry { id, mode, life, master_key: Names::master_key(None) };
+        let entry =
+            |id, mode| Entry { id, mode, life, needed: life, master_key: Names::master_key(None) };
         let (clock, now) = (self.arrival(), self.time(actor).instant);
         let Process { lines, threads, .. } = &mut self.processes[host];
         let (line, machine) = (&mut lines[at], &mut threads[actor % THREADS].machine);

@@ -32,7 +32,7 @@ impl Period {
         self.entries.is_some()
     }
 
-    /// Leaves the period to another run, because the job has not started.
+    /// Leaves the period to another run, because the job has not started. That of a reader stays: it may be another's too.
     pub fn cancel(self, client: &Client) {
         if let Err(error) = release::remove(client, &self.entries.unwrap_or_default()) {
             say(&format!("the lock stays taken for --hold-at-least: {}", error.message()));

@@ -72,7 +72,7 @@ impl Socket {
             Order::Slot(slot) => self.send(6, slot.into()),
             Order::Reservations(entries) => {
                 let rows =
-                    entries.iter().map(|it| (&it.channel, it.mode == Mode::Shared, &it.field));
+                    entries.iter().map(|it| (&it.channel, it.mode == Mode::Shared, &it.holder));
                 let text = serde_json::to_vec(&rows.collect::<Vec<_>>()).unwrap_or_default();
                 self.send(7, text.len() as u64);
                 let _ = self.blocking(|mut stream| stream.write_all(&text));
@@ -120,9 +120,9 @@ impl Socket {
         let mut text = Vec::new();
         self.blocking(|stream| stream.take(length).read_to_end(&mut text)).ok()?;
         let rows: Vec<(String, bool, String)> = serde_json::from_slice(&text).ok()?;
-        let entry = |(channel, is_shared, field)| {
+        let entry = |(channel, is_shared, holder)| {
             let mode = if is_shared { Mode::Shared } else { Mode::Exclusive };
-            StoredEntry { channel, mode, field }
+            StoredEntry { channel, mode, holder, is_period: false }
         };
         Some(rows.into_iter().map(entry).collect())
     }
