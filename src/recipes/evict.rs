@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::permits::{InUse, in_use};
 use super::question::{accepted, connections, send};
 use super::semaphore_names::SemaphoreNames;
-use super::survey::{Answers, Survey};
+use super::survey::{Answers, Survey, ping_all};
 use crate::api::holders::LONGEST_REAP;
 use crate::api::{Client, Holder, Reaped};
 use crate::base::error::{Error, Result, Status};
@@ -26,7 +26,8 @@ const NO_WITNESS: Duration = Duration::from_secs(3);
 impl Client {
     /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has
     /// its grace before the next grant. Its other locks stay. `Ok` means that no hold from before the call is left,
-    /// and no period of [`hold_at_least`](crate::LockOptions::hold_at_least).
+    /// and no period of [`hold_at_least`](crate::LockOptions::hold_at_least). The name for all holders of a semaphore
+    /// also ends the periods of its slots.
     ///
     /// The call takes longer than `timeout` in two cases. Members that do not answer are [reaped](Self::reap_silent).
     /// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
@@ -40,7 +41,7 @@ impl Client {
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let (semaphore, timeout) = (SemaphoreNames::new(self, name)?, timeout.min(MAX_SPAN));
         let names = &semaphore.gate;
-        self.converse(names.slot(), timeout, |dialogue| {
+        let (mut evicted, slots) = self.converse(names.slot(), timeout, |dialogue| {
             dialogue.observe(names);
             // No connection has this id. So a user without the right learns it before any holder is asked.
             send(dialogue, &["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
@@ -48,13 +49,44 @@ impl Client {
             if let Some(in_use) = in_use(dialogue, &semaphore)? {
                 return Err(self.name_slots(&semaphore, &in_use)?);
             }
-            Eviction::begin(dialogue, names, timeout).run(|| self.reap_silent(name, timeout))
-        })
+            let slots = self.slots_with_periods(dialogue, names)?;
+            let eviction = Eviction::begin(dialogue, names, timeout);
+            Ok((eviction.run(|| self.reap_silent(name, timeout))?, slots))
+        })?;
+        // It is not enough to end the period: a permit that was released keeps its slot apart from its size.
+        let known = evicted.holders.clone();
+        for slot in slots {
+            let Evicted { holders, reaped } = self.evict(self.name_in(&slot), timeout)?;
+            let is_new = |one: &Holder| !known.iter().any(|other| may_be_same(one, other));
+            evicted.holders.extend(holders.into_iter().filter(is_new));
+            evicted.reaped += reaped;
+        }
+        Ok(evicted)
+    }
+
+    /// The slots that have a period, if this is the lock that all holders of a semaphore read.
+    fn slots_with_periods(&self, dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Names>> {
+        let Some((semaphore, size)) = SemaphoreNames::of_size(self, names.channel()) else {
+            return Ok(Vec::new());
+        };
+        let slots = semaphore.slots(size)?;
+        let all = ping_all(dialogue, &Vec::from_iter(&slots), Duration::ZERO)?;
+        let has_period = |one: &Answers| one.reserved().any(|(pong, ..)| wire::is_period(pong));
+        Ok(slots
+            .into_iter()
+            .zip(all)
+            .filter(|(_, one)| has_period(one))
+            .map(|(slot, _)| slot)
+            .collect())
+    }
+
+    fn name_in<'a>(&self, names: &'a Names) -> &'a str {
+        &names.channel()[self.pool.prefix().len()..]
     }
 
     /// The error for the bare name of a semaphore. Its lock is only the queue.
     fn name_slots(&self, semaphore: &SemaphoreNames, in_use: &InUse) -> Result<Error> {
-        let quoted = |names: &Names| format!("{:?}", &names.channel()[self.pool.prefix().len()..]);
+        let quoted = |names: &Names| format!("{:?}", self.name_in(names));
         let slots = match &in_use.slots[..] {
             [first, _, .., last] => format!("{} to {}", quoted(first), quoted(last)),
             few => few.iter().map(quoted).collect::<Vec<_>>().join(" or "),
@@ -77,7 +109,12 @@ pub struct Evicted {
     pub reaped: usize,
 }
 
-/// One call of `evict`.
+/// Whether these may be one holder. It has another id after a return, and in each of its locks.
+fn may_be_same(one: &Holder, other: &Holder) -> bool {
+    (&one.host, one.pid, &one.label) == (&other.host, other.pid, &other.label)
+}
+
+/// The eviction of the holders of one lock.
 struct Eviction<'a, 'b> {
     dialogue: &'a mut Dialogue<'b>,
     names: &'a Names,
@@ -115,29 +152,23 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.listen(self.first, PATIENCE.min(self.timeout / 4))?;
         let periods = self.end_periods()?;
         self.tell_holders()?;
-        let mut latest = self.first;
         if !self.before().is_complete() && !self.has_ended_a_writer() {
             let reaped = reap().map_err(|error| self.incomplete(error.status(), error.message()));
             self.evicted.reaped = reaped?.killed;
             let everybody = self.hear_everybody()?;
             self.extend(Duration::ZERO);
             self.tell_holders()?;
-            latest = match everybody {
-                Some(ping) => ping,
-                None if self.has_ended_a_writer() => self.first,
-                None => {
-                    let text = "a subscriber of the lock does not answer, and may hold it";
-                    return Err(self.incomplete(Status::Unclear, text));
-                }
-            };
+            if everybody.is_none() && !self.has_ended_a_writer() {
+                let text = "a subscriber of the lock does not answer, and may hold it";
+                return Err(self.incomplete(Status::Unclear, text));
+            }
         }
-        if !self.has_ended_a_writer() && self.may_return(self.survey.answers(latest)) {
+        if !self.has_ended_a_writer() && self.may_return()? {
             let text =
                 "a holder is away and cannot be told: it returns, or its reservation expires";
             return Err(self.incomplete(Status::Unclear, text));
         }
-        let is_told = |holder: &Holder| self.evicted.holders.iter().any(|one| one.id == holder.id);
-        let absent: Vec<_> = periods.into_iter().filter(|holder| !is_told(holder)).collect();
+        let absent: Vec<_> = periods.into_iter().filter(|holder| !self.is_told(holder)).collect();
         self.evicted.holders.extend(absent);
         Ok(self.evicted)
     }
@@ -175,16 +206,25 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.evicted.holders.iter().any(|holder| holder.mode == Some(Mode::Exclusive))
     }
 
-    /// Whether a holder that was away at the beginning may go on. If it has returned, it has another id.
-    fn may_return(&self, latest: &Answers) -> bool {
-        self.before().away().any(|(.., away)| {
-            let is_back = |one: &Holder| {
-                (&one.host, one.pid, &one.label) == (&away.host, away.pid, &away.label)
-                    && !self.evicted.holders.contains(one)
-            };
-            away.reap_after().is_none_or(|time| self.begun.elapsed() < time)
-                || latest.holders().any(|(.., holder)| is_back(&holder))
-        })
+    /// Whether a holder that was away at the beginning may go on.
+    fn may_return(&mut self) -> Result<bool> {
+        let away: Vec<_> = self.before().away().map(|(.., holder)| holder).collect();
+        if away.is_empty() {
+            return Ok(false);
+        }
+        if away.iter().any(|one| one.reap_after().is_none_or(|time| self.begun.elapsed() < time)) {
+            return Ok(true);
+        }
+        // Only a ping after that time shows all that have returned. They may be away again.
+        let Some(ping) = self.hear_everybody()? else { return Ok(true) };
+        let latest = self.survey.answers(ping);
+        Ok(latest.holders().chain(latest.away()).any(|(.., one)| {
+            !self.is_told(&one) && away.iter().any(|away| may_be_same(&one, away))
+        }))
+    }
+
+    fn is_told(&self, holder: &Holder) -> bool {
+        self.evicted.holders.iter().any(|one| one.id == holder.id)
     }
 
     /// Pings until all members answer, and returns that ping. Members answer in order, so by then the first ping has
@@ -307,7 +347,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(list)
     }
 
-    /// Forgets the holders that have released. One with a reservation may only be away.
+    /// Forgets the holders that have released. One whose reservation stays may only be away.
     fn forget_leavers(&mut self) -> Result<()> {
         let ids = self.unwitnessed();
         let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
@@ -324,7 +364,16 @@ impl<'a, 'b> Eviction<'a, 'b> {
         };
         let gone: Vec<_> =
             ids.iter().zip(present).filter(|(_, is)| !is).map(|(id, _)| id).collect();
-        self.pending.retain(|id, pending| pending.is_reserved || !gone.contains(&id));
+        let mut reserved = Vec::new();
+        if self.pending.iter().any(|(id, one)| one.is_reserved && gone.contains(&id)) {
+            let ping = self.survey.ping(self.dialogue, self.names);
+            self.listen(ping, Duration::ZERO)?;
+            reserved.extend(self.survey.close(self.dialogue, ping).reserved().map(|(.., one)| one));
+        }
+        self.pending.retain(|id, one| {
+            !gone.contains(&id)
+                || reserved.iter().any(|other| one.is_reserved && may_be_same(&one.holder, other))
+        });
         Ok(())
     }
 

@@ -121,6 +121,8 @@ struct Search {
     slot: Option<(usize, Option<Instant>)>,
     /// The slots that looked free, and were not.
     tried: Vec<usize>,
+    /// Whether a census of this try has found no queue. Then whoever is at the gate now sees its size.
+    precedes_queue: bool,
 }
 
 /// What one count says.
@@ -162,7 +164,7 @@ impl Census {
 
 impl Search {
     fn from(from: usize) -> Self {
-        Self { from, slot: None, tried: Vec::new() }
+        Self { from, slot: None, tried: Vec::new(), precedes_queue: false }
     }
 
     /// Goes on with the slot that it tries, and gives it up if another client comes first. Returns it when it is held.
@@ -301,12 +303,15 @@ impl Semaphore {
 
     /// Decides whether the search may go on.
     fn check(&mut self, census: Census, parts: &mut [Part]) -> Result<Step> {
-        let (name, own, search) = (&self.name, self.permits, &self.search);
+        let (name, own, search) = (&self.name, self.permits, &mut self.search);
+        search.precedes_queue |= !census.has_queue;
         let is_new = search.slot.is_none() && search.tried.is_empty();
         let has_strangers = census.free.len() < own && !census.knows_own_size;
         match (census.other_size(own), search.from) {
             (Some(_), LOBBY) => Ok(self.queue(parts)),
             (None, LOBBY) if is_new && census.has_queue => Ok(self.queue(parts)),
+            // The holder of the gate may have counted too early to see this size, and does not count again.
+            (None, LOBBY) if census.is_full() && !search.precedes_queue => Ok(self.queue(parts)),
             // Reading a wrong size, however briefly, would make clients with the right one fail.
             (None, LOBBY) if is_new && has_strangers && !census.is_full() => {
                 Ok(self.counting(parts, true))
@@ -323,13 +328,13 @@ impl Semaphore {
 
     /// Chooses the lowest slot at first. After that it chooses by chance, so that a crowd spreads.
     fn choose(&mut self, mut free: Vec<usize>, parts: &mut [Part]) -> Step {
-        let Search { from, slot, tried } = &mut self.search;
+        let Search { from, slot, tried, precedes_queue } = &mut self.search;
         free.retain(|slot| !tried.contains(slot));
         if free.is_empty() || tried.len() >= MOST_TRIES {
             return if *from == LOBBY { self.queue(parts) } else { self.all_slots() };
         }
         let chance = if tried.is_empty() { 0 } else { unique_id() as usize };
-        *slot = Some((free[chance % free.len()], None));
+        (*slot, *precedes_queue) = (Some((free[chance % free.len()], None)), false);
         Step::Trying
     }
 

@@ -9,6 +9,7 @@ use super::{far_from, held};
 use crate::proxy::Proxy;
 use crate::support::locks::watch;
 use crate::support::recipes::{GRACE, options};
+use crate::support::reconnect::settle;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, ms, status};
 
@@ -84,4 +85,33 @@ fn a_holder_with_an_outdated_password_is_evicted_and_exclusion_holds_for_its_gra
         assert!(error.status() == Status::Unclear && error.message().contains("log in"), "{error}");
     });
     permit.verify(LONG).unwrap();
+}
+
+#[test]
+fn the_name_for_all_holders_of_a_semaphore_ends_the_periods_of_its_slots() {
+    let server = Server::with(&[]);
+    let permit = |options: LockOptions| client(&server.url()).semaphore("gpu", 3, options);
+    let daily = |label| held(permit(options(label).hold_at_least(LONG * 10).unwrap().clone()));
+    let ended = daily("ended");
+    ended.verify(LONG).unwrap();
+    assert!(server.kill_client(&server.shared_connections()[0]));
+    let [released, working] = ["released", "working"].map(daily);
+    [&released, &working].iter().for_each(|one| one.verify(LONG).unwrap());
+    released.release().unwrap();
+
+    let evicted = client(&server.url()).evict("gpu-permits-3", LONG).unwrap();
+    let mut labels: Vec<_> = evicted.holders.into_iter().map(|one| one.label.unwrap()).collect();
+    labels.sort();
+    assert_eq!(labels, ["ended", "released", "working"]);
+    let _all = [(); 3].map(|()| held(permit(options("next"))));
+}
+
+#[test]
+fn a_holder_with_a_reservation_that_stands_still_is_reaped() {
+    let server = Server::with(&[]);
+    settle(&server);
+    let proxy = Proxy::before(server.port());
+    let _holder = held(client(&proxy.url()).lock("job", crate::support::reconnect::options()));
+    proxy.hold();
+    assert_eq!(client(&server.url()).evict("job", ms(2_000)).unwrap().reaped, 1);
 }

@@ -1,0 +1,136 @@
+//! Recipes whose clients are delayed at the worst moment.
+
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, sleep};
+
+use portalock::{LockOptions, Mode, Status, Wait};
+
+use super::held;
+use crate::proxy::Proxy;
+use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
+use crate::support::relay::{forward, listen};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, failure, ms, status};
+
+/// A path to the server on which a connection stops before it sends a certain text.
+struct Barrier {
+    url: String,
+    is_reached: Arc<AtomicBool>,
+    is_open: Arc<AtomicBool>,
+}
+
+impl Barrier {
+    fn at(text: &'static str, server: &Server) -> Self {
+        let (is_reached, is_open) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
+        let flags = (is_reached.clone(), is_open.clone());
+        let port = listen("127.0.0.1", server.port(), move |near, far| {
+            let (is_reached, is_open) = flags.clone();
+            forward(&far, &near, |data, to| to.write_all(data));
+            forward(&near, &far, move |data, to| {
+                if String::from_utf8_lossy(data).contains(text) {
+                    is_reached.store(true, Ordering::SeqCst);
+                    wait_until(LONG, || is_open.load(Ordering::SeqCst));
+                }
+                to.write_all(data)
+            });
+        });
+        Self { url: format!("redis://127.0.0.1:{port}"), is_reached, is_open }
+    }
+
+    fn await_client(&self) {
+        assert!(wait_until(LONG, || self.is_reached.load(Ordering::SeqCst)));
+    }
+
+    fn open(&self) {
+        self.is_open.store(true, Ordering::SeqCst);
+    }
+}
+
+fn patient() -> LockOptions {
+    LockOptions::new().session_timeout(LONG * 2).unwrap().clone()
+}
+
+/// The eviction of the other reader takes longer than the first one may stay away.
+fn evict_while_a_reader_returns(leaves_again: bool) {
+    let server = Server::with(&[]);
+    settle(&server);
+    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all"]);
+    let (proxy, barrier) = (Proxy::before(server.port()), Barrier::at("~witness", &server));
+    let own = client(&proxy.url().replace("://", "://app:secret@"));
+    let returning = held(own.lock("cache", options().mode(Mode::Shared).clone()));
+    let slow = patient().label("slow").unwrap().reconnect(true).mode(Mode::Shared).clone();
+    let slow = held(client(&barrier.url).lock("cache", slow));
+    let send_away = || {
+        proxy.hold();
+        server.run::<u64>(&["CLIENT", "KILL", "USER", "app"]);
+    };
+    returning.verify(LONG).unwrap();
+    send_away();
+    thread::scope(|scope| {
+        let evicting = scope.spawn(|| client(&server.url()).evict("cache", LONG));
+        barrier.await_client();
+        proxy.resume();
+        assert!(wait_until(LONG, || own.stats().unwrap().returns == 1));
+        sleep(TIMEOUT + GRACE + ms(100));
+        returning.verify(LONG).unwrap();
+        leaves_again.then(send_away);
+        barrier.open();
+        let error = failure(evicting.join().unwrap());
+        assert!(
+            error.status() == Status::Unclear && error.message().contains("is away"),
+            "{error}"
+        );
+    });
+    assert_eq!(status(slow.check()), Status::Lost);
+}
+
+#[test]
+fn an_eviction_does_not_miss_a_reader_that_returns() {
+    evict_while_a_reader_returns(false);
+}
+
+#[test]
+fn an_eviction_does_not_miss_a_reader_that_returns_and_is_away_again() {
+    evict_while_a_reader_returns(true);
+}
+
+#[test]
+fn a_holder_with_a_reservation_may_release_during_its_eviction() {
+    let server = Server::with(&[]);
+    settle(&server);
+    let barrier = Barrier::at("~witness", &server);
+    let holder = held(client(&barrier.url).lock("job", patient().reconnect(true).clone()));
+    thread::scope(|scope| {
+        let evicting = scope.spawn(|| client(&server.url()).evict("job", LONG / 3));
+        barrier.await_client();
+        holder.release_wait(LONG).unwrap();
+        assert_eq!(evicting.join().unwrap().unwrap().holders, []);
+    });
+}
+
+/// Neither sees the other in its first census, and they choose different slots.
+#[test]
+fn another_number_of_permits_is_noticed_between_the_lobby_and_the_gate() {
+    let server = Server::with(&[]);
+    let [to_lobby, to_gate] = ["gpu-permit-0-", "gpu-permit-1-"].map(|at| Barrier::at(at, &server));
+    let in_lobby = client(&to_lobby.url).semaphore("gpu", 1, patient()).unwrap();
+    let at_gate = client(&to_gate.url).semaphore("gpu", 5, patient()).unwrap();
+    thread::scope(|scope| {
+        let first = scope.spawn(|| in_lobby.acquire(Wait::For(LONG)));
+        to_lobby.await_client();
+        let [gate, slot] =
+            ["gpu", "gpu-permit-0"].map(|name| held(client(&server.url()).lock(name, patient())));
+        let second = scope.spawn(|| at_gate.acquire(Wait::For(LONG)));
+        server.await_waiters("gpu", 1);
+        gate.release_wait(LONG).unwrap();
+        to_gate.await_client();
+        slot.release_wait(LONG).unwrap();
+        to_lobby.open();
+        assert!(wait_until(LONG, || in_lobby.is_held() || server.members("gpu") == 2));
+        to_gate.open();
+        second.join().unwrap().unwrap();
+        assert_eq!(status(first.join().unwrap()), Status::Invalid);
+    });
+}
