@@ -25,6 +25,17 @@ pub use crate::session::{AttemptId, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
 
+/// What leads a client to its server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topology {
+    /// Its address.
+    Single,
+    /// Sentinels.
+    Sentinels,
+    /// The nodes of a cluster.
+    Cluster,
+}
+
 /// Keeps the events of all attempts until the simulator takes them.
 #[derive(Default)]
 struct Recorder(Mutex<Vec<(AttemptId, RequestEvent)>>);
@@ -59,17 +70,18 @@ impl<P: Transport> Session<P> {
         answer_timeout: Duration,
         now: Instant,
     ) -> Result<Self> {
-        Self::of_client(pipes, url, (&Arc::default(), false), answer_timeout, now)
+        Self::of_client(pipes, url, &Arc::default(), Topology::Single, answer_timeout, now)
     }
 
-    /// Does the same for a client whose connections share `office`. With `has_sentinels`, they have named the server.
+    /// Does the same for a client whose connections share `office`. `topology` has led it to the server.
     ///
     /// # Errors
     /// As [`new`](Self::new).
     pub fn of_client(
         pipes: (P, Option<P>),
         url: &str,
-        (office, has_sentinels): (&Arc<Office>, bool),
+        office: &Arc<Office>,
+        topology: Topology,
         answer_timeout: Duration,
         now: Instant,
     ) -> Result<Self> {
@@ -77,9 +89,11 @@ impl<P: Transport> Session<P> {
         let mut server =
             server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
         server.access.office = office.clone();
-        if has_sentinels {
-            server.kind = Kind::Master(String::new());
-        }
+        server.kind = match topology {
+            Topology::Single => Kind::Named,
+            Topology::Sentinels => Kind::Master(String::new()),
+            Topology::Cluster => Kind::Node(Arc::default(), vec![0]),
+        };
         let inner = session::Session::new(pipes, &Arc::new(server), answer_timeout, now);
         Ok(Self { inner, recorder: Arc::default() })
     }

@@ -76,6 +76,8 @@ pub enum Mutant {
     TermUnchecked,
     /// Takes a server at a plain address for the master since its start.
     UptimeIsAge,
+    /// Takes a node of a cluster for a master since its start, although it has stood for election.
+    ElectionForgotten,
     /// Takes a master that the sentinels name again for the same one as before.
     TermWithoutEpoch,
     /// Goes by the time for which the sentinels have named a master, although it has restarted.

@@ -137,8 +137,9 @@ impl Tenure {
         let shown = testimony.map(|testimony| match self.witness {
             Witness::Node(_) => {
                 // Redis forgets a promotion if the replica had never synchronised. The election stays on record.
-                let is_first =
-                    testimony.never_stood && field(info, "second_repl_offset") == Some("-1");
+                let never_stood =
+                    testimony.never_stood || self.mutation.is(Mutant::ElectionForgotten);
+                let is_first = never_stood && field(info, "second_repl_offset") == Some("-1");
                 let anchors = testimony.anchors.iter().filter(|(term, _)| term == id);
                 let ages = anchors.map(|(_, age)| *age).chain(is_first.then_some(testimony.uptime));
                 ages.max().unwrap_or_default()

@@ -41,6 +41,8 @@ pub struct Node {
     pub replication_id: u64,
     /// In seconds.
     pub uptime: u64,
+    /// In a cluster, whether it has stood for election. It has forgotten its promotion, as a replica that never synchronised does.
+    pub has_stood: Option<bool>,
     pub refuses_claims: bool,
     /// The client whose next message is refused.
     pub refuses_message_of: Option<usize>,
@@ -173,6 +175,11 @@ impl Node {
             [b"UNSUBSCRIBE", channels @ ..] => self.unsubscribe(conn, channels),
             [b"PING"] if only_listens => client.out.extend(b"*2\r\n$4\r\npong\r\n$0\r\n\r\n"),
             _ if only_listens => client.out.extend(b"-ERR not allowed in this context\r\n"),
+            [b"CLUSTER", b"INFO"] if self.has_stood.is_some() => {
+                let line =
+                    if self.has_stood == Some(true) { "auth-req_sent:1" } else { "ping_sent:1" };
+                bulk(&mut client.out, format!("cluster_stats_messages_{line}\r\n").as_bytes());
+            }
             [b"HELLO", b"2"] | [b"ROLE" | b"CLUSTER", ..] => {
                 client.out.extend(b"-ERR unknown command\r\n");
             }
@@ -216,7 +223,7 @@ impl Node {
             [b"INFO", _] => {
                 let Self { replication_id, uptime, .. } = self;
                 let info = format!(
-                    "master_replid:{replication_id:040x}\r\nuptime_in_seconds:{uptime}\r\n"
+                    "master_replid:{replication_id:040x}\r\nuptime_in_seconds:{uptime}\r\nsecond_repl_offset:-1\r\n"
                 );
                 self.reply(conn, |out| bulk(out, info.as_bytes()));
             }

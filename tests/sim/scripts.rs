@@ -53,6 +53,8 @@ impl Data<'_> {
     pub fn eval(&mut self, engine: Engine, words: &[&[u8]]) -> Reply {
         let (name, script) = script_of(words[1]).expect("the script is one of the library");
         match engine {
+            // Only a cluster needs this one, so it has no Rust version.
+            Engine::Rust | Engine::Both if name == "anchor" => lua::run(script, &words[2..], self),
             Engine::Rust => self.in_rust(name, words),
             Engine::Mutant(right, wrong) => {
                 lua::run(&script.replace(right, wrong), &words[2..], self)

@@ -38,9 +38,9 @@ pub struct Masters {
 }
 
 impl Masters {
-    pub fn new(clock: Clock, engine: Engine) -> Self {
+    pub fn new(clock: Clock, engine: Engine, is_cluster: bool) -> Self {
         let mut node = Node::default();
-        node.engine = engine;
+        (node.engine, node.has_stood) = (engine, is_cluster.then_some(false));
         node.reservations.texts.insert("portalock-master".into(), format!("{:040x} 0", 0).into());
         let first = Server { node, address: 0, started: 0, up_at: 0, refuses_until: 0 };
         Self { all: vec![first], address: 0, former: None, clock, copies: VecDeque::new() }
@@ -95,6 +95,8 @@ impl Masters {
 
     fn add(&mut self, mut node: Node, started: Moment, up_at: Moment) {
         (node.engine, node.replication_id) = (self.all[0].node.engine, self.all.len() as u64);
+        // Only a server that has just started is a master without an election.
+        node.has_stood = self.all[0].node.has_stood.map(|_| started == 0);
         self.copies.clear();
         self.all.push(Server { node, address: self.address, started, up_at, refuses_until: 0 });
     }

@@ -95,6 +95,8 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
         (Lua("now - since or -1", "now - since or 1e9"), &[Replacement, Partition]),
         (Client(TermUnchecked), &[Failover, Partition]),
         (Client(UptimeIsAge), &[Replacement, Partition]),
+        (Client(ElectionForgotten), &[Election, Partition]),
+        (Lua("ARGV[1], true, 0)", "ARGV[1], true, 1e6)"), &[Election, Partition]),
         (Client(TermWithoutEpoch), &[Failback]),
         (Client(RestartKeepsAge), &[Restart, RestartOfSentinel, Partition]),
         (Client(OldestVoteCounts), &[Failback]),

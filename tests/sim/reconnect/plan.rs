@@ -1,6 +1,7 @@
 //! What one run simulates. All of it comes from the seed.
 
 use portalock::protocol::{Mutant, Terms};
+use portalock::simulation::Topology;
 use portalock::simulation::VOUCHES_FOR;
 
 use crate::agenda::{MS, Moment, SECOND, span};
@@ -45,6 +46,8 @@ pub enum Fault {
     Failover,
     /// The address leads to another server, which is empty and has run for long. Not with sentinels.
     Replacement,
+    /// The same in a cluster: a replica that never synchronised wins an election.
+    Election,
     /// The sentinels go back to the master before this one, or fail over if there is none.
     Failback,
     RestartOfSentinel,
@@ -73,7 +76,7 @@ pub struct Plan {
     pub latency: (Moment, Moment),
     pub longest_section: Moment,
     pub is_resp2: bool,
-    pub has_sentinels: bool,
+    pub topology: Topology,
     pub slip: Option<Slip>,
     pub engine: Engine,
 }
@@ -108,7 +111,11 @@ impl Plan {
         faults.truncate(dice.pick(&[0, 1, 2, 3, 8]));
         if !faults.is_empty() && dice.one_in(2) {
             faults.extend([Restart, Failover]);
-            faults.extend(dice.pick(&[&[Replacement][..], &[Failback, RestartOfSentinel]]));
+            faults.extend(dice.pick(&[
+                &[Replacement][..],
+                &[Election],
+                &[Failback, RestartOfSentinel],
+            ]));
         }
         if dice.one_in(20) {
             faults = vec![RestartWithMixedTimes];
@@ -117,7 +124,13 @@ impl Plan {
         let has_any = |some: &[Fault]| some.iter().any(|fault| faults.contains(fault));
         let (has_sentinels, is_mixed) =
             (has_any(&[Failback, RestartOfSentinel]), has_any(&[RestartWithMixedTimes]));
-        let forgets = has_sentinels || is_mixed || has_any(&[Restart, Failover, Replacement]);
+        let forgets =
+            has_sentinels || is_mixed || has_any(&[Restart, Failover, Replacement, Election]);
+        let topology = match (has_sentinels, has_any(&[Election])) {
+            (true, _) => Topology::Sentinels,
+            (_, true) => Topology::Cluster,
+            _ => Topology::Single,
+        };
         let weather = match faults[..] {
             [] => Weather::Calm,
             _ if is_mixed => Weather::Storm,
@@ -149,7 +162,7 @@ impl Plan {
                 (_, true) => dice.pick(&[0, 400 * MS, 2 * SECOND]),
                 _ => 0,
             },
-            has_sentinels,
+            topology,
             latency: dice.pick(&[(0, MS), (MS, 4 * MS), (2 * MS, 10 * MS)]),
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
             is_resp2,

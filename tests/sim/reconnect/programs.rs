@@ -8,7 +8,7 @@ use std::time::Duration;
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
     Arrival, Ballot, HoldId, Input, Job, Join, Machine, Notice, Now, Office, Release, RequestEvent,
-    Session, Settings, Usage,
+    Session, Settings, Topology, Usage,
 };
 use portalock::{LockOptions, Wait};
 
@@ -158,7 +158,7 @@ impl World {
         if process.learns_at.take_if(|at| *at <= now).is_some() {
             process.turn_to(latest);
         }
-        if self.plan.has_sentinels && process.asks_at <= now {
+        if self.plan.topology == Topology::Sentinels && process.asks_at <= now {
             self.ask_sentinels(host);
         }
         let process = &mut self.processes[host];
@@ -339,9 +339,10 @@ impl World {
             std::iter::once(&plugs.0).chain(&plugs.1).map(|plug| plug.0.clone()).collect();
         let protocol = if self.plan.is_resp2 { "?protocol=resp2" } else { "" };
         let url = format!("redis://{}{protocol}", location(self.masters.all[master].address));
-        let client = (&self.processes[host].office, self.plan.has_sentinels);
+        let (office, topology) = (&self.processes[host].office, self.plan.topology);
         let now = clock.instant(self.now);
-        let mut session = Session::of_client(plugs, &url, client, span(2 * TIMEOUT), now).unwrap();
+        let mut session =
+            Session::of_client(plugs, &url, office, topology, span(2 * TIMEOUT), now).unwrap();
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
             let id =

@@ -4,6 +4,8 @@ use std::cell::RefCell;
 use std::mem::take;
 use std::rc::Rc;
 
+use portalock::simulation::Topology;
+
 use super::judge::Judge;
 use super::masters::Masters;
 use super::plan::{END, Fault, Plan, TIMEOUT, Weather};
@@ -50,7 +52,11 @@ impl World {
         let mut dice = plan.dice.clone();
         let mut world = Self {
             now: 0,
-            masters: Masters::new(Clock::draw(&mut dice, true), plan.engine),
+            masters: Masters::new(
+                Clock::draw(&mut dice, true),
+                plan.engine,
+                plan.topology == Topology::Cluster,
+            ),
             processes: plan
                 .hosts
                 .iter()
@@ -198,7 +204,7 @@ impl World {
         let lag = self.dice.skewed(0, 60) as usize;
         let former = goes_back.then(|| self.masters.go_back()).flatten();
         let address = former.unwrap_or_else(|| self.masters.promote(lag, now));
-        if self.plan.has_sentinels {
+        if self.plan.topology == Topology::Sentinels {
             self.sentinels.fail_over(address);
             if !is_mild {
                 self.sentinels.lag(self.processes.len(), &mut self.dice, now);
@@ -252,7 +258,9 @@ impl World {
             }
             Fault::Flush => self.masters.all[master].node.reservations.hashes.clear(),
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
-            Fault::Restart | Fault::Replacement => self.replace(until, fault == Fault::Replacement),
+            Fault::Restart | Fault::Replacement | Fault::Election => {
+                self.replace(until, fault != Fault::Restart)
+            }
             Fault::RestartWithMixedTimes => {
                 let has_met = self.processes[1].waits_since(now - 300 * MS) && !self.is_cut(0);
                 if has_met && self.processes[0].holds_since(now - 300 * MS) {
