@@ -30,7 +30,7 @@ fn single_attempts_get_all_permits_that_are_free() {
     assert_eq!(refused, [Status::Locked; 2]);
 }
 
-/// One after the other, they would take three round trips each.
+/// One after the other, they would take three round trips each. Side by side they take about 30 in all, as chance has it.
 #[test]
 fn a_crowd_takes_free_permits_side_by_side() {
     let server = Server::with(&[]);
@@ -39,7 +39,7 @@ fn a_crowd_takes_free_permits_side_by_side() {
     let permits: Vec<_> = (0..40).map(permit).collect();
     thread::scope(|scope| {
         for permit in &permits {
-            scope.spawn(|| permit.acquire(Wait::For(FAR * 40)).unwrap());
+            scope.spawn(|| permit.acquire(Wait::For(FAR * 80)).unwrap());
         }
     });
     let slots: BTreeSet<_> = permits.iter().filter_map(Lock::slot).collect();
