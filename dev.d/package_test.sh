@@ -115,9 +115,27 @@ export -f conan_package
 
 # compiles_for TRIPLE: only checks that the sources compile, because there is no such system here.
 compiles_for() {
-    prepare "standard library for $1" need_std "$1" &&
-        check "sources on $1" env "CARGO_TARGET_DIR=$PACKING/cargo" \
-            packaging/cargo check --locked --target "$1" --lib --bins --features command
+    has_std "$1" "sources on $1" || return 0
+    check "sources on $1" env "CARGO_TARGET_DIR=$PACKING/cargo" \
+        packaging/cargo check --locked --target "$1" --lib --bins --features command
+}
+
+# has_std TRIPLE STEP: notes the step as skipped if nothing can be compiled for this target.
+has_std() {
+    need_std "$1" && return
+    skip "$2" "the toolchain lacks $1"
+    return 1
+}
+
+test_aarch64() {
+    if [ ! -e "$PACKAGES/portalock-$(package_version)-aarch64-linux-gnu.tar.gz" ]; then
+        skip "packages for aarch64" "they have not been built"
+        return
+    fi
+    prepare "Debian 12 for aarch64" need_system bookworm-arm64 \
+        gcc g++ cmake make pkg-config ruby ruby-ffi redis-server
+    in_system bookworm-arm64 archive
+    in_system bookworm-arm64 gem
 }
 
 test_packages() {
@@ -135,16 +153,14 @@ test_packages() {
         gcc pkg-config golang-go musl-tools ruby ruby-ffi redis-server
     in_system trixie-amd64 gem
     in_system trixie-amd64 go
-    prepare "Debian 12 for aarch64" need_system bookworm-arm64 \
-        gcc g++ cmake make pkg-config ruby ruby-ffi redis-server
-    in_system bookworm-arm64 archive
-    in_system bookworm-arm64 gem
+    test_aarch64
     prepare "cargo-semver-checks" need_semver_checks
     check "the Rust API" bash -c rust_api
     check "the gem that cargo builds" bash -c source_gem
     check "the recipe for Conan" bash -c conan_package
     for triple in {x86_64,aarch64}-apple-darwin x86_64-unknown-freebsd; do compiles_for "$triple"; done
-    check "names of the library on macOS" packaging/test/macos "$PACKING/macos"
+    has_std aarch64-apple-darwin "names of the library on macOS" &&
+        check "names of the library on macOS" packaging/test/macos "$PACKING/macos"
     local revision
     for revision in "${BEFORE[@]}"; do tests "this version meets $revision" bash -c "before_and_now $revision"; done
     exit 0
