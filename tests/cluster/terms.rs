@@ -79,7 +79,8 @@ fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
     let (mut declared, mut touched) = (Vec::new(), 0);
     for line in lines.take_while(|line| !line.contains("the end")) {
         let (source, words) = line.split_once("] \"").unwrap();
-        let words: Vec<_> = words.trim_end_matches('"').split("\" \"").map(str::to_owned).collect();
+        let words: Vec<_> =
+            words.strip_suffix('"').unwrap().split("\" \"").map(str::to_owned).collect();
         let command = words[0].to_lowercase();
         if command.starts_with("eval") {
             declared = words[3..][..words[2].parse().unwrap()].to_vec();
