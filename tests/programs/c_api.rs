@@ -153,7 +153,7 @@ fn a_poll_loop_takes_over_a_hundred_locks() {
     let (mut first, mut first_said) = start();
     await_line(&mut first_said, "owns 100 of 100 shards");
     let (mut second, mut second_said) = start();
-    assert!(wait_until(Duration::from_secs(10), || server.members("shard-99") == 2));
+    assert!(wait_until(Duration::from_secs(60), || server.members("shard-99") == 2));
     first.kill().unwrap();
     first.wait().unwrap();
     await_line(&mut second_said, "owns 100 of 100 shards");

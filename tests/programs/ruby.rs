@@ -10,7 +10,7 @@ use crate::support::program::{root, ruby};
 use crate::support::{die_with_parent, skip};
 
 /// Longer than any file takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(200);
+const LIMIT: Duration = Duration::from_secs(280);
 
 /// Runs one test file.
 fn passes(file: &str) {

@@ -51,6 +51,8 @@ class GcTest < PortalockTest
   end
 
   def test_an_unreferenced_client_frees_its_thread_and_descriptors
+    # The first client starts the server and the log, whose descriptors stay.
+    client.close
     collected { pumps <= 2 }
     threads = pumps
     files = descriptors

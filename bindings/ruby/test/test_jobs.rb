@@ -67,14 +67,17 @@ class JobsTest < PortalockTest
   end
 
   # Without a URL, the worker finds the server in REDIS_URL.
+  # A worker of the last test may still be dying, and would swallow a job of its queue.
+  def own(queue) = "#{queue}-#{name}"
+
   def worker(queue, url = nil)
-    @workers[queue] = application.run("worker(#{queue.inspect}, #{url.inspect})").to_i
+    @workers[queue] = application.run("worker(#{own(queue).inspect}, #{url.inspect})").to_i
   end
 
   def kill(queue) = Process.kill(:KILL, @workers.delete(queue))
 
   def enqueue(limit, queue, id, key: name)
-    KINDS.each { |kind| application.run("enqueue(*#{["#{limit}#{kind}", queue, key, "#{kind}-#{id}"]})") }
+    KINDS.each { |kind| application.run("enqueue(*#{["#{limit}#{kind}", own(queue), key, "#{kind}-#{id}"]})") }
   end
 
   def touch(id) = KINDS.each { |kind| FileUtils.touch(path("#{kind}-#{id}")) }
