@@ -315,6 +315,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
                 if is_late {
                     self.disconnect(&list)?;
                 }
+            } else {
+                self.forget_leavers()?;
             }
         }
         Ok(())
@@ -347,9 +349,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(list)
     }
 
-    /// Forgets the holders that have released. One whose reservation stays may only be away.
+    /// Stops waiting for the holders that have left. One whose reservation stays may only be away.
     fn forget_leavers(&mut self) -> Result<()> {
-        let ids = self.unwitnessed();
+        // A hold that ends while its witness is open sends no receipt.
+        let ids: Vec<_> = self.pending.keys().copied().collect();
         let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
         if presence.is_empty() {
             return Ok(());
@@ -371,8 +374,13 @@ impl<'a, 'b> Eviction<'a, 'b> {
             reserved.extend(self.survey.close(self.dialogue, ping).reserved().map(|(.., one)| one));
         }
         self.pending.retain(|id, one| {
-            !gone.contains(&id)
-                || reserved.iter().any(|other| one.is_reserved && may_be_same(&one.holder, other))
+            let stays = !gone.contains(&id)
+                || reserved.iter().any(|other| one.is_reserved && may_be_same(&one.holder, other));
+            // Without a grace, an evicted holder leaves before its receipt arrives.
+            if !stays && one.is_witnessed {
+                self.evicted.holders.push(one.holder.clone());
+            }
+            stays
         });
         Ok(())
     }
