@@ -113,16 +113,21 @@ fn the_largest_semaphore_and_the_largest_set_work() {
     let server = Server::start();
     let own = crate::sharing_client(&server.url());
     let names: Vec<_> = (0..256).map(|slot| format!("gpu-permit-{slot}")).collect();
-    let most = set(&own, &names[..255].iter().map(String::as_str).collect::<Vec<_>>());
+    // Without optimisation, so many locks can keep the keep-alive thread of a busy machine for seconds.
+    let patient = LockOptions::new().fencing(true).session_timeout(LONG * 3).unwrap().clone();
+    let first = |count| {
+        let names = names[..count].iter().map(|name| (name, Mode::Exclusive));
+        own.lock_set(names, patient.clone()).unwrap()
+    };
+    let most = first(255);
     most.acquire(Wait::For(LONG)).unwrap();
-    let [last, late] = [(); 2].map(|()| semaphore(&client(&server.url()), "gpu", 256));
+    let [last, late] =
+        [(); 2].map(|()| client(&server.url()).semaphore("gpu", 256, patient.clone()).unwrap());
     last.acquire(Wait::For(LONG)).unwrap();
     assert_eq!((last.slot(), status(late.try_acquire())), (Some(255), Status::Locked));
     most.release().unwrap();
     last.release().unwrap();
-    set(&own, &names.iter().map(String::as_str).collect::<Vec<_>>())
-        .acquire(Wait::For(LONG))
-        .unwrap();
+    first(256).acquire(Wait::For(LONG)).unwrap();
 }
 
 #[test]

@@ -331,6 +331,8 @@ fn the_counters_add_up_under_contention() {
                         let outcome =
                             mine.acquire(if non_blocking { Wait::Once } else { Wait::For(LONG) });
                         if outcome.is_ok() {
+                            // Otherwise each thread may be done before the next one runs.
+                            std::thread::sleep(std::time::Duration::from_millis(2));
                             mine.release().unwrap();
                         }
                     }
