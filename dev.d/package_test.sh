@@ -150,7 +150,7 @@ test_packages() {
     in_system bookworm-amd64 musl
     in_system bookworm-amd64 go
     prepare "Debian 13, which has Ruby 3.3 and log/slog" need_system trixie-amd64 \
-        gcc pkg-config golang-go musl-tools ruby ruby-ffi redis-server
+        gcc libc6-dev pkg-config golang-go musl-tools ruby ruby-ffi redis-server
     in_system trixie-amd64 gem
     in_system trixie-amd64 go
     test_aarch64
