@@ -2,7 +2,7 @@
 
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
-use crate::support::reconnect::settle;
+use crate::support::reconnect::settled;
 use crate::support::{Server, is_alive, signal, wait_until};
 
 /// Far longer than any test waits.
@@ -19,12 +19,6 @@ fn hold(server: &Server, words: &str, job: &str) -> (Running, i32) {
     holder.await_out("\n");
     let pid = holder.out().trim().parse().unwrap();
     (holder, pid)
-}
-
-fn settled() -> Server {
-    let server = Server::start();
-    settle(&server);
-    server
 }
 
 #[test]

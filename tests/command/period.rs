@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::portalock;
 use crate::process::{LONG, Program, Running};
-use crate::support::reconnect::settle;
+use crate::support::reconnect::settled;
 use crate::support::{Server, wait_until};
 
 const RECONNECT: &str = "--reconnect --session-timeout 4 --grace 0.5";
@@ -19,12 +19,6 @@ fn runs(server: &Server, words: &str) -> bool {
     let ended = run(portalock(server), &format!("-n -E 9 {words}"), "true").wait();
     assert!(matches!(ended.code(), 0 | 9), "{ended:?}");
     ended.code() == 0
-}
-
-fn settled() -> Server {
-    let server = Server::start();
-    settle(&server);
-    server
 }
 
 #[test]

@@ -11,15 +11,9 @@ use portalock::{Client, Lock, LockOptions, LossReason, Mode, State, Status, Wait
 
 use crate::proxy::Proxy;
 use crate::support::locks::{client, lock, sharing_client, watch};
-use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
+use crate::support::reconnect::{GRACE, TIMEOUT, options, settled};
 use crate::support::{Server, wait_until};
 use crate::{LONG, SOON, ms, status};
-
-fn settled() -> Server {
-    let server = Server::with(&[]);
-    settle(&server);
-    server
-}
 
 fn held(client: &Client, name: &str, mode: Mode) -> Lock {
     let lock = client.lock(name, options()).unwrap();

@@ -27,6 +27,13 @@ pub fn options() -> LockOptions {
     options
 }
 
+/// Starts a server that counts as the master for long.
+pub fn settled() -> Server {
+    let server = Server::with(&[]);
+    settle(&server);
+    server
+}
+
 /// Notes at a server that it has been the master for long. So a test need not wait for its first grant.
 pub fn settle(server: &Server) {
     settle_in(server, "portalock-master");

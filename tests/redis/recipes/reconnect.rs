@@ -9,15 +9,9 @@ use super::{held, reset};
 use crate::proxy::Proxy;
 use crate::support::locks::watch;
 use crate::support::recipes::await_leader;
-use crate::support::reconnect::{GRACE, options, settle};
-use crate::support::{Server, wait_until};
+use crate::support::reconnect::{GRACE, options, settled};
+use crate::support::wait_until;
 use crate::{LONG, client, lock, ms, status};
-
-fn settled() -> Server {
-    let server = Server::with(&[]);
-    settle(&server);
-    server
-}
 
 /// Options for a holder that can stay away for the whole test.
 fn patient(label: &str) -> LockOptions {
