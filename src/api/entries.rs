@@ -8,19 +8,7 @@ use super::{Client, Lock};
 use crate::base::error::Result;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::Mode;
-
-/// One entry among the reservations of a lock.
-#[derive(Clone, Debug)]
-pub struct Entry {
-    /// The name of the lock, with its prefix.
-    pub channel: String,
-    /// The mode of the hold.
-    pub mode: Mode,
-    /// The id of the holder that has made it.
-    pub holder: String,
-    /// Whether it is a period, and not a reservation.
-    pub is_period: bool,
-}
+use crate::resp::StoredEntry;
 
 impl Lock {
     /// Keeps the held lock taken for `span`, as `hold_at_least` does, but leaves the release as it is. Returns whether the
@@ -40,7 +28,7 @@ impl Lock {
 
     /// The periods that the held lock has for itself. Readers share theirs.
     #[doc(hidden)]
-    pub fn periods(&self) -> Vec<Entry> {
+    pub fn periods(&self) -> Vec<StoredEntry> {
         let mut periods = self.entries(true);
         periods.retain(|period| period.mode == Mode::Exclusive);
         periods
@@ -48,7 +36,7 @@ impl Lock {
 
     /// The reservations of the held lock.
     #[doc(hidden)]
-    pub fn reservations(&self) -> Vec<Entry> {
+    pub fn reservations(&self) -> Vec<StoredEntry> {
         self.entries(false)
     }
 
@@ -58,12 +46,12 @@ impl Lock {
         self.core.clone().parts().iter().for_each(|part| part.end_grace());
     }
 
-    fn entries(&self, is_period: bool) -> Vec<Entry> {
+    fn entries(&self, is_period: bool) -> Vec<StoredEntry> {
         let parts = self.core.clone().parts();
         let held = parts.iter().filter_map(|part| part.entry());
         held.filter_map(|(channel, mode, member, reservation)| {
             let holder = if is_period { member } else { reservation?.id }.to_string();
-            Some(Entry { channel: channel.to_owned(), mode, holder, is_period })
+            Some(StoredEntry { channel: channel.to_owned(), mode, holder, is_period })
         })
         .collect()
     }
@@ -72,26 +60,17 @@ impl Lock {
 impl Client {
     /// Removes entries, also those of another process. Nothing may work under their holds any more.
     #[doc(hidden)]
-    pub fn remove_entries(&self, entries: &[Entry], timeout: Duration) -> Result<()> {
+    pub fn remove_entries(&self, entries: &[StoredEntry], timeout: Duration) -> Result<()> {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let mut by_slot = BTreeMap::<_, Vec<_>>::new();
-        for Entry { channel, mode, holder, is_period } in entries {
-            let names =
-                self.names_of(channel.strip_prefix(self.pool.prefix()).unwrap_or(channel))?;
-            by_slot.entry(names.slot()).or_default().push((
-                names,
-                *mode,
-                holder.as_str(),
-                *is_period,
-            ));
+        for entry in entries {
+            let name = entry.channel.strip_prefix(self.pool.prefix()).unwrap_or(&entry.channel);
+            let names = self.names_of(name)?;
+            by_slot.entry(names.slot()).or_default().push((names, entry));
         }
         by_slot.iter().try_for_each(|(slot, entries)| {
-            let entries: Vec<_> = entries
-                .iter()
-                .map(|(names, mode, id, is_period)| (names, *mode, *id, *is_period))
-                .collect();
             let left = until.saturating_duration_since(Instant::now());
-            self.converse(*slot, left, |dialogue| dialogue.remove_entries(&entries))
+            self.converse(*slot, left, |dialogue| dialogue.remove_entries(entries))
         })
     }
 }

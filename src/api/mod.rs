@@ -12,8 +12,6 @@ pub(crate) mod lock;
 pub(crate) mod log_line;
 
 pub use client::Client;
-#[doc(hidden)]
-pub use entries::Entry as StoredEntry;
 pub use hold::Hold;
 pub use holders::{Candidate, Holder, Member, Reaped, UnknownSubscribers};
 pub use lock::Lock;
@@ -25,3 +23,5 @@ pub use crate::base::loss::{Loss, LossReason};
 pub use crate::base::options::{ClientOptions, LockOptions, MAX_LABEL_BYTES, MAX_SPAN, Wait};
 pub use crate::base::stats::{Stats, Waits};
 pub use crate::protocol::{Mode, State};
+#[doc(hidden)]
+pub use crate::resp::StoredEntry;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::frame::{Frame, bulk};
-use crate::resp::{RESERVE, RESERVE_HASH, UNRESERVE_READER};
+use crate::resp::{REMOVE_FIELD, RESERVE, RESERVE_HASH};
 
 /// The reply to `INFO replication` of a server that is its only master for ever, and its master's key.
 const REPLICATION: &str = "master_replid:1\r\n";
@@ -99,14 +99,12 @@ impl Reservations {
                     fields.flat_map(|(id, entry)| [Reply::Text(id), Reply::Text(entry)]).collect(),
                 )
             }
-            [b"EVAL", script, b"1", key, id, holder @ ..]
-                if *script == UNRESERVE_READER.as_bytes() =>
-            {
+            [b"EVAL", script, b"1", key, id, holder @ ..] if *script == REMOVE_FIELD.as_bytes() => {
                 let entry = self.hash(key, now).and_then(|hash| hash.fields.get(*id));
                 let is_of_other = entry.zip(holder.first()).is_some_and(|(entry, holder)| {
                     !String::from_utf8_lossy(entry).contains(&*String::from_utf8_lossy(holder))
                 });
-                Reply::Number((!is_of_other && self.remove_reader(key, id, now)).into())
+                Reply::Number((!is_of_other && self.remove_field(key, id, now)).into())
             }
             [b"EVAL" | b"EVALSHA", script, _, words @ ..] if is_claim(script) => {
                 self.claim(words, now, count)?
@@ -137,7 +135,7 @@ impl Reservations {
         is_removed
     }
 
-    fn remove_reader(&mut self, key: &[u8], id: &[u8], now: u64) -> bool {
+    fn remove_field(&mut self, key: &[u8], id: &[u8], now: u64) -> bool {
         let is_removed = self.remove(key, id, now);
         if let Some(hash) = self.hash(key, now).filter(|hash| hash.fields.len() <= MOST_VISITED) {
             let expiry = |entry: &Vec<u8>| parts(entry).map_or(u64::MAX, |(_, expiry, _)| expiry);

@@ -4,7 +4,7 @@ use super::call::{CALL, CALL_STRAYS};
 use super::commands::{EXACT_PING, NOTE, OFFER_TURN, WRITERS_PING};
 use super::fencing::{DRAW_BY_CLOCK, RESTORE_TOKEN};
 use super::period::PERIOD;
-use super::reservations::{ANCHOR, RESERVE, RESERVE_HASH, UNRESERVE_READER};
+use super::reservations::{ANCHOR, REMOVE_FIELD, RESERVE, RESERVE_HASH};
 
 /// The name of each file, and the text that travels to the server.
 pub const SCRIPTS: &[(&str, &str)] = &[
@@ -18,7 +18,7 @@ pub const SCRIPTS: &[(&str, &str)] = &[
     ("period", PERIOD),
     ("reserve", RESERVE),
     ("restore_token", RESTORE_TOKEN),
-    ("unreserve_reader", UNRESERVE_READER),
+    ("remove_field", REMOVE_FIELD),
     ("writers_ping", WRITERS_PING),
 ];
 

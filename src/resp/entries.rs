@@ -7,14 +7,27 @@ use super::refusal;
 use crate::base::error::{Error, Result};
 use crate::protocol::{Mode, Names};
 
+/// One entry among the reservations of a lock.
+#[derive(Clone, Debug)]
+pub struct StoredEntry {
+    /// The name of the lock, with its prefix.
+    pub channel: String,
+    /// The mode of the hold.
+    pub mode: Mode,
+    /// The id of the holder that has made it.
+    pub holder: String,
+    /// Whether it is a period, and not a reservation.
+    pub is_period: bool,
+}
+
 impl Dialogue<'_> {
-    /// Removes the reservations of the holders with these ids, or with `true` their periods.
-    pub(crate) fn remove_entries(&mut self, entries: &[(&Names, Mode, &str, bool)]) -> Result<()> {
+    /// Removes entries, each from the lock with these names.
+    pub(crate) fn remove_entries(&mut self, entries: &[(Names, &StoredEntry)]) -> Result<()> {
         let mut commands = Commands::default();
-        for (names, mode, id, is_period) in entries {
+        for (names, StoredEntry { mode, holder, is_period, .. }) in entries {
             match is_period {
-                true => commands.cancel_period(names, id),
-                false => commands.remove_field(Expect::Question, names, *mode, id),
+                true => commands.cancel_period(names, holder),
+                false => commands.remove_field(Expect::Question, names, *mode, &**holder, None),
             }
         }
         self.send(commands);

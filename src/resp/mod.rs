@@ -56,13 +56,13 @@ pub(crate) use dial::dial;
 pub(crate) use dialogue::Dialogue;
 pub(crate) use fencing::DRAW_BY_CLOCK;
 
+pub use entries::StoredEntry;
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use login::{CurrentLogin, Login};
 pub use office::Office;
 pub(crate) use period::{PERIOD, PERIOD_FIELD};
 pub(crate) use redirect::{Redirect, Redirects};
-
-pub(crate) use reservations::{RESERVE, RESERVE_HASH, UNRESERVE_READER};
+pub(crate) use reservations::{REMOVE_FIELD, RESERVE, RESERVE_HASH};
 pub(crate) use resp_stream::RespStream;
 pub(crate) use server::{Access, Kind, Server};
 pub(crate) use version::RespVersion;

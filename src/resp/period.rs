@@ -7,7 +7,6 @@ use redis::ServerError;
 
 use super::answer::{Answer, Expect};
 use super::commands::{Commands, words};
-use super::reservations::UNRESERVE_READER;
 use super::rule;
 use super::script::{self, lua};
 use super::writer::Word;
@@ -26,29 +25,17 @@ impl Commands {
 
     /// Takes back the time that renewals have given the key of a period, after the removal of their reservation.
     pub(crate) fn leave_period(&mut self, names: &Names, mode: Mode) {
-        self.remove_field(Expect::BestEffort, names, mode, "");
+        self.remove_field(Expect::BestEffort, names, mode, "", None);
     }
 
     /// Ends the period of this mode, as a question.
     pub(crate) fn end_period(&mut self, names: &Names, mode: Mode) {
-        self.remove_field(Expect::Question, names, mode, PERIOD_FIELD);
+        self.remove_field(Expect::Question, names, mode, PERIOD_FIELD, None);
     }
 
     /// Ends the period of a writer, as a question, if the member with this id has begun it.
     pub(super) fn cancel_period(&mut self, names: &Names, holder: &str) {
-        let key = names.reservation_key(Mode::Exclusive);
-        self.push(
-            Expect::Question,
-            words!["EVAL", UNRESERVE_READER, "1", key, PERIOD_FIELD, holder],
-        );
-    }
-
-    /// Removes an entry. The key then lives only as long as the others.
-    pub(super) fn remove_field(&mut self, expect: Expect, names: &Names, mode: Mode, field: &str) {
-        self.push(
-            expect,
-            words!["EVAL", UNRESERVE_READER, "1", names.reservation_key(mode), field],
-        );
+        self.remove_field(Expect::Question, names, Mode::Exclusive, PERIOD_FIELD, Some(holder));
     }
 }
 

@@ -8,7 +8,7 @@ use redis::{Script, ServerError, Value};
 
 use super::answer::{Answer, ClaimPart, Expect, text_of};
 use super::ballot::Mandate;
-use super::commands::Commands;
+use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
 use super::office::Office;
 use super::script::{self, lua};
@@ -20,7 +20,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Claim, Entry, HolderId, Mode, Mutation, Name, Names, Verdict};
 
 pub(crate) const RESERVE: &str = lua!(named_errors, "term.lua", "reserve.lua");
-pub(crate) const UNRESERVE_READER: &str = lua!("unreserve_reader.lua");
+pub(crate) const REMOVE_FIELD: &str = lua!("remove_field.lua");
 pub(super) const ANCHOR: &str = lua!(named_errors, "term.lua", "anchor.lua");
 
 /// The name by which a server knows [`RESERVE`].
@@ -280,19 +280,41 @@ impl Commands {
 
     /// Does the same if nobody knows whether a period is beside the entry, whose key its renewals have prolonged.
     pub(crate) fn unreserve_orphan(&mut self, names: &Names, entry: &Entry) {
-        self.remove_field(Expect::Unreserved(entry.id), names, entry.mode, &entry.id.to_string());
+        self.remove_field(
+            Expect::Unreserved(entry.id),
+            names,
+            entry.mode,
+            &entry.id.hex()[..],
+            None,
+        );
     }
 
     fn remove_entry(&mut self, expect: Expect, names: &Names, entry: &Entry) {
-        let (key, id) = (names.reservation_key(entry.mode).into(), entry.id.hex());
-        match entry.mode {
-            Mode::Exclusive => self.push(expect, &["HDEL".into(), key, id[..].into()]),
-            Mode::Shared => {
-                self.push(
-                    expect,
-                    &["EVAL".into(), UNRESERVE_READER.into(), "1".into(), key, id[..].into()],
-                );
+        let (mode, id) = (entry.mode, entry.id.hex());
+        match mode {
+            Mode::Exclusive => {
+                self.push(expect, words!["HDEL", names.reservation_key(mode), &id[..]]);
             }
+            Mode::Shared => self.remove_field(expect, names, mode, &id[..], None),
+        }
+    }
+
+    /// Removes a reservation or a period. With `holder`, only one that names this id. The key then lives only as long as the
+    /// other entries.
+    pub(super) fn remove_field<'a>(
+        &mut self,
+        expect: Expect,
+        names: &'a Names,
+        mode: Mode,
+        field: impl Into<Word<'a>>,
+        holder: Option<&'a str>,
+    ) {
+        let (key, field) = (names.reservation_key(mode), field.into());
+        match holder {
+            Some(holder) => {
+                self.push(expect, words!["EVAL", REMOVE_FIELD, "1", key, field, holder])
+            }
+            None => self.push(expect, words!["EVAL", REMOVE_FIELD, "1", key, field]),
         }
     }
 

@@ -1,4 +1,4 @@
--- Removes the entry of a reader. The key then lives only as long as the other entries, which may be of dead readers with
+-- Removes a reservation or a period. The key then lives only as long as the other entries, which may be of dead readers with
 -- shorter times. In a crowd that is left to the last ones. With `holder`, only an entry that names this id is removed.
 
 local key, id, holder = KEYS[1], ARGV[1], ARGV[2]
