@@ -30,8 +30,9 @@ cmd_profile() {
 }
 
 need_profdata() {
-    PROFDATA=$(rustc --print sysroot)/lib/rustlib/$(host)/bin/llvm-profdata
-    [ -x "$PROFDATA" ] || lacks llvm-profdata "rustup component add llvm-tools"
+    PROFDATA=${PORTALOCK_PROFDATA:-$(rustc --print sysroot)/lib/rustlib/$(host)/bin/llvm-profdata}
+    [ -x "$PROFDATA" ] || lacks "llvm-profdata (not in $PROFDATA)" \
+        "rustup component add llvm-tools, or set PORTALOCK_PROFDATA to that of $(rustc -vV | grep LLVM)"
 }
 
 # count_paths FOLDER BUILD: runs programs that use locks.
