@@ -244,6 +244,7 @@ impl LockCore {
             }
             Notice::Stalled(_)
             | Notice::Queued(_)
+            | Notice::Deferred(_)
             | Notice::Verified
             | Notice::Suspended(_)
             | Notice::Released => {}
@@ -308,6 +309,12 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
         Notice::Queued(ahead) => {
             log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
         }
+        Notice::Deferred(until) => log::info!(
+            target: "portalock::delay",
+            channel, holder:%, state = "waiting",
+            wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
+            "the server has just started or become master, and waits for holders to return"
+        ),
         Notice::Failed(error, _) => {
             log::info!(channel, holder:%, state = "failed", status:? = error.status(); "{error}");
         }

@@ -132,6 +132,8 @@ pub enum Notice {
     Stalled(Error),
     /// This number of waiters comes first.
     Queued(usize),
+    /// A new master makes no reservation before this time.
+    Deferred(Instant),
     /// The acquire has ended the connection of a silent member.
     Reaped(Option<HolderId>),
     /// The acquire has ended without the lock. The time is how long it has waited for others.

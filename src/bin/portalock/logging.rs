@@ -10,10 +10,11 @@ use crate::pages::LOG_VARIABLE;
 use crate::voice;
 
 /// Starts the log at the level that the environment names. Without it there are only warnings of an unsafe setup,
-/// because the command itself reports what else the user has to know.
-pub fn start() {
-    let mut builder =
-        Builder::from_env(Env::new().filter_or(LOG_VARIABLE, "portalock::setup=warn"));
+/// and with `verbose` the delay at a new server. The command itself reports what else the user has to know.
+pub fn start(verbose: bool) {
+    let delay = if verbose { "info" } else { "off" };
+    let usual = format!("portalock::setup=warn,portalock::delay={delay}");
+    let mut builder = Builder::from_env(Env::new().filter_or(LOG_VARIABLE, usual));
     builder.format(|buffer, record| {
         let time = humantime::format_rfc3339_millis(SystemTime::now());
         let level = record.level().as_str().to_ascii_lowercase();

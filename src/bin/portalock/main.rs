@@ -32,7 +32,6 @@ use arguments::{Arguments, Command};
 use failure::Outcome;
 
 fn main() {
-    logging::start();
     if let Some(columns) = output::columns() {
         pages::fit(columns);
     }
@@ -50,6 +49,7 @@ fn main() {
 }
 
 fn perform(arguments: &Arguments) -> Outcome {
+    logging::start(matches!(&arguments.command, Command::Run(run) if run.verbose));
     let url = server::url(arguments)?;
     // The process ends after this, and the system closes the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);
