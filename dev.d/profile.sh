@@ -52,7 +52,7 @@ count_paths() {
 
 # use_locks PAIR PORTALOCK URL: uses a free lock most of the time, holds many for long, and uses one that others want.
 use_locks() {
-    local programs=() i
+    local programs=() i code=0
     "$1" C pair "$3" free 20000 0 >/dev/null && "$1" C "begun pairs" "$3" free 10000 0 >/dev/null || return
     sleep 5 | "$1" C hold "$3" held 200 100000 >/dev/null || return
     for ((i = 0; i < 50; i++)); do "$2" --url "$3" run free -- true || return; done
@@ -61,6 +61,8 @@ use_locks() {
         programs+=($!)
     done
     # The exit status 1 says that the lock is held.
-    "$2" --url "$3" holders wanted >/dev/null || [ $? = 1 ] || return
-    for i in "${programs[@]}"; do wait "$i" || return; done
+    "$2" --url "$3" holders wanted >/dev/null || [ $? = 1 ] || code=1
+    # Without the server they would wait for ever.
+    for i in "${programs[@]}"; do wait "$i" || code=1; done
+    return "$code"
 }
