@@ -317,7 +317,9 @@ fn denied(what: &str, words: &str, rule: &str) -> Error {
 /// The pings of an observer, and the answers.
 struct Probe<'a> {
     names: &'a Names,
-    response: String,
+    /// The channels of the answers from the lock channel, and from the line. A waiter that moves between the two
+    /// names its new place in the answer, but it was counted at the old one.
+    responses: Option<[String; 2]>,
     number: u32,
     exact: bool,
     expected: Option<u64>,
@@ -340,7 +342,7 @@ impl<'a> Probe<'a> {
     fn new(names: &'a Names) -> Self {
         Self {
             names,
-            response: String::new(),
+            responses: None,
             number: 0,
             exact: false,
             expected: None,
@@ -388,17 +390,19 @@ impl<'a> Probe<'a> {
     }
 
     fn ask(&mut self, dialogue: &mut Dialogue) {
-        let token = unique_id();
-        let (reply_to, asker) = (ReplyTo::Token(token), Asker::Observer);
-        let ping = Ping { reply_to, asker, audience: Audience::All };
-        let payload = wire::write_ping(self.names, &ping);
+        let [(response, payload), (line_response, line_payload)] = [(); 2].map(|()| {
+            let (reply_to, asker) = (ReplyTo::Token(unique_id()), Asker::Observer);
+            let ping = Ping { reply_to, asker, audience: Audience::All };
+            let response = self.names.response_channel(&ping.reply_to).to_string();
+            (response, wire::write_ping(self.names, &ping))
+        });
         self.number += 1;
         (self.expected, self.in_line, self.delivered) = (None, None, None);
         self.pongs.clear();
         let mut commands = Commands::of(self.names);
-        let response = self.names.response_channel(&ping.reply_to).to_string();
-        let old = std::mem::replace(&mut self.response, response);
-        commands.open_response((&self.response).into());
+        let responses = [response, line_response];
+        responses.iter().for_each(|response| commands.open_response(response.into()));
+        let old = self.responses.replace(responses);
         self.count_watched(&mut commands);
         match self.exact {
             true => commands.exact_ping(self.number, self.names.channel(), &payload),
@@ -408,10 +412,8 @@ impl<'a> Probe<'a> {
         commands.list_reservations(self.names);
         self.lists_owed += 2;
         self.reserved.clear();
-        commands.ask_line(self.number, self.names.line(), &payload);
-        if !old.is_empty() {
-            commands.drop_response((&old).into());
-        }
+        commands.ask_line(self.number, self.names.line(), &line_payload);
+        old.iter().flatten().for_each(|response| commands.drop_response(response.into()));
         dialogue.send(commands);
     }
 
@@ -436,9 +438,13 @@ impl<'a> Probe<'a> {
 
     fn take(&mut self, dialogue: &mut Dialogue, frame: Frame) {
         match frame {
-            Frame::Message { channel, payload } if channel == self.response.as_bytes() => {
-                let number = u32::try_from(self.pongs.len()).unwrap_or(u32::MAX);
-                self.pongs.push(read_as_observer(&payload, number));
+            Frame::Message { channel, payload } => {
+                let Some([of_members, of_line]) = &self.responses else { return };
+                let in_line = channel == of_line.as_bytes();
+                if in_line || channel == of_members.as_bytes() {
+                    let number = u32::try_from(self.pongs.len()).unwrap_or(u32::MAX);
+                    self.pongs.push(wire::Pong { in_line, ..read_as_observer(&payload, number) });
+                }
             }
             Frame::Answer(Answer::Entries(pongs)) => {
                 self.lists_owed -= 1;

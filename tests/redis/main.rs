@@ -13,6 +13,7 @@
 mod support;
 
 mod acl;
+mod busy;
 mod calls;
 mod capture;
 mod choosing;
