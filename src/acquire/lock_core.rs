@@ -196,7 +196,10 @@ impl LockCore {
 
     fn pass_on(&self, inner: &mut Inner) {
         for notice in inner.machine.take_notices() {
-            log(&notice, self.names.channel(), inner.machine.latest_id());
+            // The locks of a semaphore or a set all meet the same pause, again and again.
+            if !matches!(notice, Notice::Deferred(until) if !self.pool.note_pause(until)) {
+                log(&notice, self.names.channel(), inner.machine.latest_id());
+            }
             self.act_on(inner, notice);
         }
     }
@@ -310,10 +313,10 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
             log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
         }
         Notice::Deferred(until) => log::info!(
-            target: "portalock::delay",
+            target: "portalock::pause",
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
-            "the server has just started or become master, and waits for holders to return"
+            "the server waits once after its start or promotion, so that holders can return"
         ),
         Notice::Failed(error, _) => {
             log::info!(channel, holder:%, state = "failed", status:? = error.status(); "{error}");

@@ -520,7 +520,7 @@ impl<'a> Probe<'a> {
     }
 
     /// Returns how many members of the lock channel, or waiters in the line, have answered. Each id counts
-    /// once, because a waiter that changes between the two may get the ping on both.
+    /// once, so that a repeated answer cannot stand for a silent member.
     fn answered(&self, in_line: bool) -> u64 {
         let there = self.pongs.iter().filter(|pong| pong.in_line == in_line);
         let mut ids: Vec<_> = there.map(|pong| &pong.record.id).collect();

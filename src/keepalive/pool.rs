@@ -39,6 +39,8 @@ pub(crate) struct Pool {
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
     pub(crate) busy_locks: BusyLocks,
+    /// The end of the latest pause of a new master that an acquire has met.
+    pause: Mutex<Option<Instant>>,
 }
 
 enum Connections {
@@ -75,6 +77,7 @@ impl Pool {
             generation: Generation::now(),
             counters: Arc::default(),
             origin: None,
+            pause: Mutex::default(),
             busy_locks: BusyLocks::default(),
         })
     }
@@ -93,6 +96,7 @@ impl Pool {
             credentials: self.credentials.clone(),
             counters: self.counters.clone(),
             origin: Some(self.clone()),
+            pause: Mutex::default(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
         })
@@ -118,6 +122,14 @@ impl Pool {
 
     pub(crate) fn orphans(&self) -> &Arc<Orphans> {
         &self.orphans
+    }
+
+    /// Notes that a new master pauses until this time. Returns `true` only for the first acquire that meets the pause.
+    pub(crate) fn note_pause(&self, until: Instant) -> bool {
+        // Each reply puts the end of one pause a little differently.
+        const SPREAD: Duration = Duration::from_secs(1);
+        let known = lock(&self.origin.as_deref().unwrap_or(self).pause).replace(until);
+        known.is_none_or(|known| until > known + SPREAD)
     }
 
     /// The text before all lock names.

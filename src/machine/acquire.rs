@@ -191,8 +191,8 @@ impl<C: Clone> Acquire<C> {
             RequestEvent::Unqueued => attempt.is_queued = false,
             RequestEvent::Failed(error) => attempt.failure = Some(error),
             RequestEvent::Deferred(until) => {
-                let is_first = attempt.deferred_until.replace(until).is_none();
-                notices.extend(is_first.then_some(Notice::Deferred(until)));
+                attempt.deferred_until = Some(until);
+                notices.push(Notice::Deferred(until));
             }
             RequestEvent::Unanswered => (self.has_waited, self.stalled_by) = (true, None),
             RequestEvent::Hindered(what) => attempt.hindrance = Some(what),

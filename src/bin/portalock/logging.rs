@@ -4,17 +4,20 @@ use std::io::{self, Write};
 use std::time::SystemTime;
 
 use env_logger::{Builder, Env, Target};
+use log::LevelFilter;
 
 use crate::output::plain;
 use crate::pages::LOG_VARIABLE;
 use crate::voice;
 
 /// Starts the log at the level that the environment names. Without it there are only warnings of an unsafe setup,
-/// and with `verbose` the delay at a new server. The command itself reports what else the user has to know.
+/// because the command itself reports what else the user has to know. `verbose` adds the pause of a new server.
 pub fn start(verbose: bool) {
-    let delay = if verbose { "info" } else { "off" };
-    let usual = format!("portalock::setup=warn,portalock::delay={delay}");
-    let mut builder = Builder::from_env(Env::new().filter_or(LOG_VARIABLE, usual));
+    let mut builder =
+        Builder::from_env(Env::new().filter_or(LOG_VARIABLE, "portalock::setup=warn"));
+    if verbose {
+        builder.filter_module("portalock::pause", LevelFilter::Info);
+    }
     builder.format(|buffer, record| {
         let time = humantime::format_rfc3339_millis(SystemTime::now());
         let level = record.level().as_str().to_ascii_lowercase();
