@@ -24,7 +24,7 @@ const INTERNAL: [&str; 12] = [
 fn for_users() -> Vec<Page> {
     let is_for_users = |page: &Page| match page.name.strip_prefix("docs/") {
         Some(name) => !name.contains('/'),
-        None => page.name == "README.md",
+        None => page.name == "README.md" || page.name.starts_with("bindings/"),
     };
     let found: Vec<_> = pages().into_iter().filter(is_for_users).collect();
     assert!(found.len() > 10 && found[0].name == "README.md");

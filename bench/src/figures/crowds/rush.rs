@@ -67,7 +67,7 @@ impl Bench {
         self.report.cell("all are in the queue after", &figure, time(took.as_nanos() as f64));
         self.report.cell("commands each", &figure, format!("{commands:.1}"));
         self.report.cell("PING of another client (p99)", &figure, time(ping));
-        self.report.cell("the holder's answer to an observer", &figure, answer);
+        self.report.cell("the holder's answer to `holders`", &figure, answer);
         if count <= 1000 {
             self.report.target("up to 1000 writers are in the queue within 2 s", took <= SPAN);
             self.report.target("up to 1000 writers delay a PING by at most 20 ms", ping <= 20e6);
