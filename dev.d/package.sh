@@ -15,6 +15,8 @@ need_for_packages() {
     need_rust && need cmake cmake llvm-objcopy llvm dh debhelper lintian lintian gem ruby || return
     # Debian's helpers change HOME for the build.
     export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
+    # The linker is a script in this folder. With another path, cargo would compile everything again.
+    export CARGO_ZIGBUILD_CACHE_DIR=${CARGO_ZIGBUILD_CACHE_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}}
     need_tools "$PACKING/tools" "${PACKING_TOOLS[@]}"
 }
 
