@@ -1,5 +1,5 @@
-//! Calls every function of the C interface with any arguments in any order: values, strings, null
-//! pointers, freed handles, and handles of another type. There is no server.
+//! Calls the C functions for options, clients, locks, errors and statistics with any arguments in any order: values,
+//! strings, null pointers, freed handles, and handles of another type. There is no server.
 
 mod handles;
 mod values;
@@ -325,7 +325,7 @@ impl World {
         let within = index < pl_stats_wait_buckets(stats);
         assert_eq!(pl_stats_wait_bound_us(stats, index) > 0, within);
         assert_eq!(pl_stats_wait_bucket(stats, index), 0);
-        assert_eq!(pl_stat_name(which).is_null(), !(1..=15).contains(&which));
+        assert_eq!(pl_stat_name(which).is_null(), !(1..=PL_STAT_RETURNS).contains(&which));
         pl_stats_free(stats);
         pl_stats_free(stats);
         Ok(())
