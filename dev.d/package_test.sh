@@ -155,6 +155,8 @@ test_packages() {
     in_system trixie-amd64 go
     test_aarch64
     prepare "cargo-semver-checks" need_semver_checks
+    prepare "Ruby's libraries, for the gem that cargo builds" need_ruby
+    prepare "a server, for the earlier versions" need_redis
     check "the Rust API" bash -c rust_api
     check "the gem that cargo builds" bash -c source_gem
     check "the recipe for Conan" bash -c conan_package
