@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # `./dev profile`: records which paths through the library programs use most. With that, the compiler puts these paths side
-# by side, and an acquire takes a fifth less time. The packages are built in this way.
+# by side, which makes an acquire faster. The packages are built in this way.
 
 host() { rustc -vV | sed -n 's/^host: //p'; }
 
