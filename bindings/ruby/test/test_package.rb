@@ -92,7 +92,8 @@ class PackageTest < PortalockTest
     assert_match(/LoadError/, said)
     assert_match(%r{^  /nonexistent/libportalock\.so: }, said)
     refute_match(/^  libportalock\.so/, said, "another place was tried")
-    said = load_with("PORTALOCK_LIBRARY" => "", "PKG_CONFIG_PATH" => @dir)
+    # cargo puts the folder of its build into the loader's path.
+    said = load_with("PORTALOCK_LIBRARY" => "", "PKG_CONFIG_PATH" => @dir, "LD_LIBRARY_PATH" => nil)
     skip "the library is installed here" if said == "loaded\n"
     assert_match(/^  libportalock\.so\.0: /, said)
     assert_match(/\$PORTALOCK_LIBRARY/, said)
