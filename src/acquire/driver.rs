@@ -205,14 +205,9 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
     }
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
-        let life = target.reservation_life(terms, &core.handle.options);
-        Entry {
-            id,
-            mode,
-            life,
-            needed: target.needed_life(terms, &core.handle.options),
-            master_key,
-        }
+        let needed = target.needed_life(terms, &core.handle.options);
+        let life = needed.max(target.least_reservation_time());
+        Entry { id, mode, life, needed, master_key }
     };
     core.change(&mut core.inner(), |machine, now| {
         machine.joins_on(plan, connection.clone());

@@ -40,7 +40,7 @@ pub(crate) struct Pool {
     orphans: Arc<Orphans>,
     pub(crate) busy_locks: BusyLocks,
     /// The end of the latest pause of a new master that an acquire has met.
-    pause: Mutex<Option<Instant>>,
+    pause: Arc<Mutex<Option<Instant>>>,
 }
 
 enum Connections {
@@ -77,7 +77,7 @@ impl Pool {
             generation: Generation::now(),
             counters: Arc::default(),
             origin: None,
-            pause: Mutex::default(),
+            pause: Arc::default(),
             busy_locks: BusyLocks::default(),
         })
     }
@@ -96,7 +96,7 @@ impl Pool {
             credentials: self.credentials.clone(),
             counters: self.counters.clone(),
             origin: Some(self.clone()),
-            pause: Mutex::default(),
+            pause: self.pause.clone(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
         })
@@ -128,13 +128,18 @@ impl Pool {
     pub(crate) fn note_pause(&self, until: Instant) -> bool {
         // Each reply puts the end of one pause a little differently.
         const SPREAD: Duration = Duration::from_secs(1);
-        let known = lock(&self.origin.as_deref().unwrap_or(self).pause).replace(until);
+        let known = lock(&self.pause).replace(until);
         known.is_none_or(|known| until > known + SPREAD)
     }
 
     /// The text before all lock names.
     pub(crate) fn prefix(&self) -> &str {
         &self.options.prefix
+    }
+
+    /// The user's name for a lock channel of this client: without the prefix.
+    pub(crate) fn name_in<'a>(&self, channel: &'a str) -> &'a str {
+        &channel[self.prefix().len()..]
     }
 
     pub(crate) fn connect_timeout(&self) -> Duration {

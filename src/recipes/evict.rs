@@ -56,7 +56,8 @@ impl Client {
         // It is not enough to end the period: a permit that was released keeps its slot apart from its size.
         let known = evicted.holders.clone();
         for slot in slots {
-            let Evicted { holders, reaped } = self.evict(self.name_in(&slot), timeout)?;
+            let Evicted { holders, reaped } =
+                self.evict(self.pool.name_in(slot.channel()), timeout)?;
             let is_new = |one: &Holder| !known.iter().any(|other| may_be_same(one, other));
             evicted.holders.extend(holders.into_iter().filter(is_new));
             evicted.reaped += reaped;
@@ -80,13 +81,9 @@ impl Client {
             .collect())
     }
 
-    fn name_in<'a>(&self, names: &'a Names) -> &'a str {
-        &names.channel()[self.pool.prefix().len()..]
-    }
-
     /// The error for the bare name of a semaphore. Its lock is only the queue.
     fn name_slots(&self, semaphore: &SemaphoreNames, in_use: &InUse) -> Result<Error> {
-        let quoted = |names: &Names| format!("{:?}", self.name_in(names));
+        let quoted = |names: &Names| format!("{:?}", self.pool.name_in(names.channel()));
         let slots = match &in_use.slots[..] {
             [first, _, .., last] => format!("{} to {}", quoted(first), quoted(last)),
             few => few.iter().map(quoted).collect::<Vec<_>>().join(" or "),

@@ -150,7 +150,7 @@ impl Client {
         if readers.any(|holder| holder.mode == Some(Mode::Exclusive)) {
             return None;
         }
-        let name = gate[self.pool.prefix().len()..].to_owned();
+        let name = self.pool.name_in(gate).to_owned();
         for channel in slots.iter().chain([size]) {
             if let Some(part) = locks.get_mut(channel) {
                 part.part_of = Some(name.clone());
@@ -228,7 +228,7 @@ impl Client {
         longest_first(&mut holders);
         let waiters =
             in_line + others.iter().filter(|one| one.state == State::Waiting).count() as u64;
-        let name = names.channel()[self.pool.prefix().len()..].to_owned();
+        let name = self.pool.name_in(names.channel()).to_owned();
         let silent = answers.unknown();
         (!holders.is_empty() || waiters + silent > 0).then_some(LockInUse {
             name,

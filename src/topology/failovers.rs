@@ -52,12 +52,7 @@ impl Target {
         }
     }
 
-    /// How long a reservation lives, and how long a new master makes none.
-    pub(crate) fn reservation_life(&self, terms: Terms, options: &LockOptions) -> Duration {
-        self.needed_life(terms, options).max(self.least_reservation_time())
-    }
-
-    /// The same without the parameter of the URL.
+    /// How long a reservation has to live, and a new master has to make none. The URL may ask for more.
     pub(crate) fn needed_life(&self, terms: Terms, options: &LockOptions) -> Duration {
         let by_majority = self.sentinels().is_some_and(|sentinels| sentinels.counts_majority());
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
-use crate::support::reconnect::settle;
+use crate::support::reconnect::settled;
 use crate::support::{Server, field, is_alive, wait_until};
 
 /// Scripts for the command.
@@ -32,8 +32,7 @@ fn a_loss_ends_the_command() {
 
 #[test]
 fn with_reconnect_the_command_outlives_the_connection() {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     let ended =
         run_and_lose(&server, &["--reconnect", "--fence-clock", "--fence-expiry=1h"], BRIEF).wait();
     assert_eq!((ended.code(), ended.out.as_str()), (4, "in\ndone\n"));
@@ -58,8 +57,7 @@ fn only_a_verbose_run_says_that_a_new_server_lets_it_wait() {
 
 #[test]
 fn a_signal_ends_the_wait_for_the_removal_of_a_reservation() {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     let job = format!("kill -KILL {}; echo done", server.pid());
     let mut running = portalock(&server)
         .args(&["run", "--reconnect", "--session-timeout=1h", "x", "-c", &job])
@@ -73,8 +71,7 @@ fn a_signal_ends_the_wait_for_the_removal_of_a_reservation() {
 
 #[test]
 fn a_holder_that_is_away_is_shown_and_awaited() {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     let running = portalock(&server).args(&["run", "--reconnect", "x", "-c", POLITE]).start();
     running.await_out("in");
     // The server takes no further connection of this user, but the observer has another one.

@@ -6,7 +6,7 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::proxy::Proxy;
 use crate::support::locks::sharing_client;
-use crate::support::reconnect::{options, settle};
+use crate::support::reconnect::{options, settle, settled};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, ms, status};
 
@@ -128,8 +128,7 @@ fn a_dead_reader_does_not_inherit_a_period_in_a_new_term() {
 
 #[test]
 fn a_release_after_a_reset_frees_the_lock_at_the_end_of_the_period() {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     for (name, has_returned) in [("returned", true), ("away", false)] {
         let proxy = Proxy::before(server.port());
         let own = client(&proxy.url());

@@ -66,10 +66,10 @@ class JobsTest < PortalockTest
     super
   end
 
-  # Without a URL, the worker finds the server in REDIS_URL.
   # A worker of the last test may still be dying, and would swallow a job of its queue.
   def own(queue) = "#{queue}-#{name}"
 
+  # Without a URL, the worker finds the server in REDIS_URL.
   def worker(queue, url = nil)
     @workers[queue] = application.run("worker(#{own(queue).inspect}, #{url.inspect})").to_i
   end

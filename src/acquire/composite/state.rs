@@ -63,7 +63,7 @@ impl Composite {
         let part = |(names, mut options): (Names, LockOptions)| {
             // Only a hold of the whole is kept, and not the parts of an acquire that fails.
             options.hold_at_least = Duration::ZERO;
-            let handle = handle.part(&names.channel()[pool.prefix().len()..], options);
+            let handle = handle.part(pool.name_in(names.channel()), options);
             Part::new(LockCore::new(pool.clone(), handle, names), &alarm)
         };
         let (recipe, parts) = (Box::new(recipe), parts.into_iter().map(part).collect());

@@ -9,7 +9,7 @@ use super::{far_from, held};
 use crate::proxy::Proxy;
 use crate::support::locks::watch;
 use crate::support::recipes::{GRACE, options};
-use crate::support::reconnect::settle;
+use crate::support::reconnect::settled;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, ms, status};
 
@@ -108,8 +108,7 @@ fn the_name_for_all_holders_of_a_semaphore_ends_the_periods_of_its_slots() {
 
 #[test]
 fn a_holder_with_a_reservation_that_stands_still_is_reaped() {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     let proxy = Proxy::before(server.port());
     let _holder = held(client(&proxy.url()).lock("job", crate::support::reconnect::options()));
     proxy.hold();

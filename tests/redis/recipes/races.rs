@@ -9,7 +9,7 @@ use portalock::{LockOptions, Mode, Status, Wait};
 
 use super::held;
 use crate::proxy::Proxy;
-use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
+use crate::support::reconnect::{GRACE, TIMEOUT, options, settled};
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status};
@@ -54,8 +54,7 @@ fn patient() -> LockOptions {
 
 /// The eviction of the other reader takes longer than the first one may stay away.
 fn evict_while_a_reader_returns(leaves_again: bool) {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     server.run::<()>(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all"]);
     let (proxy, barrier) = (Proxy::before(server.port()), Barrier::at("~witness", &server));
     let own = client(&proxy.url().replace("://", "://app:secret@"));
@@ -98,8 +97,7 @@ fn an_eviction_does_not_miss_a_reader_that_returns_and_is_away_again() {
 
 #[test]
 fn a_holder_with_a_reservation_may_release_during_its_eviction() {
-    let server = Server::with(&[]);
-    settle(&server);
+    let server = settled();
     let barrier = Barrier::at("~witness", &server);
     let holder = held(client(&barrier.url).lock("job", patient().reconnect(true).clone()));
     thread::scope(|scope| {
