@@ -54,7 +54,7 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> u64 {
         count(kind, "1");
         std::thread::sleep(Duration::from_micros(dice.below(10_000)));
         count(kind, "-1");
-        assert!(lock.is_held(), "the lock was lost in a section");
+        assert!(lock.is_held(), "the lock was lost in a section: {:?}", lock.check());
         lock.release().unwrap();
         served += 1;
         std::thread::sleep(Duration::from_millis(dice.below(400)));
