@@ -56,6 +56,7 @@ struct Claim<'a> {
     pause: u64,
     term: String,
     wait: u64,
+    announcement: u64,
     now: u64,
 }
 
@@ -208,29 +209,43 @@ impl Reservations {
             now,
         );
         let wait = pause.saturating_sub(age);
-        let claim = Claim { own, other, kind, id, is_reader, life, pause, term, wait, now };
+        let mut claim = Claim {
+            own,
+            other,
+            kind,
+            id,
+            is_reader,
+            life,
+            pause,
+            term,
+            wait,
+            announcement: 0,
+            now,
+        };
         let is_crowded = matches!(early, [_, members, readers, line]
             if count(members) + count(line) > count(readers) * usize::from(is_reader));
         let objection = match () {
             () if claim.term.is_empty() => Some("no-term"),
             () if is_there => None,
-            () => self.objection(&claim, is_crowded),
+            () => self.objection(&mut claim, is_crowded),
         };
         if objection.is_none() {
             self.write_entry(&claim, pong);
         }
         let texts = [objection.unwrap_or("kept"), &claim.term].map(|text| Reply::Text(text.into()));
-        let numbers = [age, wait].map(|number| Reply::Number(number as i64));
-        Some(Reply::List([texts, numbers].concat()))
+        let numbers = [age, wait, claim.announcement].map(|number| Reply::Number(number as i64));
+        Some(Reply::List([&texts[..], &numbers].concat()))
     }
 
-    fn objection(&mut self, claim: &Claim<'_>, is_crowded: bool) -> Option<&'static str> {
+    fn objection(&mut self, claim: &mut Claim<'_>, is_crowded: bool) -> Option<&'static str> {
         let Claim { own, other, now, wait, .. } = *claim;
         let rivals = if claim.is_reader { &[other][..] } else { &[other, own] };
-        let counts = |hash: &mut Hash| {
+        let mut counts = |hash: &mut Hash| {
+            let announcements = hash.fields.keys().filter_map(|id| announcement_in(id));
+            claim.announcement = announcements.fold(claim.announcement, u64::max);
             wait == 0 || hash.fields.values().any(|entry| entry.starts_with(claim.term.as_bytes()))
         };
-        if rivals.iter().any(|key| self.hash(key, now).is_some_and(counts)) {
+        if rivals.iter().any(|key| self.hash(key, now).is_some_and(&mut counts)) {
             return Some("taken");
         }
         match (claim.kind, wait) {
@@ -285,6 +300,10 @@ pub(super) fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
     let mut words = entry.splitn(3, |byte| *byte == b' ');
     let (term, time) = (words.next()?, words.next()?);
     Some((str::from_utf8(term).ok()?, number(time)?, &entry[term.len() + 1 + time.len()..]))
+}
+
+fn announcement_in(id: &[u8]) -> Option<u64> {
+    u64::from_str_radix(str::from_utf8(id.get(16..21)?).ok()?, 16).ok()
 }
 
 fn number(word: &[u8]) -> Option<u64> {

@@ -89,7 +89,11 @@ const DIGITS: u128 = 0x1fff;
 
 /// Returns the silence that the member or shared connection with this id announces.
 pub fn announced_in(id: u128) -> Option<Time> {
-    let field = id >> FIELD_AT & FIELD;
+    announced_by(id >> FIELD_AT & FIELD)
+}
+
+/// Does the same for the hex digits 17 to 21 of an id. As a number, they grow with the time.
+pub fn announced_by(field: u128) -> Option<Time> {
     let millis = (field & DIGITS) as u64 * 10_u64.pow((field >> 13 & EXPONENT) as u32);
     (field >> 16 == MARK).then(|| Time::from_millis(millis))
 }

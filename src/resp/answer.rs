@@ -3,7 +3,7 @@
 use redis::Value;
 
 use crate::base::error::Error;
-use crate::protocol::{Count, Front, HolderId, Ticket, Verdict};
+use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
 
 /// The reply that the server owes next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,6 +199,8 @@ pub(crate) enum Answer {
     Token(u64),
     /// What has become of the claim for the reservation with this id.
     Claimed(HolderId, Result<Verdict, Box<Error>>),
+    /// A claim has met the reservation of a holder that announces this time.
+    Met(Time),
     /// The reservation with this id is removed, or the server's error.
     Unreserved(HolderId, Result<(), String>),
     /// Whether the server has stored the period.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::ballot::Ballot;
 use crate::base::mutex::lock;
-use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
+use crate::protocol::{Entry, Names, announced_in, drift_in};
 
 /// For how many locks a client remembers a longer time.
 const MOST_REMEMBERED: usize = 4_096;
@@ -47,12 +47,10 @@ impl Office {
         self.least.get_or_init(|| span);
     }
 
-    /// Notes the times that another member of a lock announces in its id.
-    pub(crate) fn meet(&self, names: &Names, own: &Entry, other: HolderId) {
-        let (Some(mine), Some(its)) = (announced_in(own.id.0), announced_in(other.0)) else {
-            return;
-        };
-        let Some(more) = its.checked_sub(mine).filter(|more| !more.is_zero()) else { return };
+    /// Notes the time that another member of a lock announces in its id.
+    pub(crate) fn meet(&self, names: &Names, own: &Entry, announced: Duration) {
+        let Some(mine) = announced_in(own.id.0) else { return };
+        let Some(more) = announced.checked_sub(mine).filter(|more| !more.is_zero()) else { return };
         // The parameter of the URL is meant to cover all members, so nothing is added to it.
         let its = own.needed + more + drift_in(more);
         if its <= self.pause(names, own) {

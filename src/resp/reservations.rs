@@ -17,7 +17,7 @@ use super::tenure::{Belief, Outcome, Tenure, Witness, field};
 use super::writer::Word;
 use super::{refusal, rule};
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::{Claim, Entry, HolderId, Mode, Mutation, Name, Names, Verdict};
+use crate::protocol::{Claim, Entry, HolderId, Mode, Mutation, Name, Names, Verdict, announced_by};
 
 pub(crate) const RESERVE: &str = lua!(named_errors, "term.lua", "reserve.lua");
 pub(crate) const REMOVE_FIELD: &str = lua!("remove_field.lua");
@@ -96,7 +96,10 @@ impl Support {
         match (expect, reply) {
             (Expect::Claimed { id, is_renewal, part }, _) => {
                 Some(match self.claimed(part, reply, now) {
-                    Ok(None) => Ok(Answer::Nothing),
+                    Ok(None) => {
+                        let met = self.outcome.as_mut().and_then(|its| its.announced.take());
+                        Ok(met.map_or(Answer::Nothing, Answer::Met))
+                    }
                     Ok(Some(verdict)) => Ok(Answer::Claimed(id, Ok(verdict))),
                     Err(why) if is_renewal => Ok(Answer::Claimed(id, Err(Box::new(why)))),
                     Err(why) => Err(why),
@@ -364,7 +367,9 @@ impl Commands {
 
 /// Reads the reply of [`RESERVE`].
 fn outcome(reply: &Value) -> Option<Outcome> {
-    let [result, office @ .., wait] = reply.as_sequence()? else { return None };
+    let [result, office @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
+        return None;
+    };
     let verdict = match text_of(result)?.as_str() {
         "kept" => Verdict::Kept,
         "taken" => Verdict::Taken,
@@ -375,7 +380,8 @@ fn outcome(reply: &Value) -> Option<Outcome> {
         _ => return None,
     };
     let (term, age) = term_and_age(office)?;
-    Some(Outcome { verdict, term, age })
+    let announced = u128::try_from(*announcement).ok().and_then(announced_by);
+    Some(Outcome { verdict, term, age, announced })
 }
 
 fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {

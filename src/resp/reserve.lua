@@ -1,5 +1,6 @@
 -- Makes or renews the entry of a hold. `docs/internals/protocol.md`, section 6, has the rules, and `src/memory/reservations.rs` the
--- same in Rust. Returns the result, the term that it has gone by, its age, and for how long the master makes no new entry.
+-- same in Rust. Returns the result, the term that it has gone by, its age, for how long the master makes no new entry, and
+-- the longest announcement in the ids of the entries that are in the way.
 --
 -- An entry is `<term> <expiry> <pong>`. Only the expiry of the whole key ends a reservation; that of an entry serves to
 -- remove dead readers.
@@ -16,12 +17,24 @@ local KEPT, TAKEN, GONE, CROWDED, TOO_NEW, NO_TERM = 'kept', 'taken', 'gone', 'c
 local PERIOD, PAUSE = 'period', 'pause'
 local MOST_VISITED = 64
 
-local is_reader, age, wait = mode == 'shared', 0, 0
+local is_reader, age, wait, announcement = mode == 'shared', 0, 0, 0
 local rivals = is_reader and {other} or {other, own}
 
 local function read_age()
   term, age = term_and_age(master, term, sureness == 'sure', proven)
   wait = math.max(pause - age, 0)
+end
+
+local function some_entries(key, length)
+  return length <= MOST_VISITED and call('hgetall', key) or redis.pcall('hscan', key, 0, 'count', MOST_VISITED)[2] or {}
+end
+
+-- A holder that is away or cut off answers no ping, so only its entry can tell a waiter its times.
+local function read_announcements(key, length)
+  local all = some_entries(key, length)
+  for i = 1, #all, 2 do
+    announcement = math.max(announcement, tonumber(all[i]:sub(17, 21), 16) or 0)
+  end
 end
 
 local function has_entry_of_this_term(key)
@@ -56,7 +69,11 @@ end
 -- Returns why an entry that is not there must not be made.
 local function objection()
   for _, key in ipairs(rivals) do
-    if call('hlen', key) > 0 and (wait == 0 or has_entry_of_this_term(key)) then return TAKEN end
+    local length = call('hlen', key)
+    if length > 0 then
+      read_announcements(key, length)
+      if wait == 0 or has_entry_of_this_term(key) then return TAKEN end
+    end
   end
   if claim == 'renewal' then
     if wait == 0 then return GONE end
@@ -77,8 +94,7 @@ local function write_entry()
   local left = math.max(life, call('pttl', own))
   call('pexpire', own, left)
   local has_period = left > pause and call('hexists', own, PERIOD) == 1
-  local all = call('hlen', own) <= MOST_VISITED and call('hgetall', own)
-    or redis.pcall('hscan', own, 0, 'count', MOST_VISITED)[2] or {}
+  local all = some_entries(own, call('hlen', own))
   for i = 2, #all, 2 do
     local field, its_term, expiry, rest = all[i - 1], all[i]:match('^(%x+) (%d+)(.*)')
     if its_term ~= term and its_term ~= '0' then
@@ -104,4 +120,4 @@ if is_there then pcall(read_age) else read_age() end
 
 local result = term == '' and NO_TERM or not is_there and objection() or KEPT
 if result == KEPT then write_entry() end
-return {result, term, age, wait}
+return {result, term, age, wait, announcement}

@@ -45,6 +45,8 @@ pub(super) struct Outcome {
     pub(super) verdict: Verdict,
     pub(super) term: String,
     pub(super) age: Duration,
+    /// The longest time that the holders in the way announce.
+    pub(super) announced: Option<Duration>,
 }
 
 /// The answers to the questions for the [`Witness`].

@@ -184,6 +184,10 @@ impl Membership {
                 self.request.prove();
                 return None;
             }
+            Answer::Met(announced) => {
+                self.meet(announced, stream);
+                return None;
+            }
             Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Entries(_) => return None,
             Answer::Nothing | Answer::Counts(_) | Answer::Said(_) | Answer::InLine(..) => {
                 return None;

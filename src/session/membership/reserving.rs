@@ -7,8 +7,8 @@ use super::{Fault, Membership};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::{
-    Answer, Asker, End, Entry, HolderId, Input, MemberId, Mode, Mutant, Phase, Ping, Record,
-    ReplyTo, Reservation, Standing, State, Step, Verdict, wire,
+    Answer, Asker, End, Entry, HolderId, Input, MemberId, Mode, Mutant, Phase, Ping, ReplyTo,
+    Reservation, Standing, State, Step, Time, Verdict, announced_in, wire,
 };
 use crate::resp::{Commands, RespStream};
 use crate::session::request::{AttemptId, Request, RequestEvent};
@@ -116,14 +116,33 @@ impl Membership {
         }
     }
 
-    /// Notes the times of the member that a message is from. A new master has to wait for the longest ones.
-    pub(in crate::session) fn meet<T: Transport>(&self, input: &Input, stream: &RespStream<T>) {
-        let Some(reserved) = &self.request.reserved else { return };
-        if let Input::Ping(Ping { asker: Asker::Member { id, .. }, .. })
-        | Input::Pong { record: Record { id: MemberId::Hex(id), .. }, .. } = input
+    /// Notes the time that another member announces. A new master has to wait for the longest one.
+    pub(super) fn meet<T: Transport>(&self, announced: Time, stream: &RespStream<T>) {
+        if let Some(reserved) = &self.request.reserved
             && !self.mutation().is(Mutant::OwnTimeOnly)
         {
-            stream.reservations.office.meet(&self.owner.names, &reserved.entry, *id);
+            stream.reservations.office.meet(&self.owner.names, &reserved.entry, announced);
+        }
+    }
+
+    /// Does the same for the member that a message is from.
+    pub(in crate::session) fn meet_sender<T: Transport>(
+        &self,
+        input: &Input,
+        payload: &[u8],
+        stream: &RespStream<T>,
+    ) {
+        let sender = match input {
+            _ if self.request.reserved.is_none() => return,
+            Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => MemberId::Hex(*id),
+            Input::Pong { record, .. } => record.id.clone(),
+            Input::Alive => wire::read_pong(payload, 0).record.id,
+            _ => return,
+        };
+        if let MemberId::Hex(id) = sender
+            && let Some(announced) = announced_in(id.0)
+        {
+            self.meet(announced, stream);
         }
     }
 

@@ -3,11 +3,12 @@
 use std::thread;
 use std::time::Duration;
 
-use portalock::{LockOptions, Mode, Status, Wait};
+use portalock::protocol::Names;
+use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
 use super::{has_returned, held, keys, settled, waiter};
 use crate::proxy::Proxy;
-use crate::support::locks::{census, client, watch};
+use crate::support::locks::{census, client, lone_lock, watch};
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle, uptime};
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
@@ -78,6 +79,72 @@ fn exclusion_holds_between_members_with_different_times() {
         scope.spawn(|| restarts("?reservation_time=2.4"));
         restarts("");
     });
+}
+
+#[test]
+fn exclusion_holds_if_a_waiter_has_seen_only_the_reservation_of_a_holder_with_longer_times() {
+    let restarts = |mode: Mode| {
+        let mut server = settled();
+        let (proxy, url) = (Proxy::before(server.port()), server.tcp_url());
+        let holder = held(&client(&proxy.url()), "job", mode);
+        let losses = watch(&holder);
+        let beside = client(&url).lock("job", brief()).unwrap();
+        assert_eq!(beside.try_acquire_shared().is_ok(), mode == Mode::Shared);
+        proxy.hold();
+        let (_next, granted) = waiter(&client(&url), brief(), Mode::Exclusive);
+        // A waiter takes its seat after the answer to its first claim.
+        let seats = Names::new("job").unwrap().seats().to_string();
+        assert!(wait_until(LONG, || server.members(&seats) == 1));
+        beside.close();
+        server.restart();
+        let (told, _) = losses.recv_timeout(LONG).unwrap();
+        assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2, "{mode:?}");
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| restarts(Mode::Shared));
+        restarts(Mode::Exclusive);
+    });
+}
+
+#[test]
+fn exclusion_holds_if_a_waiter_in_the_line_has_heard_a_member_with_longer_times() {
+    let mut server = settled();
+    let (proxy, url) = (Proxy::before(server.port()), server.tcp_url());
+    let first = lone_lock(&url, "job");
+    first.try_acquire().unwrap();
+    let (holder, holds) = waiter(&client(&proxy.url()), options(), Mode::Exclusive);
+    let losses = watch(&holder);
+    let mut between = Vec::new();
+    for before in 1..=4 {
+        server.await_waiters("job", before);
+        between.push(waiter(&client(&url), LockOptions::new(), Mode::Exclusive).0);
+    }
+    server.await_waiters("job", 5);
+
+    let mut connection = server.connection();
+    let mut spy = connection.as_pubsub();
+    spy.set_read_timeout(Some(LONG)).unwrap();
+    spy.psubscribe("job-00000000000000010*").unwrap();
+    let (_last, granted) = waiter(&client(&url), brief(), Mode::Exclusive);
+    server.await_waiters("job", 6);
+    let ticket: u64 = server.run(&["GET", "job-lock-line"]);
+    let (channel, id) = (format!("job-{:016x}{ticket:016x}", 1), holder.holder_id().unwrap());
+    let is_sign_of_life = |message: redis::Msg| {
+        message.get_channel_name() == channel
+            && message.get_payload::<String>().unwrap().contains(&id.to_string())
+    };
+    while !is_sign_of_life(spy.get_message().unwrap()) {}
+    // The last waiter answers this question after it has read that message.
+    assert_eq!(census(&url, "job"), (1, 6));
+
+    first.release().unwrap();
+    holds.recv_timeout(LONG).unwrap();
+    proxy.hold();
+    server.kill();
+    between.iter().for_each(Lock::close);
+    server.restart();
+    let (told, _) = losses.recv_timeout(LONG).unwrap();
+    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
 }
 
 #[test]

@@ -51,7 +51,7 @@ pub enum Fault {
     /// The sentinels go back to the master before this one, or fail over if there is none.
     Failback,
     RestartOfSentinel,
-    /// The first host has a longer session. The server restarts while that host holds and is cut off, and the other waits.
+    /// The first host has a longer session. It is cut off while it holds, and the server restarts if the other waits.
     RestartWithMixedTimes,
 }
 

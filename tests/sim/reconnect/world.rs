@@ -262,10 +262,12 @@ impl World {
                 self.replace(until, fault != Fault::Restart)
             }
             Fault::RestartWithMixedTimes => {
-                let has_met = self.processes[1].waits_since(now - 300 * MS) && !self.is_cut(0);
-                if has_met && self.processes[0].holds_since(now - 300 * MS) {
+                if self.processes[0].holds_since(now - 300 * MS) {
                     self.cut_until[0] = [now + 4 * TIMEOUT; 2];
-                    self.replace(until, false);
+                    // A waiter that comes later meets only the reservation.
+                    if self.processes[1].waits_since(now - 300 * MS) {
+                        self.replace(until, false);
+                    }
                 }
             }
             Fault::Failover | Fault::Failback => self.fail_over(fault == Fault::Failback),
