@@ -92,6 +92,7 @@ pub struct Setting {
     pub reads: u64,
     /// What its packets take more than others.
     pub distance: Moment,
+    pub begins_at: Moment,
 }
 
 impl Setting {
@@ -150,6 +151,7 @@ impl Plan {
             timeout: if is_mixed && number == 0 { 3 * TIMEOUT } else { TIMEOUT },
             threads: if is_mixed { 1 } else { dice.between(1, 2) as usize },
             reads,
+            begins_at: if is_mixed && number == 1 { dice.pick(&[0, 1_100 * MS]) } else { 0 },
             distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
         let hosts = (0..count).map(setting).collect();

@@ -73,7 +73,8 @@ enum Doing {
 
 impl Process {
     pub fn new(plan: &Plan, setting: Setting, clock: Clock) -> Self {
-        let threads = (0..setting.threads).map(|_| Thread::new(plan, setting, 0)).collect();
+        let threads =
+            (0..setting.threads).map(|_| Thread::new(plan, setting, setting.begins_at)).collect();
         let (lines, orphans) = Default::default();
         Self {
             setting,
