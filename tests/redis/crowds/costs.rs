@@ -38,12 +38,14 @@ fn cost_in_short_queue(server: &Server, waiters: usize) -> Cost {
     let count = PART.min(waiters);
     let part = |_| {
         let holder = held(server);
-        let crowd = start(server, waiters + count / 2);
+        let crowd = start(server, count + waiters + count / 2);
         meter.settle(NAME, crowd.locks.len() + 1);
         std::thread::sleep(ms(200));
         holder.release().unwrap();
+        // The first waiters have taken their seats at rest, so their hand-overs would seem cheaper than those in a long queue.
+        crowd.drain(count);
         let part = hand_over(&mut meter, &crowd, count);
-        crowd.drain(crowd.locks.len() - count);
+        crowd.drain(crowd.locks.len() - 2 * count);
         part
     };
     let (took, cost) = quicker_half((0..6).map(part).collect());
