@@ -34,6 +34,14 @@ pub struct Hash {
     pub fields: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
+impl Hash {
+    /// The highest of the digits with which the ids announce their times, or 0.
+    fn announcement(&self) -> u64 {
+        let of = |id: &[u8]| u64::from_str_radix(str::from_utf8(id.get(16..21)?).ok()?, 16).ok();
+        self.fields.keys().filter_map(|id| of(id)).max().unwrap_or(0)
+    }
+}
+
 /// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
@@ -230,7 +238,7 @@ impl Reservations {
             () => self.objection(&mut claim, is_crowded),
         };
         if objection.is_none() {
-            self.write_entry(&claim, pong);
+            self.write_entry(&mut claim, pong);
         }
         let texts = [objection.unwrap_or("kept"), &claim.term].map(|text| Reply::Text(text.into()));
         let numbers = [age, wait, claim.announcement].map(|number| Reply::Number(number as i64));
@@ -241,8 +249,7 @@ impl Reservations {
         let Claim { own, other, now, wait, .. } = *claim;
         let rivals = if claim.is_reader { &[other][..] } else { &[other, own] };
         let mut counts = |hash: &mut Hash| {
-            let announcements = hash.fields.keys().filter_map(|id| announcement_in(id));
-            claim.announcement = announcements.fold(claim.announcement, u64::max);
+            claim.announcement = claim.announcement.max(hash.announcement());
             wait == 0 || hash.fields.values().any(|entry| entry.starts_with(claim.term.as_bytes()))
         };
         if rivals.iter().any(|key| self.hash(key, now).is_some_and(&mut counts)) {
@@ -273,9 +280,11 @@ impl Reservations {
         }
     }
 
-    fn write_entry(&mut self, claim: &Claim<'_>, pong: &[u8]) {
+    fn write_entry(&mut self, claim: &mut Claim<'_>, pong: &[u8]) {
         let Claim { now, life, pause, ref term, .. } = *claim;
-        let Hash { expires, fields } = self.hash_until(claim.own, now, now + life);
+        let hash = self.hash_until(claim.own, now, now + life);
+        claim.announcement = claim.announcement.max(hash.announcement());
+        let Hash { expires, fields } = hash;
         let has_period = fields.contains_key(PERIOD);
         fields.retain(|_, entry| match parts(entry) {
             Some((its, expiry, _)) if its == term || its == NO_TERM => expiry >= now,
@@ -300,10 +309,6 @@ pub(super) fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
     let mut words = entry.splitn(3, |byte| *byte == b' ');
     let (term, time) = (words.next()?, words.next()?);
     Some((str::from_utf8(term).ok()?, number(time)?, &entry[term.len() + 1 + time.len()..]))
-}
-
-fn announcement_in(id: &[u8]) -> Option<u64> {
-    u64::from_str_radix(str::from_utf8(id.get(16..21)?).ok()?, 16).ok()
 }
 
 fn number(word: &[u8]) -> Option<u64> {

@@ -1,6 +1,6 @@
 -- Makes or renews the entry of a hold. `docs/internals/protocol.md`, section 6, has the rules, and `src/memory/reservations.rs` the
 -- same in Rust. Returns the result, the term that it has gone by, its age, for how long the master makes no new entry, and
--- the longest announcement in the ids of the entries that are in the way.
+-- the longest announcement in the ids of the entries that it has visited.
 --
 -- An entry is `<term> <expiry> <pong>`. Only the expiry of the whole key ends a reservation; that of an entry serves to
 -- remove dead readers.
@@ -25,16 +25,13 @@ local function read_age()
   wait = math.max(pause - age, 0)
 end
 
-local function some_entries(key, length)
-  return length <= MOST_VISITED and call('hgetall', key) or redis.pcall('hscan', key, 0, 'count', MOST_VISITED)[2] or {}
-end
-
--- A holder that is away or cut off answers no ping, so only its entry can tell a waiter its times.
-local function read_announcements(key, length)
-  local all = some_entries(key, length)
+-- Also notes the times in their ids. A holder that is away or cut off answers no ping, so only its entry can tell them.
+local function visit_entries(key, length)
+  local all = length <= MOST_VISITED and call('hgetall', key) or redis.pcall('hscan', key, 0, 'count', MOST_VISITED)[2] or {}
   for i = 1, #all, 2 do
     announcement = math.max(announcement, tonumber(all[i]:sub(17, 21), 16) or 0)
   end
+  return all
 end
 
 local function has_entry_of_this_term(key)
@@ -71,7 +68,7 @@ local function objection()
   for _, key in ipairs(rivals) do
     local length = call('hlen', key)
     if length > 0 then
-      read_announcements(key, length)
+      visit_entries(key, length)
       if wait == 0 or has_entry_of_this_term(key) then return TAKEN end
     end
   end
@@ -94,7 +91,7 @@ local function write_entry()
   local left = math.max(life, call('pttl', own))
   call('pexpire', own, left)
   local has_period = left > pause and call('hexists', own, PERIOD) == 1
-  local all = some_entries(own, call('hlen', own))
+  local all = visit_entries(own, call('hlen', own))
   for i = 2, #all, 2 do
     local field, its_term, expiry, rest = all[i - 1], all[i]:match('^(%x+) (%d+)(.*)')
     if its_term ~= term and its_term ~= '0' then

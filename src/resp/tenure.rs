@@ -45,7 +45,7 @@ pub(super) struct Outcome {
     pub(super) verdict: Verdict,
     pub(super) term: String,
     pub(super) age: Duration,
-    /// The longest time that the holders in the way announce.
+    /// The longest time that the holders announce whose entries it has visited.
     pub(super) announced: Option<Duration>,
 }
 

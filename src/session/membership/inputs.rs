@@ -163,7 +163,7 @@ impl Membership {
             }
             Answer::NotAtomic(number) => Input::ExactRefused { number },
             Answer::Clients(list) => return self.listed(list, now, stream),
-            Answer::Followed(followed) => return self.followed(&followed),
+            Answer::Followed(followed) => return self.followed(&followed, stream),
             Answer::Noted { is_old } => return self.noted(is_old),
             Answer::Left => Input::Unsubscribed,
             Answer::Token(token) => {

@@ -107,6 +107,42 @@ fn exclusion_holds_if_a_waiter_has_seen_only_the_reservation_of_a_holder_with_lo
 }
 
 #[test]
+fn exclusion_holds_if_a_client_has_read_beside_a_holder_with_longer_times() {
+    let mut server = settled();
+    let proxy = Proxy::before(server.port());
+    let holder = held(&client(&proxy.url()), "job", Mode::Shared);
+    let (losses, own) = (watch(&holder), client(&server.tcp_url()));
+    let beside = own.lock("job", brief()).unwrap();
+    beside.try_acquire_shared().unwrap();
+    beside.release_wait(LONG).unwrap();
+    proxy.hold();
+    server.restart();
+    let (_next, granted) = waiter(&own, brief(), Mode::Exclusive);
+    let (told, _) = losses.recv_timeout(LONG).unwrap();
+    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+}
+
+#[test]
+fn exclusion_holds_if_only_a_reap_scan_has_shown_a_holder_with_longer_times() {
+    let mut server = settled();
+    let (proxy, url) = (Proxy::before(server.port()), server.tcp_url());
+    let mut patient = options();
+    patient.session_timeout(TIMEOUT * 2).unwrap();
+    let holder = client(&proxy.url()).lock("job", patient).unwrap();
+    holder.try_acquire().unwrap();
+    let losses = watch(&holder);
+    proxy.hold();
+    // So no claim sees the entry, as behind a full window or among many readers.
+    server.run::<()>(&["DEL", "job-lock-hold"]);
+    let (_next, granted) = waiter(&client(&url), brief(), Mode::Exclusive);
+    // A waiter notes a silent member after it has listed it.
+    assert!(wait_until(LONG, || !server.run::<Vec<String>>(&["KEYS", "job-{*"]).is_empty()));
+    server.restart();
+    let (told, _) = losses.recv_timeout(LONG).unwrap();
+    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+}
+
+#[test]
 fn exclusion_holds_if_a_waiter_in_the_line_has_heard_a_member_with_longer_times() {
     let mut server = settled();
     let (proxy, url) = (Proxy::before(server.port()), server.tcp_url());
