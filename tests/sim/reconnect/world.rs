@@ -264,7 +264,10 @@ impl World {
             Fault::RestartWithMixedTimes => {
                 if self.processes[0].holds_since(now - 300 * MS) {
                     self.cut_until[0] = [now + 4 * TIMEOUT; 2];
-                    // A waiter that comes later meets only the reservation.
+                    // Then a waiter that comes later meets only the reservation.
+                    if self.dice.one_in(2) {
+                        self.sever(|conn| conn.host == 0, false);
+                    }
                     if self.processes[1].waits_since(now - 300 * MS) {
                         self.replace(until, false);
                     }
