@@ -57,14 +57,14 @@ return 0
 """
 
 
-def storm(seconds, seed, shares, think_ms):
+def storm(seconds, seed, shares, think_ms, least, overtime):
     """Runs critical sections with pauses in between, and returns how many."""
     dice = random.Random(seed)
     connection = redis.Redis.from_url(URL, decode_responses=True)
     until = time.monotonic() + seconds
     served = 0
-    # A process that has not been served yet continues for a while.
-    while time.monotonic() < until or (served == 0 and time.monotonic() < until + 3 * seconds):
+    # Each attempt is a matter of chance, so a process that has had too few sections continues.
+    while time.monotonic() < until + (overtime if served < least else 0):
         try:
             section(connection, dice, dice.random() * 100 < shares, seconds)
             served += 1

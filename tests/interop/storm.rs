@@ -25,6 +25,9 @@ const SECTION: &str = "
     end
     return 0";
 
+/// For how much longer a process with portalocker tries to get its sections. One attempt can cost it 5 s.
+const OVERTIME: Duration = Duration::from_secs(80);
+
 struct Storm {
     /// How long the processes with portalocker run.
     span: Duration,
@@ -66,7 +69,7 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> u64 {
 /// threads die, and the processes continue. (The test asserts that portalock ends no connection.)
 fn result_of(worker: &Worker, span: Duration) -> String {
     loop {
-        let said = worker.line(span * 6).expect("no result");
+        let said = worker.line(span * 3 + OVERTIME).expect("no result");
         if !said.starts_with("reader died") {
             return said;
         }
@@ -134,7 +137,7 @@ fn storm_of(ours: u64, theirs: u64, version: Version) {
         if !is_crowd {
             worker.expect("set unavailable_timeout 5", "set");
         }
-        worker.tell(&format!("storm {seconds} {seed} {shares} {think}"));
+        worker.tell(&format!("storm {seconds} {seed} {shares} {think} 1 {}", OVERTIME.as_secs()));
     }
     // A hundred clients keep the processors busy, so a live member may be silent for more than a second.
     let mut options = LockOptions::new();

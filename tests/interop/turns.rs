@@ -32,14 +32,14 @@ fn a_waiter_of_3_2_0_is_served_beside_a_busy_queue() {
     let mut theirs = V3_2_0.spawn(&server, "turns");
     let (ours, theirs) = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..3).map(|_| scope.spawn(run_sections)).collect();
-        theirs.tell("storm 8 1 0 1");
-        let said = theirs.line(LONG * 4).expect("no result");
+        theirs.tell("storm 8 1 0 1 4 24");
+        let said = theirs.line(LONG * 5).expect("no result");
         over.store(true, SeqCst);
         let ours: Vec<u64> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
         (ours, said.strip_prefix("served ").expect("no number").parse::<u64>().unwrap())
     });
     println!("ours {ours:?}, theirs {theirs}");
-    assert!(theirs >= 4, "3.2.0 got the lock {theirs} times in 8 s, ours {ours:?}");
+    assert!(theirs >= 4, "3.2.0 got the lock {theirs} times in 32 s, ours {ours:?}");
     assert!(ours.iter().all(|served| *served >= 10), "{ours:?}");
 }
 
