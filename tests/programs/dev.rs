@@ -83,7 +83,7 @@ fn a_lock_file_that_lacks_a_dependency_is_found() {
 #[test]
 fn missing_parts_of_the_toolchain_are_named_and_not_downloaded() {
     let (_, said) = run(r#"
-        unset PORTALOCK_RUST_SRC
+        unset PORTALOCK_RUST_SRC PORTALOCK_PROFDATA
         rustc() { echo "$PWD/empty"; }
         cargo() { false; }
         rustup() { echo UNEXPECTED download >&3; }
