@@ -1,56 +1,9 @@
 //! Captures the hand-over of `docs/internals/hand-over.md` again: the traffic between two members and a real
 //! server, and the order in which the server runs the commands.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
-use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex};
-
-use crate::concepts::{hand_over, monitor, named_channels};
-use crate::lone_lock;
-use crate::support::Server;
-use crate::support::relay::{forward, listen};
+use crate::hand_over::{Direction, Recording, named_channels, record};
 
 const PAGE: &str = include_str!("../../docs/internals/hand-over.md");
-
-/// The direction of a piece of traffic.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Direction {
-    ToServer,
-    ToMember,
-}
-
-/// The captured traffic, in its order.
-type Pieces = Arc<Mutex<Vec<(Direction, Vec<u8>)>>>;
-
-/// A proxy for one connection. It records the bytes in the order in which they came.
-struct Tap {
-    port: u16,
-    pieces: Pieces,
-}
-
-impl Tap {
-    fn before(server: u16) -> Self {
-        let pieces = Pieces::default();
-        let own = pieces.clone();
-        let port = listen("127.0.0.1", server, move |near, far| {
-            record(&near, &far, Direction::ToServer, own.clone());
-            record(&far, &near, Direction::ToMember, own.clone());
-        });
-        Self { port, pieces }
-    }
-
-    fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}", self.port)
-    }
-}
-
-fn record(from: &TcpStream, to: &TcpStream, way: Direction, pieces: Pieces) {
-    forward(from, to, move |bytes, to| {
-        pieces.lock().unwrap().push((way, bytes.to_vec()));
-        to.write_all(bytes)
-    });
-}
 
 // --- RESP -----------------------------------------------------------------------------------------
 
@@ -107,7 +60,7 @@ fn frames(pieces: &[(Direction, Vec<u8>)]) -> Vec<String> {
 
 // --- Differences between two runs -----------------------------------------------------------------
 
-/// Leaves out the login, the questions for the role, and the counts that repeat the one before.
+/// Leaves out the login, and the questions for the role.
 fn essential(lines: Vec<String>) -> Vec<String> {
     let mut kept: Vec<String> = Vec::new();
     let mut skipped = [0, 0];
@@ -122,11 +75,6 @@ fn essential(lines: Vec<String>) -> Vec<String> {
             continue;
         }
         kept.push(line);
-        let count = kept.len();
-        let is_again = count >= 4 && kept[count - 2..] == kept[count - 4..count - 2];
-        if is_again && kept[count - 2].starts_with("> PUBSUB NUMSUB") {
-            kept.truncate(count - 2);
-        }
     }
     kept
 }
@@ -154,32 +102,11 @@ fn with_names(line: &str, ids: &[(String, &str)]) -> String {
 
 // --- The capture --------------------------------------------------------------------------------------
 
-struct Capture {
-    ann: Vec<String>,
-    bob: Vec<String>,
-    /// The commands in the order in which the server ran them, each with its member.
-    executed: Vec<String>,
-}
-
-fn capture() -> Capture {
-    let server = Server::start();
-    let monitored = monitor(&server);
-    let taps = [(); 2].map(|()| Tap::before(server.port()));
-    let [ann, bob] = taps.each_ref().map(|tap| lone_lock(&tap.url(), "jobs"));
-    let ids = hand_over(&server, &ann, &bob);
-    let executed = executed(monitored, &ids);
-    let [ann, bob] = taps.map(|tap| {
-        let lines = essential(frames(&tap.pieces.lock().unwrap()));
-        lines.iter().map(|line| with_names(line, &ids)).collect()
-    });
-    Capture { ann, bob, executed }
-}
-
-/// The first client name that a connection sets tells its member.
-fn executed(monitored: BufReader<UnixStream>, ids: &[(String, &'static str)]) -> Vec<String> {
+/// The commands, each with its member. The first client name that a connection sets tells that.
+fn executed(monitored: &[String], ids: &[(String, &'static str)]) -> Vec<String> {
     let mut members: Vec<(String, &str)> = Vec::new();
     let mut told: Vec<String> = Vec::new();
-    for line in monitored.lines().map_while(Result::ok).filter(|line| !line.contains("\"HELLO\"")) {
+    for line in monitored.iter().filter(|line| !line.contains("\"HELLO\"")) {
         let Some((address, words)) =
             line.split_once(" [0 ").and_then(|(_, rest)| rest.split_once("] "))
         else {
@@ -197,7 +124,6 @@ fn executed(monitored: BufReader<UnixStream>, ids: &[(String, &'static str)]) ->
             told.push(with_names(&format!("{speaker} > {words}"), ids));
         }
     }
-    told.dedup();
     told
 }
 
@@ -225,21 +151,14 @@ fn reply_first(lines: &[impl AsRef<str>]) -> Vec<&str> {
     lines
 }
 
-/// On a busy machine a member may ask twice. So the test has five attempts.
 #[test]
 fn a_hand_over_on_the_wire_matches_the_page() {
-    let page = documented();
-    let commands: Vec<_> = page.iter().filter(|line| line.contains(" > ")).copied().collect();
-    let mut last = None;
-    for _ in 0..5 {
-        let seen = capture();
-        let same = |seen: &[String], who| reply_first(seen) == reply_first(&of(who, &page));
-        if same(&seen.ann, "ann") && same(&seen.bob, "bob") && seen.executed == commands {
-            return;
-        }
-        last = Some(seen);
+    let (page, Recording { ann, bob, executed: monitored, ids }) = (documented(), record());
+    for (member, pieces) in [("ann", ann), ("bob", bob)] {
+        let lines = essential(frames(&pieces));
+        let seen: Vec<_> = lines.iter().map(|line| with_names(line, &ids)).collect();
+        assert_eq!(reply_first(&seen), reply_first(&of(member, &page)), "{member}");
     }
-    let Capture { ann, bob, executed } = last.unwrap();
-    let all = [("ann", ann), ("bob", bob), ("executed", executed)];
-    panic!("{}", all.map(|(who, lines)| format!("{who}:\n{}\n", lines.join("\n"))).concat());
+    let commands: Vec<_> = page.iter().filter(|line| line.contains(" > ")).copied().collect();
+    assert_eq!(executed(&monitored, &ids), commands);
 }

@@ -29,6 +29,7 @@ mod exclusion;
 mod fencing;
 mod fencing_clock;
 mod garbage;
+mod hand_over;
 mod health;
 mod interrupts;
 mod loss;
