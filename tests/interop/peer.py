@@ -14,7 +14,19 @@ import redis
 
 URL, NAME = sys.argv[1:3]
 OPTIONS: dict[str, float] = {}
+KILLED: list[str] = []
 logging.basicConfig(level=logging.CRITICAL)
+
+
+def note_kill(record):
+    """Keeps the name of each connection that portalocker says it ends, and prints nothing."""
+    if record.msg.startswith("Killing unavailable redis client"):
+        KILLED.append(record.args["name"])
+    return False
+
+
+logging.getLogger("portalocker.redis").setLevel(logging.WARNING)
+logging.getLogger("portalocker.redis").addFilter(note_kill)
 
 
 def say(words):
@@ -110,6 +122,8 @@ def obey(words):
     if words[0] == "r":
         lock.release()
         return "released"
+    if words[0] == "killed":
+        return " ".join(["killed", *KILLED])
     if words[0] == "storm":
         return f"served {storm(*map(int, words[1:]))}"
     return f"what is {words}?"

@@ -42,6 +42,11 @@ impl Version {
         self != V3_2_0
     }
 
+    /// Whether it waits for a member that has left before its ping, and then ends all that have come since.
+    pub fn ends_live_members(self) -> bool {
+        matches!(self, V4_0_0 | V4_1_0)
+    }
+
     /// A process that is ready for commands.
     pub fn spawn(self, server: &Server, name: &str) -> Worker {
         self.spawn_at(&server.tcp_url(), name)

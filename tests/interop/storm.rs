@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use portalock::{LockOptions, Mode, Wait};
+use portalock::{Error, LockOptions, Mode, Wait};
 
 use crate::peers::Version::{self, *};
 use crate::support::Server;
@@ -34,8 +34,16 @@ struct Storm {
     options: LockOptions,
 }
 
-/// Runs sections until `over` is set, and returns how many.
-fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> u64 {
+/// What one of our threads has done.
+#[derive(Debug, Default)]
+struct Part {
+    served: u64,
+    /// The holds that it has lost: the name of the connection, if it was still known, and the error.
+    lost: Vec<(Option<String>, Error)>,
+}
+
+/// Runs sections until `over` is set.
+fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> Part {
     let lock = client(url).lock(NAME, storm.options.clone()).unwrap();
     let mut judge = redis::Client::open(url).unwrap().get_connection().unwrap();
     let mut count = |kind: &str, by: &str| {
@@ -43,7 +51,7 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> u64 {
         command.arg(SECTION).arg(1).arg(NAME).arg(kind).arg(by);
         command.query::<i64>(&mut judge).unwrap();
     };
-    let (mut dice, mut served) = (Dice::with_seed(seed), 0);
+    let (mut dice, mut part) = (Dice::with_seed(seed), Part::default());
     while !over.load(SeqCst) {
         let (mode, kind) = match dice.one_in(2) {
             true => (Mode::Shared, "r"),
@@ -54,15 +62,19 @@ fn take_part(url: &str, seed: u64, storm: &Storm, over: &AtomicBool) -> u64 {
             let members = client(url).holders(NAME, storm.span);
             panic!("{mode:?} in {url} gets no turn: {error}; members: {members:#?}");
         }
+        let connection = lock.client_name();
         count(kind, "1");
         std::thread::sleep(Duration::from_micros(dice.below(10_000)));
         count(kind, "-1");
-        assert!(lock.is_held(), "the lock was lost in a section: {:?}", lock.check());
-        lock.release().unwrap();
-        served += 1;
+        let is_held = lock.is_held();
+        match lock.release() {
+            Ok(()) => assert!(is_held, "the lock was not certain at the end of a section"),
+            Err(error) => part.lost.push((connection, error)),
+        }
+        part.served += 1;
         std::thread::sleep(Duration::from_millis(dice.below(400)));
     }
-    served
+    part
 }
 
 /// The result that a worker reports. Versions before 4.2 sometimes end each other's connections. Then their reader
@@ -74,6 +86,12 @@ fn result_of(worker: &Worker, span: Duration) -> String {
             return said;
         }
     }
+}
+
+/// The names of the connections that portalocker has ended, by its log.
+fn killed_by(worker: &mut Worker) -> Vec<String> {
+    worker.tell("killed");
+    result_of(worker, Duration::ZERO).split(' ').skip(1).map(str::to_owned).collect()
 }
 
 /// Collects what the library logs when it ends a connection.
@@ -146,7 +164,7 @@ fn storm_of(ours: u64, theirs: u64, version: Version) {
     }
     let (storm, over) = (&Storm { span, options }, AtomicBool::new(false));
     let mut said = Vec::new();
-    let ours: Vec<u64> = std::thread::scope(|scope| {
+    let ours: Vec<Part> = std::thread::scope(|scope| {
         let start = |seed| {
             let (url, over) = (&urls[(seed as usize - 1) % 3], &over);
             scope.spawn(move || take_part(url, seed, storm, over))
@@ -158,6 +176,12 @@ fn storm_of(ours: u64, theirs: u64, version: Version) {
     });
     println!("{version:?}: ours {ours:?}, theirs {said:?}");
     assert_eq!(log::killed(), [""; 0], "portalock has ended a live connection");
+    let killed: Vec<_> = theirs.iter_mut().flat_map(killed_by).collect();
+    for (connection, error) in ours.iter().flat_map(|part| &part.lost) {
+        let is_killed = connection.as_ref().is_some_and(|name| killed.contains(name));
+        let is_explained = is_killed && version.ends_live_members();
+        assert!(is_explained, "{connection:?}: {error}; portalocker has ended {killed:?}");
+    }
     let overlaps: Option<u64> = server.run(&["GET", "storm:overlaps"]);
     assert_eq!(overlaps, None);
     let served = |said: &String| said.strip_prefix("served ").expect(said).parse::<u64>().unwrap();
@@ -200,4 +224,19 @@ fn a_storm_with_4_5_0_has_no_overlap() {
 #[test]
 fn a_storm_of_a_hundred_clients_and_five_of_4_5_0() {
     storm_of(100, 5, V4_5_0);
+}
+
+/// Without this the storms would take a loss that portalocker has caused for one of ours.
+#[test]
+fn a_peer_names_the_connections_that_it_ends() {
+    for version in [V4_0_0, V4_1_0] {
+        let server = Server::start();
+        let (mut ours, mut theirs) =
+            (Worker::spawn(&server.tcp_url(), NAME), version.spawn(&server, NAME));
+        ours.expect("x", "got x");
+        let connection = server.member(NAME).unwrap();
+        ours.stop();
+        theirs.expect("x 9000", "got x");
+        assert_eq!(killed_by(&mut theirs), [connection], "{version:?}");
+    }
 }
