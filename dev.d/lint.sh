@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# `./dev lint`: the checks that need no build. Their settings are in .config.
+# `./dev lint`: the linters and type checkers. Their settings are in .config.
 
-LINTERS=(format lock-files shellcheck rubocop clang-tidy ruff mypy)
+LINTERS=(format clippy lock-files shellcheck rubocop clang-tidy ruff mypy)
 
 # Prints the files of the project, also those that are not committed yet.
 project_files() {
@@ -21,6 +21,16 @@ choose_files() {
 }
 
 lint_format() { (cmd_fmt --check); }
+
+# It has a folder of its own, so that it does not wait for a build.
+lint_clippy() {
+    local clippy=(cargo clippy -q --locked --target-dir "$TARGET/clippy") code=0
+    need_rust || return
+    "${clippy[@]}" --features "command simulation" --all-targets -- -Dwarnings || code=1
+    "${clippy[@]}" --no-default-features --features "simulation mutants" "${OPTIMISED[@]/#/--test=}" -- -Dwarnings || code=1
+    "${clippy[@]}" --manifest-path bench/Cargo.toml --features tested -- -Dwarnings || code=1
+    return "$code"
+}
 
 # The other packages have lock files of their own, which go stale when the library gets a dependency.
 lint_lock_files() {

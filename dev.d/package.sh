@@ -116,7 +116,7 @@ package_gem() {
 
 # --- Repeated facts -------------------------------------------------------------------------------
 
-# Checks that versions, symbols and licences in the packages are those of the sources. `./dev test` runs this.
+# Checks that versions, symbols and licences in the packages are those of the sources. `./dev check` runs this.
 check_packaging() {
     local version
     version=$(package_version)

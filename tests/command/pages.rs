@@ -5,17 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::portalock;
+use crate::support::Server;
+use crate::support::assets::{SUBCOMMANDS, asset};
 use crate::support::program::root;
-use crate::support::{Server, skip};
-
-const SUBCOMMANDS: [&str; 8] =
-    ["run", "holders", "list", "leader", "wait", "reap", "evict", "doctor"];
-
-/// A file that the build has generated.
-fn asset(name: &str) -> String {
-    let path = Path::new(env!("PORTALOCK_ASSETS")).join(name);
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
 
 fn help(server: &Server, words: &[&str]) -> String {
     let ended = portalock(server).args(words).run();
@@ -130,21 +122,7 @@ fn docs_command_md_lists_every_option_status_and_variable() {
 }
 
 #[test]
-fn groff_formats_the_manual_pages_without_warnings() {
-    let pages = SUBCOMMANDS.map(|name| format!("portalock-{name}"));
-    for name in pages.iter().map(String::as_str).chain(["portalock"]) {
-        let source = Path::new(env!("PORTALOCK_ASSETS")).join(format!("{name}.1"));
-        let mut groff = Command::new("groff");
-        let groff = groff.args(["-man", "-Tascii", "-P-cbou", "-ww", "-rLL=100n"]).arg(source);
-        let outcome = groff.output().expect("cannot run groff");
-        let warnings = String::from_utf8_lossy(&outcome.stderr);
-        assert!(outcome.status.success() && warnings.is_empty(), "{name}: {warnings}");
-        let page = String::from_utf8_lossy(&outcome.stdout).into_owned();
-        for heading in ["NAME", "SYNOPSIS", "EXIT STATUS", "ENVIRONMENT", "EXAMPLES", "SEE ALSO"] {
-            assert!(page.contains(&format!("\n{heading}\n")), "{name}: {heading}: {page}");
-        }
-        assert!(!page.contains("portalock-help"), "{page}");
-    }
+fn the_manual_page_of_run_agrees_with_its_help() {
     let server = Server::start();
     let shown = options(&help(&server, &["run", "--help"]));
     let source = asset("portalock-run.1").replace("\\-", "-");
@@ -193,18 +171,5 @@ fn completions_leave_out_refused_options() {
             assert!(!text.contains(option), "{file}: {option}");
         }
         assert!(text.contains("on-lost") && text.contains("url-file"), "{file}");
-    }
-}
-
-#[test]
-fn zsh_and_fish_can_read_their_completions() {
-    for (shell, file) in [("zsh", "_portalock"), ("fish", "portalock.fish")] {
-        let text = asset(file);
-        assert!(SUBCOMMANDS.iter().all(|name| text.contains(name)), "{file}");
-        let path = Path::new(env!("PORTALOCK_ASSETS")).join(file);
-        match Command::new(shell).arg("-n").arg(path).status() {
-            Ok(status) => assert!(status.success(), "{shell}"),
-            Err(_) => skip(&format!("{shell} is not installed, so {file} is not checked")),
-        }
     }
 }

@@ -70,7 +70,15 @@ fn only_named_tests_of_short_times_get_a_second_try() {
         .filter_map(|(suite, test)| Some(format!("{test} {}", objection(suite, test)?)))
         .collect();
     assert!(objections.is_empty(), "{objections:#?}");
-    for script in [".ci/run", "dev", "dev.d/test.sh", "dev.d/steps.sh", "dev.d/cousins.sh"] {
+    for script in [
+        ".ci/run",
+        "dev",
+        "dev.d/quick.sh",
+        "dev.d/test.sh",
+        "dev.d/check.sh",
+        "dev.d/steps.sh",
+        "dev.d/cousins.sh",
+    ] {
         assert!(!read(script).to_lowercase().contains("retries"), "{script}");
     }
 }

@@ -16,36 +16,13 @@ use crate::support::{Server, die_with_parent, signal, skip, wait_until};
 
 /// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match nothing.
 fn run_tests(command: &mut Command, at_least: usize) {
-    // Another test runs vet.
+    // tests/repository runs vet.
     let said = output(command.args(["-count=1", "-timeout=120s", "-vet=off", "-v", "."]));
     let passed = said.lines().filter(|line| line.starts_with("--- PASS: ")).count();
     assert!(passed >= at_least, "{passed} tests passed: {said}");
     if said.contains("--- SKIP: ") {
         skip("Go has skipped a test");
     }
-}
-
-#[test]
-fn go_vet_and_gofmt_accept_the_sources() {
-    for folder in ["bindings/go", "examples/go", "tests/install/go", "tests/mixed/go"] {
-        output(go(folder).args(["vet", "./..."]));
-        let mut format = Command::new("gofmt");
-        assert_eq!(output(format.current_dir(root().join(folder)).args(["-l", "."])), "");
-    }
-}
-
-/// Users have to download only this module.
-#[test]
-fn the_module_has_no_dependencies() {
-    let needed = output(go("bindings/go").args([
-        "list",
-        "-deps",
-        "-f",
-        "{{if not .Standard}}{{.ImportPath}}{{end}}",
-        ".",
-    ]));
-    let module = output(go("bindings/go").args(["list", "-m"]));
-    assert_eq!(needed.trim(), module.trim());
 }
 
 /// No module can be downloaded here. So this uses the sources that Debian installs, without modules.
@@ -62,14 +39,6 @@ fn the_collector_works_with_the_client_of_prometheus() {
     command.env("GOPATH", format!("{}:/usr/share/gocode", path.display()));
     command.env("GO111MODULE", "off").env("PWD", &folder);
     run_tests(command.args(["test", "-vet=off", "-gcflags=google.golang.org/...=-N -l"]), 1);
-}
-
-#[test]
-fn a_build_without_cgo_names_the_cause() {
-    let mut command = go("examples/go");
-    command.env("CGO_ENABLED", "0").args(["build", "-o", "/dev/null", "./leader"]);
-    let said = text(&command.output().unwrap());
-    assert!(said.contains("needs cgo: set CGO_ENABLED=1") && !said.contains("undefined"), "{said}");
 }
 
 /// One run has the race detector, constant garbage collection, and the strict check of the pointers that C gets.

@@ -2,25 +2,11 @@
 //! redis-servers of their own.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use crate::examples::assert_a_cut_off_leader_stops_first;
-use crate::support::process::succeed;
-use crate::support::program::{root, ruby};
-use crate::support::{die_with_parent, skip};
-
-/// Longer than any file takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(280);
-
-/// Runs one test file.
-fn passes(file: &str) {
-    let said = succeed(file, &mut ruby(&format!("bindings/ruby/test/{file}")), LIMIT);
-    // A warning of Ruby counts as a failure.
-    assert!(!said.contains("warning:"), "{said}");
-    if !said.contains(" 0 skips") {
-        skip(&format!("{file} has skipped a test"));
-    }
-}
+use crate::support::die_with_parent;
+use crate::support::program::ruby;
+use crate::support::ruby::passes;
 
 #[test]
 fn locks_work_as_documented() {
@@ -108,11 +94,6 @@ fn unreferenced_objects_are_freed() {
 }
 
 #[test]
-fn the_gem_can_be_built_and_installed() {
-    passes("test_package.rb");
-}
-
-#[test]
 fn the_log_reaches_a_logger_or_standard_error() {
     passes("test_log.rb");
 }
@@ -139,15 +120,4 @@ fn a_cut_off_leader_and_the_next_never_hold_together() {
     assert_a_cut_off_leader_stops_first(|args| {
         leader.args(args).stdout(Stdio::piped()).spawn().unwrap()
     });
-}
-
-/// A file that no test here names would never run.
-#[test]
-fn every_test_file_is_run() {
-    let mine = include_str!("ruby.rs");
-    for entry in std::fs::read_dir(root().join("bindings/ruby/test")).unwrap() {
-        let name = entry.unwrap().file_name().into_string().unwrap();
-        let is_helper = ["helper.rb", "jobs"].contains(&name.as_str());
-        assert!(is_helper || mine.contains(&format!("passes(\"{name}\")")), "{name}");
-    }
 }

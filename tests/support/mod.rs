@@ -1,6 +1,8 @@
 //! Helpers for tests with a real server: the server, and other processes.
 #![allow(dead_code)]
 
+#[cfg(feature = "command")]
+pub mod assets;
 pub mod cluster;
 pub mod crowd;
 pub mod cut_off;
@@ -19,6 +21,7 @@ pub mod program;
 pub mod recipes;
 pub mod reconnect;
 pub mod relay;
+pub mod ruby;
 pub mod sentinel;
 pub mod tls;
 mod watchdog;

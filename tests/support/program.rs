@@ -1,13 +1,14 @@
 //! Programs in C and C++ that use the library. The system's compiler builds them. They use the
 //! shared library that was built together with the test.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::time::Duration;
 
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::{Server, die_with_parent};
 
@@ -76,6 +77,37 @@ impl Recipe<'_> {
         command.args(std::env::var(flags).unwrap_or_default().split_whitespace());
         command
     }
+
+    /// Compiles a source file, unless another test has done so. The name of the object stands for all that decides its content.
+    fn object(&self, source: &str) -> PathBuf {
+        let (source, include) = (root().join(source), root().join("include"));
+        let mut command = self.command("PORTALOCK_CFLAGS");
+        command.args([&format!("-std={}", self.standard), "-D_GNU_SOURCE", "-g1"]);
+        command.arg(self.optimisation());
+        command.args(["-Wall", "-Wextra", "-Wpedantic", "-Werror", "-pthread"]).args(self.flags);
+        command.arg("-c").arg(&source).arg("-I").arg(&include);
+
+        let mut hasher = DefaultHasher::new();
+        format!("{command:?}").hash(&mut hasher);
+        let folders = [include.as_path(), source.parent().unwrap(), &root().join("tests/c")];
+        let files = folders.into_iter().flat_map(|folder| std::fs::read_dir(folder).unwrap());
+        let is_header =
+            |path: &PathBuf| path.extension().is_some_and(|end| end == "h" || end == "hpp");
+        for path in files.map(|file| file.unwrap().path()).filter(is_header).chain([source.clone()])
+        {
+            std::fs::read(path).unwrap().hash(&mut hasher);
+        }
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("objects");
+        let object = folder.join(format!("{:016x}.o", hasher.finish()));
+        if !object.exists() {
+            std::fs::create_dir_all(&folder).unwrap();
+            // Another process may do the same at this moment.
+            let draft = NamedTempFile::new_in(&folder).unwrap();
+            build(command.arg("-o").arg(draft.path()));
+            draft.persist(&object).unwrap();
+        }
+        object
+    }
 }
 
 fn build(command: &mut Command) {
@@ -100,25 +132,7 @@ impl Program {
         for name in ["libportalock.so", "libportalock.so.0"] {
             std::os::unix::fs::symlink(library(), dir.path().join(name)).unwrap();
         }
-        let objects: Vec<_> = (0..sources.len())
-            .map(|number| dir.path().join(format!("program{number}.o")))
-            .collect();
-        for (source, object) in sources.iter().zip(&objects) {
-            build(
-                recipe
-                    .command("PORTALOCK_CFLAGS")
-                    .args([&format!("-std={}", recipe.standard), "-D_GNU_SOURCE", "-g1"])
-                    .arg(recipe.optimisation())
-                    .args(["-Wall", "-Wextra", "-Wpedantic", "-Werror", "-pthread"])
-                    .args(recipe.flags)
-                    .arg("-c")
-                    .arg(root().join(source))
-                    .arg("-I")
-                    .arg(root().join("include"))
-                    .arg("-o")
-                    .arg(object),
-            );
-        }
+        let objects: Vec<_> = sources.iter().map(|source| recipe.object(source)).collect();
         build(
             recipe
                 .command("PORTALOCK_LDFLAGS")

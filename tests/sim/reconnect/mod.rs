@@ -20,6 +20,10 @@ use crate::runs::setting;
 
 const SEEDS: u64 = 200;
 
+/// Few seeds show these faults. So the search begins with one that has.
+const RARE: [(Slip, u64); 2] =
+    [(Slip::Client(Mutant::RenewAtArrival), 418), (Slip::Client(Mutant::KeepEarlyEntry), 56)];
+
 /// Runs seeds as long as `goes_on` says so. Returns the number of returns, and of losses.
 fn must_hold(first: u64, goes_on: impl Fn(u64) -> bool) -> (u64, u64) {
     let (mut returns, mut losses) = (0, 0);
@@ -55,7 +59,9 @@ fn are_found(slips: &[(Slip, &[Fault])]) {
     let is_missed = |(slip, faults): &&(Slip, &[Fault])| {
         let violation =
             |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;
-        let found = (1..500).find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
+        let known = RARE.iter().filter(|(rare, _)| rare == slip).map(|(_, seed)| *seed);
+        let found =
+            known.chain(1..500).find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
         let Some((seed, what)) = found else { return true };
         println!("{slip:?}: seed {seed}: {what}");
         assert_eq!(violation(seed, None), None, "{faults:?}, seed {seed}");

@@ -63,7 +63,7 @@ fn a_test_that_cannot_run_is_listed_and_not_counted() {
         tests step env PATH= {program:?} abi::incompatible_changes abi::the_symbol_list"
     ));
     let end = "== 1 skipped, and not counted as passed\n\
-        step: programs abi::incompatible_changes_of_the_header_are_found: the comparison needs abidiff and x86-64\n\n\
+        step: repository abi::incompatible_changes_of_the_header_are_found: the comparison needs abidiff and x86-64\n\n\
         1 passed, 0 failed\n";
     assert!(passed && said.ends_with(end), "{said}");
 }
@@ -125,4 +125,24 @@ fn the_gem_for_musl_is_made_from_the_archive_for_musl() {
         package_part gem-x86_64-linux-musl && gem specification "$PACKAGES"/*-x86_64-linux-musl.gem"#);
     assert!(passed && said.contains("platform: x86_64-linux-musl"), "{said}");
     assert!(said.contains("- lib/portalock/libportalock.so"), "{said}");
+}
+
+#[test]
+fn a_filter_builds_only_the_suites_that_can_have_its_tests() {
+    let (passed, said) = run(r#"
+        ln -s "$ROOT"/{src,tests} .
+        prepare() { :; }
+        tests() { echo "plain ${*:2}"; }
+        begin_core() { echo "optimised ${*:3}"; }
+        finish() { :; }
+        for filter in capture::a_hand_over sim a_replay_of_a_seed; do
+            RUN=(cargo test)
+            matching_tests $filter
+        done
+        matching_tests 'a b'"#);
+    let chosen = "plain cargo test --test=redis -- capture::a_hand_over\n\
+        optimised --test=sim -- \n\
+        optimised --test=sim -- a_replay_of_a_seed\n\
+        dev: a filter is the name of a suite";
+    assert!(!passed && said.starts_with(chosen), "{said}");
 }

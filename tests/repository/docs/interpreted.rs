@@ -100,7 +100,7 @@ fn the_server_accepts_the_acl_blocks() {
 
 // --- CMake ----------------------------------------------------------------------------------------
 
-/// An installation as cargo-c lays it out. tests/programs/install.rs checks the one that CMake makes.
+/// An installation as cargo-c lays it out. tests/repository/install.rs checks the one that CMake makes.
 fn installed(dir: &Path) -> PathBuf {
     let prefix = dir.join("prefix");
     for folder in ["lib", "share/portalock"] {
@@ -140,7 +140,7 @@ fn configure_cmake(block: &Block) -> TempDir {
     dir
 }
 
-/// Builds only with the installed library. tests/programs/install.rs builds the others.
+/// Builds only with the installed library. tests/repository/install.rs builds the others.
 #[test]
 fn the_cmake_blocks_configure_and_build() {
     for block in blocks("cmake") {

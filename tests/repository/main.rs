@@ -1,0 +1,16 @@
+//! Tests that judge the repository, and not the behaviour of a lock: the pages, the header and the ABI, the installation, and
+//! `./dev`. `./dev check` runs them.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod abi;
+#[cfg(feature = "command")]
+mod assets;
+mod dev;
+mod docs;
+mod go;
+mod header;
+mod install;
+mod ruby;
+mod symbols;
