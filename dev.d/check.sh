@@ -11,7 +11,7 @@ cmd_check() {
     [ $# = 0 ] || misused
     count_steps
     choose_runner
-    # With the settings of `./dev test` its build serves here, too.
+    # Everything is built once.
     export CARGO_INCREMENTAL=0
     begin "build of tests/repository" "${RUN[@]}" --test repository --no-run
     prepare "tools that the checks need" need_for_check

@@ -19,6 +19,14 @@ cmd_quick() {
     exit 0
 }
 
+# optimised_tests ARGUMENT...: they are built in a folder of their own, so that they do not replace the build of the others.
+optimised_tests() {
+    dev.d/link-dependencies "$TARGET/debug" "$TARGET/core/debug"
+    # In one piece the library would be optimised anew after each edit.
+    tests "optimised tests" "${CORE[@]}" --target-dir "$TARGET/core" \
+        --config=profile.dev.package.portalock.codegen-units=64 "$@"
+}
+
 # may_have FILTER PATH...: whether each part of a test's name is in that of a function or a module of these sources. So a
 # suite that cannot have the test is not built.
 may_have() {
@@ -52,8 +60,5 @@ matching_tests() {
     done
     ! has_nextest || RUN+=(--no-tests=pass)
     [ ${#plain[@]} = 0 ] || tests "tests" "${RUN[@]}" "${plain[@]}" -- "$filter"
-    [ ${#optimised[@]} != 0 ] || return 0
-    # In one piece the library would be optimised anew after each edit.
-    begin_core "optimised tests" --config=profile.dev.package.portalock.codegen-units=64 "${optimised[@]}" -- "$filter"
-    finish tests "optimised tests"
+    [ ${#optimised[@]} = 0 ] || optimised_tests "${optimised[@]}" -- "$filter"
 }

@@ -1,10 +1,12 @@
 # shellcheck shell=bash
 # `./dev test` and `./dev soak`.
 
-# All steps use the same features, so that cargo builds everything once.
+# All steps of a command use the same features, so that cargo builds everything once.
 FEATURES=(--locked --features "command simulation")
-# Huge pages save a sixth of the explorer's time. .cargo/config.toml defines `core`.
-CORE=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1 cargo core)
+# They save a sixth of the explorer's time.
+HUGE_PAGES=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
+# .cargo/config.toml defines `core`.
+CORE=("${HUGE_PAGES[@]}" cargo core)
 # The suites of behaviour that need no optimised build. tests/repository belongs to `./dev check`.
 SUITES=(chaos cluster command fuzz interop layout mixed programs redis sentinel)
 # These of them wait for servers and timers most of the time. Without nextest they run side by side.
@@ -33,18 +35,20 @@ need_for_tests() {
 cmd_test() {
     [ $# = 0 ] || misused
     count_steps
+    FEATURES=(--locked --features "command simulation mutants")
     choose_runner
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised
     # Everything is built once, so what would make the next build faster is not worth its time.
     export CARGO_INCREMENTAL=0
-    local all=("${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}") skip
-    begin "build of the tests" "${all[@]}" --no-run
+    local all=("${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}") optimised=("${OPTIMISED[@]/#/--test=}") skip
+    begin "build of the tests" "${all[@]}" "${optimised[@]}" --no-run
     prepare "tools that the tests need" need_for_tests
     # The downloads take no time from the build. If one fails, its step tries again, and is then skipped.
     need_cousin valkey-9.1
     need_cousin redis-6.0
     finish check "build of the tests" || exit
     # With their low priority these use the time in which the other tests wait for timers.
-    begin_core "optimised tests" "${OPTIMISED[@]/#/--test=}" --no-fail-fast
+    begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${optimised[@]}" --no-fail-fast
     if has_nextest; then tests "tests" "${all[@]}"; else tests_without_nextest; fi
     # Some of tests/redis also runs without a server.
     mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
@@ -60,13 +64,6 @@ cmd_test() {
 }
 
 has_nextest() { [ "${RUN[1]}" = nextest ]; }
-
-# begin_core NAME ARGUMENT...: starts optimised tests. They are built in a folder of their own, so that no other step has to
-# wait for cargo.
-begin_core() {
-    dev.d/link-dependencies "$TARGET/debug" "$TARGET/core/debug"
-    begin "$1" nice "${CORE[@]}" --target-dir "$TARGET/core" "${@:2}"
-}
 
 tests_without_nextest() {
     local name

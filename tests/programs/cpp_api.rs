@@ -28,22 +28,6 @@ fn run_program(compiler: &str, standard: &str, flags: &[&str], source: &str) {
     program.run(&server, &[&server.url()]);
 }
 
-/// Each compiler uses each standard and each set of flags.
-#[test]
-fn the_header_can_be_included_alone_and_in_two_files() {
-    let ways = [
-        (GCC, "c++17", STRICT),
-        (GCC, "c++20", BARE),
-        (CLANG, "c++17", BARE),
-        (CLANG, "c++20", STRICT),
-    ];
-    for (compiler, standard, flags) in ways {
-        let sources = ["tests/cpp/alone.cpp", "tests/cpp/other.cpp"];
-        let program = build(compiler, standard, flags, &sources);
-        assert!(program.command().status().unwrap().success(), "{compiler} {standard}");
-    }
-}
-
 #[test]
 fn a_lock_is_created_acquired_released_and_freed_with_gcc() {
     run_program(GCC, "c++17", &[], "tests/cpp/lifecycle.cpp");

@@ -38,7 +38,15 @@ fn the_collector_works_with_the_client_of_prometheus() {
     let mut command = go(folder.to_str().unwrap());
     command.env("GOPATH", format!("{}:/usr/share/gocode", path.display()));
     command.env("GO111MODULE", "off").env("PWD", &folder);
-    run_tests(command.args(["test", "-vet=off", "-gcflags=google.golang.org/...=-N -l"]), 1);
+    run_tests(
+        command.args([
+            "test",
+            "-vet=off",
+            "-gcflags=google.golang.org/...=-N -l",
+            "-gcflags=github.com/prometheus/...=-N -l",
+        ]),
+        1,
+    );
 }
 
 /// One run has the race detector, constant garbage collection, and the strict check of the pointers that C gets.

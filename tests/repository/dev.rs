@@ -133,8 +133,7 @@ fn a_filter_builds_only_the_suites_that_can_have_its_tests() {
         ln -s "$ROOT"/{src,tests} .
         prepare() { :; }
         tests() { echo "plain ${*:2}"; }
-        begin_core() { echo "optimised ${*:3}"; }
-        finish() { :; }
+        optimised_tests() { echo "optimised $*"; }
         for filter in capture::a_hand_over sim a_replay_of_a_seed; do
             RUN=(cargo test)
             matching_tests $filter

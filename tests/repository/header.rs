@@ -5,7 +5,7 @@
 
 use std::process::Command;
 
-use crate::support::program::root;
+use crate::support::program::{Program, Recipe, root};
 
 const WARNINGS: &[&str] = &["-Wall", "-Wextra", "-Wpedantic", "-Werror", "-fsyntax-only"];
 
@@ -120,4 +120,21 @@ fn the_header_compiles_alone_and_twice_with_gcc() {
 #[test]
 fn the_header_compiles_alone_and_twice_with_clang() {
     compile_with_all_standards("clang", "clang++");
+}
+
+/// Each compiler uses each standard and each set of flags.
+#[test]
+fn the_cpp_header_can_be_included_alone_and_in_two_files() {
+    let strict: &[&str] = &["-O0", "-Wshadow", "-Wconversion", "-Wnon-virtual-dtor"];
+    let bare: &[&str] = &["-O0", "-fno-exceptions", "-fno-rtti"];
+    for (compiler, standard, flags) in [
+        ("g++", "c++17", strict),
+        ("g++", "c++20", bare),
+        ("clang++", "c++17", bare),
+        ("clang++", "c++20", strict),
+    ] {
+        let recipe = Recipe { compiler, standard, flags, libraries: &["-lportalock"] };
+        let program = Program::compile_by(&recipe, &["tests/cpp/alone.cpp", "tests/cpp/other.cpp"]);
+        assert!(program.command().status().unwrap().success(), "{compiler} {standard}");
+    }
 }

@@ -53,7 +53,9 @@ pub fn command(folder: &str) -> Command {
         .env("GOCACHE", home().join("cache"))
         .env("GOPATH", home().join("path"))
         .envs([("GOPROXY", "off"), ("GOENV", "off"), ("GOWORK", "off"), ("GOTOOLCHAIN", "local")])
-        .envs([("CGO_ENABLED", "1"), ("GOFLAGS", "")]);
+        .envs([("CGO_ENABLED", "1"), ("GOFLAGS", "")])
+        // The compiler then collects its garbage less often.
+        .env("GOGC", "400");
     command
 }
 
