@@ -33,6 +33,7 @@ mod memory;
 #[doc(hidden)]
 pub mod protocol;
 mod recipes;
+mod reservations;
 mod resp;
 mod session;
 #[cfg(feature = "simulation")]

@@ -17,9 +17,9 @@ pub use crate::memory::pings::run_ping;
 pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
+pub use crate::reservations::{Ballot, ReservationTimes, VOUCHES_FOR, Vote};
 use crate::resp::Kind;
 pub use crate::resp::catalog::{SCRIPTS, script_of};
-pub use crate::resp::{Ballot, Office, VOUCHES_FOR, Vote};
 use crate::session::{self, Ask, RequestObserver};
 pub use crate::session::{AttemptId, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
@@ -36,13 +36,19 @@ pub enum Topology {
     Cluster,
 }
 
-/// Keeps the events of all attempts until the simulator takes them.
-#[derive(Default)]
-struct Recorder(Mutex<Vec<(AttemptId, RequestEvent)>>);
+/// The events of all attempts on a connection, until the simulator takes them.
+type Events = Arc<Mutex<Vec<(AttemptId, RequestEvent)>>>;
+
+/// Stands in for a lock object.
+struct Recorder {
+    events: Events,
+    names: Arc<Names>,
+    times: Arc<ReservationTimes>,
+}
 
 impl RequestObserver for Recorder {
     fn notify(&self, attempt: AttemptId, event: RequestEvent) {
-        lock(&self.0).push((attempt, event));
+        lock(&self.events).push((attempt, event));
     }
 
     fn confirm(&self, _at: Duration) {}
@@ -50,12 +56,25 @@ impl RequestObserver for Recorder {
     fn holder_info(&self) -> Option<HolderInfo> {
         None
     }
+
+    fn unix_ms(&self) -> u64 {
+        0
+    }
+
+    fn meet(&self, entry: &Entry, announced: Duration) {
+        self.times.meet(&self.names, entry, announced);
+    }
+
+    fn pause(&self, entry: &Entry) -> Duration {
+        self.times.pause(&self.names, entry)
+    }
 }
 
 /// The session of one connection.
 pub struct Session<P> {
     inner: session::Session<P>,
-    recorder: Arc<Recorder>,
+    events: Events,
+    times: Arc<ReservationTimes>,
 }
 
 impl<P: Transport> Session<P> {
@@ -73,14 +92,14 @@ impl<P: Transport> Session<P> {
         Self::of_client(pipes, url, &Arc::default(), Topology::Single, answer_timeout, now)
     }
 
-    /// Does the same for a client whose connections share `office`. `topology` has led it to the server.
+    /// Does the same for a client whose connections share `times`. `topology` has led it to the server.
     ///
     /// # Errors
     /// As [`new`](Self::new).
     pub fn of_client(
         pipes: (P, Option<P>),
         url: &str,
-        office: &Arc<Office>,
+        times: &Arc<ReservationTimes>,
         topology: Topology,
         answer_timeout: Duration,
         now: Instant,
@@ -88,14 +107,14 @@ impl<P: Transport> Session<P> {
         let server = Target::parse(url, &ClientOptions::new())?.single();
         let mut server =
             server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
-        server.access.office = office.clone();
         server.kind = match topology {
             Topology::Single => Kind::Named,
             Topology::Sentinels => Kind::Master(String::new()),
             Topology::Cluster => Kind::Node(Arc::default(), vec![0]),
         };
-        let inner = session::Session::new(pipes, &Arc::new(server), answer_timeout, now);
-        Ok(Self { inner, recorder: Arc::default() })
+        let login = server.access.login.get();
+        let inner = session::Session::new(pipes, &Arc::new(server), login, answer_timeout, now);
+        Ok(Self { inner, events: Arc::default(), times: times.clone() })
     }
 
     /// Turns this into a shared connection.
@@ -115,6 +134,11 @@ impl<P: Transport> Session<P> {
         self.inner.note_uptime(now, uptime);
     }
 
+    /// Tells it what the sentinels say of its server, which they know as `master`.
+    pub fn count_votes(&mut self, ballot: &Ballot, master: &str, now: Instant) {
+        self.inner.note_quorum(ballot.quorum(master, now));
+    }
+
     /// Ends the connection, as the client does when the sentinels do not vouch for its server.
     pub fn distrust(&mut self) {
         self.inner.abort(LossReason::Demoted, &Error::new(Status::Disconnected, "another master"));
@@ -132,7 +156,9 @@ impl<P: Transport> Session<P> {
         clock: Arrival,
         now: Instant,
     ) -> Result<Duration> {
-        let membership = join.membership(settings, self.recorder.clone(), entry, clock, now);
+        let (events, times) = (self.events.clone(), self.times.clone());
+        let recorder = Arc::new(Recorder { events, names: settings.names.clone(), times });
+        let membership = join.membership(settings, recorder, entry, clock, now);
         let limit = membership.silence_limit();
         self.inner.add(membership, now, || now).map(|()| limit)
     }
@@ -189,7 +215,7 @@ impl<P: Transport> Session<P> {
 
     /// Returns the events since the last call, each with its attempt.
     pub fn take_events(&mut self) -> Vec<(AttemptId, RequestEvent)> {
-        std::mem::take(&mut lock(&self.recorder.0))
+        std::mem::take(&mut lock(&self.events))
     }
 
     /// Returns the confirmed time, counted from the start of the session. `is_held` is true until the session timeout

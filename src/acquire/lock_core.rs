@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::alarm::Alarm;
 use super::events::EventKind;
@@ -16,7 +16,7 @@ use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime};
 use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings};
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{HolderId, Names, Terms};
+use crate::protocol::{Entry, HolderId, Names, Terms};
 use crate::session::{AttemptId, Eviction, RequestEvent, RequestObserver};
 use crate::transport::Address;
 
@@ -272,6 +272,19 @@ impl RequestObserver for LockCore {
 
     fn holder_info(&self) -> Option<HolderInfo> {
         holder_info::of(&self.handle.options)
+    }
+
+    fn unix_ms(&self) -> u64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH);
+        since.map_or(0, |span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn meet(&self, entry: &Entry, announced: Duration) {
+        self.pool.target().reservation_times.meet(&self.names, entry, announced);
+    }
+
+    fn pause(&self, entry: &Entry) -> Duration {
+        self.pool.target().reservation_times.pause(&self.names, entry)
     }
 
     /// Opens a witness, unless one is open. If an operator ends it, the holds of the eviction end.

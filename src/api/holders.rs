@@ -446,10 +446,10 @@ impl<'a> Probe<'a> {
                     self.pongs.push(wire::Pong { in_line, ..read_as_observer(&payload, number) });
                 }
             }
-            Frame::Answer(Answer::Entries(pongs)) => {
+            Frame::Answer(Answer::Entries(entries)) => {
                 self.lists_owed -= 1;
                 let is_latest = self.lists_owed < 2;
-                let pongs = pongs.iter().filter(|_| is_latest);
+                let pongs = entries.iter().filter(|_| is_latest).map(|entry| &entry.pong);
                 self.reserved.extend(pongs.map(|pong| wire::read_pong(pong.as_bytes(), 0)));
             }
             Frame::Answer(Answer::Pinged(number, count)) if number == self.number => {

@@ -9,6 +9,7 @@ pub(crate) mod fork;
 pub(crate) mod glob;
 pub(crate) mod log_entry;
 pub(crate) mod loss;
+pub(crate) mod lua;
 pub(crate) mod mutex;
 pub(crate) mod options;
 pub(crate) mod random;

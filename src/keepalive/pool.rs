@@ -223,16 +223,28 @@ impl Pool {
             Connections::Shared(shared) => {
                 let connection =
                     shared.find(terms, |other| self.leads_to(slot, other) == Some(true))?;
-                return connection.add(membership(&connection)).is_ok().then_some(connection);
+                return self
+                    .add(&connection, membership(&connection))
+                    .is_ok()
+                    .then_some(connection);
             }
         };
         loop {
             let connection = self.take_idle(idle, slot)?;
-            if connection.takes_locks() && connection.add(membership(&connection)).is_ok() {
+            if connection.takes_locks() && self.add(&connection, membership(&connection)).is_ok() {
                 return Some(connection);
             }
             connection.retire();
         }
+    }
+
+    fn add(&self, connection: &Connection, membership: Box<Membership>) -> Result<()> {
+        if let Some(sentinels) = self.target.sentinels()
+            && membership.usage() != Usage::Plain
+        {
+            connection.go_by(&sentinels.ballot);
+        }
+        connection.add(membership)
     }
 
     /// Removes and returns the last used connection to the server of this slot. Closes connections to former addresses
@@ -296,7 +308,7 @@ impl Pool {
                 shared.find_or_open(terms, is_wanted, is_astray, |id| open(Some(id)))?
             }
         };
-        connection.add(membership(&connection))?;
+        self.add(&connection, membership(&connection))?;
         // Starting a thread takes about as long as the first round trip. So it starts after the first bytes are sent.
         keep_alive.start()?;
         Ok(connection)

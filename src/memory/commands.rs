@@ -7,7 +7,8 @@ use super::frame::{Frame, bulk};
 use super::pings::run_ping;
 use super::state::{Session, State};
 use crate::base::glob;
-use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, PERIOD};
+use crate::reservations::PERIOD;
+use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK};
 
 impl State {
     /// Executes one command atomically.

@@ -1,7 +1,7 @@
-//! What `src/resp/period.lua` does, for servers without Lua.
+//! What `src/reservations/period.lua` does, for servers without Lua.
 
 use super::reservations::{Reservations, parts};
-use crate::resp::PERIOD_FIELD;
+use crate::reservations::PERIOD_FIELD;
 
 impl Reservations {
     /// Keeps the lock of this key taken until `expiry`.

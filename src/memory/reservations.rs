@@ -1,10 +1,10 @@
-//! The reservations at a server that is not Redis: what the scripts of `src/resp/reservations.rs` do, in Rust. The
+//! The reservations at a server that is not Redis: what the scripts of `src/reservations` do, in Rust. The
 //! simulator compares the two.
 
 use std::collections::BTreeMap;
 
 use super::frame::{Frame, bulk};
-use crate::resp::{REMOVE_FIELD, RESERVE, RESERVE_HASH};
+use crate::reservations::{REMOVE_FIELD, RESERVE, RESERVE_HASH};
 
 /// The reply to `INFO replication` of a server that is its only master for ever, and its master's key.
 const REPLICATION: &str = "master_replid:1\r\n";

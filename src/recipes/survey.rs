@@ -139,8 +139,10 @@ impl<'a> Survey<'a> {
             Frame::Answer(Answer::Pinged(_, Count::Beside { receivers, members })) => {
                 answers.members = Some(*receivers.min(members));
             }
-            Frame::Answer(Answer::Entries(pongs)) => {
-                answers.reserved.extend(pongs.iter().map(|pong| pong.clone().into_bytes()));
+            Frame::Answer(Answer::Entries(entries)) => {
+                answers
+                    .reserved
+                    .extend(entries.iter().map(|entry| entry.pong.clone().into_bytes()));
                 answers.lists += 1;
             }
             _ => {}

@@ -209,8 +209,8 @@ pub(crate) enum Answer {
     Looked { is_reserved: bool },
     /// The connection has joined, and is alone. The look behind the join has found no reservation.
     Free { writers: u64 },
-    /// The pongs in the reservations of one mode.
-    Entries(Vec<String>),
+    /// The reservations and the period of one mode.
+    Entries(Vec<ListedEntry>),
     /// How many connections were ended, or the server's error.
     Killed(Result<u64, String>),
     /// Whether the note about a silent connection is old enough. Not if the server refuses it.
@@ -223,6 +223,15 @@ pub(crate) enum Answer {
     Followed(Vec<bool>),
     /// The reply to a question, which can be a refusal.
     Said(Said),
+}
+
+/// A reservation or a period.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ListedEntry {
+    /// What its holder says of itself.
+    pub(crate) pong: String,
+    /// Its end, in milliseconds since 1970 by the server's clock.
+    pub(crate) expiry_ms: u64,
 }
 
 /// A reply of any kind, reduced to the parts that callers read.

@@ -2,8 +2,8 @@
 
 use super::answer::Expect;
 use super::commands::{Commands, TICKETS_EXPIRE_AFTER, words};
-use super::script::lua;
 use super::writer::Word;
+use crate::base::lua::lua;
 use crate::protocol::{Call, Cause, Names, Ticket, wire};
 
 /// Carries out a [`Call`].

@@ -3,8 +3,7 @@
 use super::call::{CALL, CALL_STRAYS};
 use super::commands::{EXACT_PING, NOTE, OFFER_TURN, WRITERS_PING};
 use super::fencing::{DRAW_BY_CLOCK, RESTORE_TOKEN};
-use super::period::PERIOD;
-use super::reservations::{ANCHOR, REMOVE_FIELD, RESERVE, RESERVE_HASH};
+use crate::reservations::{ANCHOR, PERIOD, REMOVE_FIELD, RESERVE, RESERVE_HASH};
 
 /// The name of each file, and the text that travels to the server.
 pub const SCRIPTS: &[(&str, &str)] = &[

@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
 use super::hello::Product;
 use super::login::Login;
-use super::script::lua;
 use super::usual::Usual;
 use super::writer::{self, Word};
+use crate::base::lua::lua;
 use crate::protocol::{Mode, Name, Names, wire};
 
 /// Turns values into words of a command.

@@ -32,7 +32,7 @@ impl<'a> Dialogue<'a> {
     pub(crate) fn open(server: &'a Server, address: &Address, until: Instant) -> Result<Self> {
         let streams = dial(server, address)?;
         let sockets = Sockets::of(&streams.0, streams.1.as_ref());
-        let stream = RespStream::new(streams, server, Instant::now());
+        let stream = RespStream::new(streams, server, server.access.login.get(), Instant::now());
         let address = address.clone();
         Ok(Self { server, address, stream, sockets, until, connected_by: until, owner: None })
     }

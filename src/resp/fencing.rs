@@ -2,7 +2,7 @@
 
 use super::answer::Expect;
 use super::commands::Commands;
-use super::script::lua;
+use crate::base::lua::lua;
 use crate::protocol::{Names, Tokens};
 
 pub(crate) const DRAW_BY_CLOCK: &str = lua!(named_errors, "draw_by_clock.lua");

@@ -1,6 +1,6 @@
 //! Talks to one server: encodes the commands of the lock protocol, and reads the replies, over any transport.
 //!
-//! This folder may use `transport` and the types of `protocol`. It receives the server as a value ([`Server`]);
+//! This folder may use `transport`, `reservations` and the types of `protocol`. It receives the server as a value ([`Server`]);
 //! `topology`, above, finds it. The redis crate parses the replies. Its connection is not used: that one delivers
 //! replies and pushes through two queues, which loses the order between them, and the queue of section 4 of the protocol
 //! relies on that order.
@@ -10,7 +10,6 @@
 
 mod answer;
 mod backlog;
-mod ballot;
 mod call;
 #[cfg(feature = "simulation")]
 pub(crate) mod catalog;
@@ -25,8 +24,8 @@ mod fencing;
 mod frame;
 mod framed;
 mod hello;
+mod listing;
 mod login;
-mod office;
 mod period;
 mod redirect;
 pub(crate) mod refusal;
@@ -38,7 +37,6 @@ mod role;
 pub(crate) mod rule;
 mod script;
 mod server;
-mod tenure;
 mod timeline;
 mod usual;
 mod version;
@@ -46,7 +44,6 @@ pub(crate) mod writer;
 
 pub(crate) use answer::{Answer, Members, Said};
 pub(crate) use backlog::Deferrable;
-pub use ballot::{Ballot, VOUCHES_FOR, Vote};
 pub(crate) use call::{CALL, CALL_STRAYS};
 pub(crate) use cluster_node::ClusterNode;
 pub(crate) use commands::{Commands, EXACT_PING, WRITERS_PING};
@@ -59,10 +56,8 @@ pub(crate) use fencing::DRAW_BY_CLOCK;
 pub use entries::StoredEntry;
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use login::{CurrentLogin, Login};
-pub use office::Office;
-pub(crate) use period::{PERIOD, PERIOD_FIELD};
 pub(crate) use redirect::{Redirect, Redirects};
-pub(crate) use reservations::{REMOVE_FIELD, RESERVE, RESERVE_HASH};
+pub(crate) use reservations::ClaimArguments;
 pub(crate) use resp_stream::RespStream;
 pub(crate) use server::{Access, Kind, Server};
 pub(crate) use version::RespVersion;

@@ -8,13 +8,10 @@ use redis::ServerError;
 use super::answer::{Answer, Expect};
 use super::commands::{Commands, words};
 use super::rule;
-use super::script::{self, lua};
+use super::script;
 use super::writer::Word;
 use crate::protocol::{Mode, Names};
-
-pub(crate) const PERIOD: &str = lua!(named_errors, "period.lua");
-/// The field of a period among the reservations.
-pub(crate) const PERIOD_FIELD: &str = "period";
+use crate::reservations::{PERIOD, PERIOD_FIELD};
 
 impl Commands {
     /// Keeps the lock taken for this time. `pong` is what observers learn of the holder.

@@ -1,31 +1,21 @@
 //! The commands for reservations, and their replies. `docs/internals/protocol.md`, section 6, has the rules.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use once_cell::sync::Lazy;
-use redis::{Script, ServerError, Value};
+use redis::{ServerError, Value};
 
 use super::answer::{Answer, ClaimPart, Expect, text_of};
-use super::ballot::Mandate;
 use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
-use super::office::Office;
-use super::script::{self, lua};
 use super::server::{Kind, Server};
-use super::tenure::{Belief, Outcome, Tenure, Witness, field};
 use super::writer::Word;
-use super::{refusal, rule};
+use super::{refusal, rule, script};
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::{Claim, Entry, HolderId, Mode, Mutation, Name, Names, Verdict, announced_by};
-
-pub(crate) const RESERVE: &str = lua!(named_errors, "term.lua", "reserve.lua");
-pub(crate) const REMOVE_FIELD: &str = lua!("remove_field.lua");
-pub(super) const ANCHOR: &str = lua!(named_errors, "term.lua", "anchor.lua");
-
-/// The name by which a server knows [`RESERVE`].
-pub(crate) static RESERVE_HASH: Lazy<String> =
-    Lazy::new(|| Script::new(RESERVE).get_hash().to_owned());
+use crate::protocol::{Claim, Entry, HolderId, Mode, Name, Names, Verdict, announced_by};
+use crate::reservations::{
+    ANCHOR, AgeSource, AssumedTerm, MasterTerm, Outcome, REMOVE_FIELD, RESERVE, RESERVE_HASH,
+    Replication, Unusable,
+};
 
 /// How long a connection does not look for reservations after the server has refused the command.
 const BLIND_FOR: Duration = Duration::from_secs(60);
@@ -38,10 +28,7 @@ pub(crate) struct Support {
     /// their slot is being moved. It lets a script use them nevertheless.
     declares_all: bool,
     blind_until: Option<Instant>,
-    pub(crate) office: Arc<Office>,
-    tenure: Box<Tenure>,
-    /// The result of a script, until the last part of its claim is answered.
-    outcome: Option<Box<Outcome>>,
+    pub(crate) term: Box<MasterTerm>,
 }
 
 /// How the next claim names [`RESERVE`].
@@ -57,33 +44,22 @@ enum Sending {
 
 impl Support {
     pub(super) fn new(server: &Server) -> Self {
-        let witness = match &server.kind {
-            Kind::Named => Witness::Nobody,
-            Kind::Master(_) => Witness::Sentinels(server.location.to_string()),
-            Kind::Node(_, anchors) => Witness::Node(anchors.clone()),
+        let source = match &server.kind {
+            Kind::Named => AgeSource::Nothing,
+            Kind::Master(_) => AgeSource::Sentinels(None),
+            Kind::Node(_, anchors) => AgeSource::Node(anchors.clone()),
         };
         Self {
             script: Sending::default(),
             declares_all: true,
             blind_until: None,
-            office: server.access.office.clone(),
-            tenure: Box::new(Tenure::new(witness)),
-            outcome: None,
+            term: Box::new(MasterTerm::new(source)),
         }
-    }
-
-    pub(crate) fn mutate(&mut self, mutation: Mutation) {
-        self.tenure.mutation = mutation;
     }
 
     /// Whether a look is worth sending.
     pub(crate) fn may_look(&self, now: Instant) -> bool {
         self.blind_until.is_none_or(|until| until <= now)
-    }
-
-    fn mandate(&self, now: Instant) -> Option<Mandate> {
-        let Witness::Sentinels(master) = &self.tenure.witness else { return None };
-        self.office.ballot().mandate(master, now)
     }
 
     /// Learns from any reply. Returns the answer if it is to a part of a claim. Only a holder goes on after a refusal.
@@ -95,14 +71,9 @@ impl Support {
     ) -> Option<Result<Answer>> {
         match (expect, reply) {
             (Expect::Claimed { id, is_renewal, part }, _) => {
-                Some(match self.claimed(part, reply, now) {
-                    Ok(None) => {
-                        let met = self.outcome.as_mut().and_then(|its| its.announced.take());
-                        Ok(met.map_or(Answer::Nothing, Answer::Met))
-                    }
-                    Ok(Some(verdict)) => Ok(Answer::Claimed(id, Ok(verdict))),
+                Some(match self.claimed(id, part, reply, now) {
                     Err(why) if is_renewal => Ok(Answer::Claimed(id, Err(Box::new(why)))),
-                    Err(why) => Err(why),
+                    answer => answer,
                 })
             }
             (Expect::Looked, Value::ServerError(error)) if is_forbidden(error) => {
@@ -118,36 +89,48 @@ impl Support {
         }
     }
 
-    fn claimed(&mut self, part: ClaimPart, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
-        let testimony = &mut self.tenure.testimony;
+    fn claimed(
+        &mut self,
+        id: HolderId,
+        part: ClaimPart,
+        reply: &Value,
+        now: Instant,
+    ) -> Result<Answer> {
+        let info = || text_of(reply).unwrap_or_default();
         match (part, reply) {
-            (ClaimPart::Script, Value::ServerError(error)) => return self.refused(error).map(Some),
+            (ClaimPart::Script, Value::ServerError(error)) => {
+                return Ok(Answer::Claimed(id, Ok(self.refused(error)?)));
+            }
             (ClaimPart::Script, _) => {
                 let strange = || {
                     Error::new(Status::Unsupported, "the server has changed the reply of a script")
                 };
-                self.outcome = Some(Box::new(outcome(reply).ok_or_else(strange)?));
+                let (outcome, announced) = outcome(reply).ok_or_else(strange)?;
+                self.term.script_returned(outcome);
+                return Ok(announced.map_or(Answer::Nothing, Answer::Met));
             }
             (ClaimPart::Uptime, _) => {
-                let seconds = text_of(reply)
-                    .and_then(|info| field(&info, "uptime_in_seconds")?.parse::<u32>().ok());
+                let seconds =
+                    field(&info(), "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
                 // The server subtracts whole seconds.
                 let seconds = seconds.unwrap_or(0).saturating_sub(1);
-                testimony.get_or_insert_default().uptime = Duration::from_secs(seconds.into());
+                self.term.age_replies().uptime = Duration::from_secs(seconds.into());
             }
             (ClaimPart::Elections, _) => {
-                testimony.get_or_insert_default().never_stood =
+                self.term.age_replies().never_stood =
                     text_of(reply).is_some_and(|info| !info.contains("auth-req_sent"));
             }
             (ClaimPart::Anchor, _) => {
-                testimony
-                    .get_or_insert_default()
-                    .anchors
-                    .extend(reply.as_sequence().and_then(term_and_age));
+                self.term.age_replies().anchors.extend(reply.as_sequence().and_then(term_and_age));
             }
-            (ClaimPart::Term, _) => return self.conclude(reply, now),
+            (ClaimPart::Term, _) => {
+                let verdict = self.term.conclude(replication(&info()), now);
+                if let Some(verdict) = verdict.map_err(|why| describe(why, reply))? {
+                    return Ok(Answer::Claimed(id, Ok(verdict)));
+                }
+            }
         }
-        Ok(None)
+        Ok(Answer::Nothing)
     }
 
     fn refused(&mut self, error: &ServerError) -> Result<Verdict> {
@@ -161,51 +144,26 @@ impl Support {
             self.declares_all = false;
             return Ok(Verdict::Void);
         }
-        let in_cluster = matches!(self.tenure.witness, Witness::Node(_));
+        let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
         let keys = rule::in_topology(rule::HOLD_KEYS, in_cluster);
         Err(script::failure("the reservation", error, keys, in_cluster))
     }
-
-    /// Reads the last reply to a claim.
-    fn conclude(&mut self, info: &Value, now: Instant) -> Result<Option<Verdict>> {
-        let has_id = self.tenure.observe(&text_of(info).unwrap_or_default(), now);
-        let Some(outcome) = self.outcome.take() else { return Ok(None) };
-        if !has_id {
-            return Err(without_replication_id(info));
-        }
-        if self.tenure.is_unsteady() {
-            let text = "each reply has another replication id, and reconnect needs one server behind a connection";
-            return Err(Error::new(Status::Unsupported, text));
-        }
-        let mandate = self.mandate(now);
-        if mandate.is_none() && matches!(self.tenure.witness, Witness::Sentinels(_)) {
-            let text = "too few sentinels have named this master in the last seconds";
-            return Err(Error::new(Status::Unreachable, text));
-        }
-        Ok(Some(self.tenure.judge(&outcome, mandate, now)))
-    }
 }
 
-/// One run of [`RESERVE`].
-struct Run<'a> {
-    names: &'a Names,
-    entry: &'a Entry,
-    claim: Claim,
-    pong: &'a [u8],
-    pause: Duration,
-    belief: &'a Belief,
-    declares_all: bool,
+/// One claim.
+pub(crate) struct ClaimArguments<'a> {
+    pub(crate) names: &'a Names,
+    pub(crate) entry: &'a Entry,
+    pub(crate) claim: Claim,
+    /// What observers learn of the holder while it is away.
+    pub(crate) pong: &'a [u8],
+    /// For how long a new master must not make the entry.
+    pub(crate) pause: Duration,
 }
 
 impl Commands {
-    /// Sends a claim. `pong` is what observers learn of the holder while it is away.
-    pub(crate) fn claim(
-        &mut self,
-        support: &mut Support,
-        names: &Names,
-        (entry, claim): (&Entry, Claim),
-        (pong, now): (&[u8], Instant),
-    ) {
+    /// Sends a claim.
+    pub(crate) fn claim(&mut self, support: &mut Support, run: &ClaimArguments<'_>, now: Instant) {
         let script = match support.script {
             Sending::ByHash => ["EVALSHA", RESERVE_HASH.as_str()],
             Sending::First | Sending::ByText => ["EVAL", RESERVE],
@@ -213,20 +171,17 @@ impl Commands {
         if support.script == Sending::First {
             support.script = Sending::ByHash;
         }
-        let expect =
-            |part| Expect::Claimed { id: entry.id, is_renewal: claim == Claim::Renewal, part };
-        let mandate = support.mandate(now);
-        let belief = &support.tenure.belief(mandate, now);
-        let (pause, declares_all) = (support.office.pause(names, entry), support.declares_all);
+        let (id, is_renewal) = (run.entry.id, run.claim == Claim::Renewal);
+        let expect = |part| Expect::Claimed { id, is_renewal, part };
+        let assumed = support.term.assume(now);
         self.need_master = true;
-        let run = Run { names, entry, claim, pong, pause, belief, declares_all };
-        self.reserve(expect(ClaimPart::Script), script, &run);
-        if belief.asks {
+        self.reserve(expect(ClaimPart::Script), script, run, &assumed, support.declares_all);
+        if assumed.asks_age {
             self.push(expect(ClaimPart::Uptime), &["INFO".into(), "server".into()]);
-            if let Witness::Node(anchors) = &support.tenure.witness {
+            if let AgeSource::Node(anchors) = support.term.source() {
                 self.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
                 for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
-                    let eval = ["EVAL", ANCHOR, "1", &key, &belief.term].map(Word::from);
+                    let eval = ["EVAL", ANCHOR, "1", &key, &assumed.term].map(Word::from);
                     self.push(expect(ClaimPart::Anchor), &eval);
                 }
             }
@@ -234,8 +189,15 @@ impl Commands {
         self.push(expect(ClaimPart::Term), &["INFO".into(), "replication".into()]);
     }
 
-    fn reserve(&mut self, expect: Expect, [eval, script]: [&str; 2], run: &Run<'_>) {
-        let Run { names, entry, belief, .. } = *run;
+    fn reserve(
+        &mut self,
+        expect: Expect,
+        [eval, script]: [&str; 2],
+        run: &ClaimArguments<'_>,
+        assumed: &AssumedTerm,
+        declares_all: bool,
+    ) {
+        let ClaimArguments { names, entry, .. } = *run;
         let (mode, other) = match entry.mode {
             Mode::Shared => ("shared", Mode::Exclusive),
             Mode::Exclusive => ("exclusive", Mode::Shared),
@@ -246,13 +208,13 @@ impl Commands {
             Claim::Renewal => "renewal",
         };
         // Clients that do not know of epochs would start the pause again and again in a common key.
-        let epoch_key = (belief.epoch > 0).then(|| format!("sentinel:{}", entry.master_key));
+        let epoch_key = (assumed.epoch > 0).then(|| format!("sentinel:{}", entry.master_key));
         let (id, millis) =
             (entry.id.hex(), |span: Duration| span.as_nanos().div_ceil(1_000_000) as u64);
         let mut words: Vec<Word<'_>> = vec![
             eval.into(),
             script.into(),
-            if run.declares_all { "3" } else { "1" }.into(),
+            if declares_all { "3" } else { "1" }.into(),
             names.reservation_key(entry.mode).into(),
             names.reservation_key(other).into(),
             epoch_key.as_deref().unwrap_or(&entry.master_key).into(),
@@ -262,9 +224,9 @@ impl Commands {
             mode.into(),
             millis(entry.life).into(),
             millis(run.pause).into(),
-            belief.term.as_str().into(),
-            if belief.is_sure { "sure" } else { "unsure" }.into(),
-            (belief.proven.as_millis() as u64).into(),
+            assumed.term.as_str().into(),
+            if assumed.is_sure { "sure" } else { "unsure" }.into(),
+            (assumed.proven_age.as_millis() as u64).into(),
         ];
         if run.claim == Claim::Early {
             let count = if names.slot().is_some() { "shardnumsub" } else { "numsub" };
@@ -326,8 +288,13 @@ impl Commands {
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
         let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
-        let belief =
-            &Belief { term: "1".to_owned(), is_sure: true, proven: second, asks: false, epoch: 0 };
+        let assumed = AssumedTerm {
+            term: "1".to_owned(),
+            is_sure: true,
+            proven_age: second,
+            asks_age: false,
+            epoch: 0,
+        };
         let readers = [1, 2].map(|id| Entry {
             id: HolderId(id),
             mode: Mode::Shared,
@@ -337,8 +304,8 @@ impl Commands {
         });
         for entry in &readers {
             let (claim, pause) = (Claim::Early, Duration::ZERO);
-            let run = Run { names, entry, claim, pong: b"", pause, belief, declares_all };
-            self.reserve(Expect::Question, ["EVAL", RESERVE], &run);
+            let run = ClaimArguments { names, entry, claim, pong: b"", pause };
+            self.reserve(Expect::Question, ["EVAL", RESERVE], &run, &assumed, declares_all);
         }
         readers.iter().for_each(|entry| self.remove_entry(Expect::Question, names, entry));
         let counter = names.fence_key().to_string();
@@ -356,18 +323,11 @@ impl Commands {
         self.push(Expect::Looked, if wants == Mode::Shared { &words[..2] } else { &words });
         self.usual.unreserved();
     }
-
-    /// Lists the holders that have a reservation, with one answer for each mode.
-    pub(crate) fn list_reservations(&mut self, names: &Names) {
-        for mode in [Mode::Exclusive, Mode::Shared] {
-            self.push(Expect::Entries, &["HGETALL".into(), names.reservation_key(mode).into()]);
-        }
-    }
 }
 
-/// Reads the reply of [`RESERVE`].
-fn outcome(reply: &Value) -> Option<Outcome> {
-    let [result, office @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
+/// Reads the reply of [`RESERVE`]. The time is the longest that the holders announce whose entries it has visited.
+fn outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
+    let [result, master @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
         return None;
     };
     let verdict = match text_of(result)?.as_str() {
@@ -379,9 +339,9 @@ fn outcome(reply: &Value) -> Option<Outcome> {
         "no-term" => Verdict::Void,
         _ => return None,
     };
-    let (term, age) = term_and_age(office)?;
+    let (term, age) = term_and_age(master)?;
     let announced = u128::try_from(*announcement).ok().and_then(announced_by);
-    Some(Outcome { verdict, term, age, announced })
+    Some((Outcome { verdict, term, age }, announced))
 }
 
 fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {
@@ -392,6 +352,32 @@ fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {
 fn millis(value: &Value) -> Option<Duration> {
     let Value::Int(number) = *value else { return None };
     u64::try_from(number).ok().map(Duration::from_millis)
+}
+
+fn replication(info: &str) -> Option<Replication<'_>> {
+    let is_hex = |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let id = field(info, "master_replid").filter(is_hex)?;
+    Some(Replication { id, was_promoted: field(info, "second_repl_offset") != Some("-1") })
+}
+
+/// The value of a field in the reply to `INFO`.
+pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+/// `info` is the reply to `INFO replication`.
+fn describe(why: Unusable, info: &Value) -> Error {
+    match why {
+        Unusable::NoReplicationId => without_replication_id(info),
+        Unusable::Unsteady => Error::new(
+            Status::Unsupported,
+            "each reply has another replication id, and reconnect needs one server behind a connection",
+        ),
+        Unusable::NoQuorum => Error::new(
+            Status::Unreachable,
+            "too few sentinels have named this master in the last seconds",
+        ),
+    }
 }
 
 fn without_replication_id(info: &Value) -> Error {
@@ -407,12 +393,6 @@ fn without_replication_id(info: &Value) -> Error {
         status,
         format!("the server does not tell its replication id, which reconnect needs: {why}"),
     )
-}
-
-/// Reads the pongs in a list of entries.
-pub(super) fn pongs(reply: &Value) -> Vec<String> {
-    let entries = reply.as_map_iter().into_iter().flatten().filter_map(|(_, entry)| text_of(entry));
-    entries.filter_map(|entry| Some(entry.splitn(3, ' ').nth(2)?.to_owned())).collect()
 }
 
 /// How to send the script from now on, if the server refuses its hash.

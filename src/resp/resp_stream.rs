@@ -100,8 +100,12 @@ impl<T> fmt::Debug for RespStream<T> {
 
 impl<T: Transport> RespStream<T> {
     /// Logs in as soon as the connection is established: on one transport with RESP3, on two with RESP2.
-    pub(crate) fn new((main, second): (T, Option<T>), server: &Server, now: Instant) -> Self {
-        let current = server.access.login.get();
+    pub(crate) fn new(
+        (main, second): (T, Option<T>),
+        server: &Server,
+        current: Login,
+        now: Instant,
+    ) -> Self {
         let pending = PendingLogin { login: current.clone(), steps: 0 };
         let mut stream = Self {
             main: Framed::new(main),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
 use super::login::CurrentLogin;
-use super::office::Office;
 use super::redirect::{Node, Redirects};
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
@@ -20,7 +19,6 @@ pub(crate) struct Access {
     pub(crate) version: Arc<RespVersion>,
     /// Whether the server is a node of a cluster. Connections can find it out.
     pub(crate) cluster_node: Arc<ClusterNode>,
-    pub(crate) office: Arc<Office>,
 }
 
 impl Access {

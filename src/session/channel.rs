@@ -415,7 +415,7 @@ impl ChannelState {
                 let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
                 readers.for_each(|reader| reader.request.notify(RequestEvent::Freed));
             }
-            membership.meet_sender(&input, payload, stream);
+            membership.meet_sender(&input, payload);
             membership.handle_message(channel, now, input, stream);
         }
         if let Some(sent) = membership.take_verified(now, stream) {

@@ -81,6 +81,12 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn confirm(&self, at: Time);
     /// What other clients can learn about the acquire, except the time. `None` if they learn nothing.
     fn holder_info(&self) -> Option<HolderInfo>;
+    /// The time of day, in milliseconds since 1970.
+    fn unix_ms(&self) -> u64;
+    /// Reports the time that another member announces, to a request with this entry.
+    fn meet(&self, entry: &Entry, announced: Duration);
+    /// For how long a new master must not make this entry.
+    fn pause(&self, entry: &Entry) -> Duration;
     /// Reports that somebody asks for an eviction. That alone proves no right to it.
     fn asked_to_evict(&self, _eviction: Eviction) {}
     /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. Unlike the others, it is called
@@ -99,7 +105,7 @@ pub(crate) struct Eviction {
 
 /// The part of a membership that belongs to one acquire.
 pub(crate) struct Request {
-    observer: Arc<dyn RequestObserver>,
+    pub(super) observer: Arc<dyn RequestObserver>,
     attempt: AttemptId,
     since: Since,
     state: State,
@@ -135,7 +141,7 @@ impl Since {
         Self { at, unix_ms: OnceCell::new() }
     }
 
-    fn unix_ms(&self, now: Instant) -> u64 {
+    fn unix_ms(&self, now: Instant, unix_ms: impl FnOnce() -> u64) -> u64 {
         let ago =
             || now.saturating_duration_since(self.at).as_millis().try_into().unwrap_or(u64::MAX);
         *self.unix_ms.get_or_init(|| unix_ms().saturating_sub(ago()))
@@ -204,7 +210,7 @@ impl Request {
     pub(super) fn holder_info(&self, now: Instant) -> HolderInfo {
         let holder_info = self.observer.holder_info();
         holder_info.map_or_else(HolderInfo::default, |holder_info| HolderInfo {
-            since_ms: Some(self.since.unix_ms(now)),
+            since_ms: Some(self.since.unix_ms(now, || self.observer.unix_ms())),
             ..holder_info
         })
     }
@@ -497,17 +503,10 @@ impl Request {
     }
 }
 
-/// Milliseconds since 1970.
-fn unix_ms() -> u64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
-}
-
 #[test]
 fn a_state_begins_at_one_time_for_all_who_ask() {
-    let (before, since) = (unix_ms(), Since::new(Instant::now()));
-    let first = since.unix_ms(Instant::now());
-    std::thread::sleep(std::time::Duration::from_millis(5));
-    assert_eq!(since.unix_ms(Instant::now()), first);
-    assert!((before.saturating_sub(1)..=unix_ms()).contains(&first));
+    let start = Instant::now();
+    let (since, later) = (Since::new(start), start + Duration::from_millis(5));
+    assert_eq!(since.unix_ms(later, || 1_005), 1_000);
+    assert_eq!(since.unix_ms(later, || 2_000), 1_000);
 }

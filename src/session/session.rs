@@ -13,7 +13,8 @@ use super::reserved::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Deadline, Names, SharedConnectionId, Terms, Time};
-use crate::resp::{Commands, ConnectionError, RespStream, Server};
+use crate::reservations::Quorum;
+use crate::resp::{Commands, ConnectionError, Login, RespStream, Server};
 use crate::transport::Transport;
 
 /// Learns which channels have subscribers. It is called while the connection's mutex is locked.
@@ -53,10 +54,11 @@ impl<T: Transport> Session<T> {
     pub(crate) fn new(
         transports: (T, Option<T>),
         server: &Arc<Server>,
+        login: Login,
         answer_timeout: Duration,
         now: Instant,
     ) -> Self {
-        let mut stream = RespStream::new(transports, server, now);
+        let mut stream = RespStream::new(transports, server, login, now);
         stream.need_master();
         Self {
             server: server.clone(),
@@ -94,6 +96,13 @@ impl<T: Transport> Session<T> {
     /// Notes the present time by a clock that goes on while the machine is suspended.
     pub(crate) fn note_uptime(&mut self, now: Instant, uptime: Time) {
         self.stream.iter_mut().for_each(|stream| stream.timeline.catch_up(now, uptime));
+    }
+
+    /// Notes what the sentinels say of the server now.
+    pub(crate) fn note_quorum(&mut self, quorum: Option<Quorum>) {
+        if let Ok(stream) = &mut self.stream {
+            stream.reservations.term.set_quorum(quorum);
+        }
     }
 
     /// Makes it a shared connection. All its memberships must have the terms that `id` announces.
@@ -184,10 +193,10 @@ impl<T: Transport> Session<T> {
         self.stream.as_ref().is_ok_and(RespStream::is_logged_in)
     }
 
-    /// Sends the client's current login. Subscriptions stay.
-    pub(crate) fn log_in_again(&mut self, now: Instant) {
+    /// Sends another login. Subscriptions stay.
+    pub(crate) fn log_in_again(&mut self, login: &Login, now: Instant) {
         let mut commands = Commands::default();
-        commands.login_again(&self.server.access.login.get());
+        commands.login_again(login);
         self.stream.iter_mut().for_each(|stream| stream.queue(&mut commands, now, None));
         self.write(now);
     }

@@ -122,7 +122,7 @@ impl Canvasser {
 
     fn count(&self, sentinels: &Sentinels, id: &str, report: MasterReport) -> Result<()> {
         let addresses = Location::Tcp(report.host.clone(), report.port).addresses()?;
-        sentinels.office.ballot().record(self.at, report.vote(id.to_owned(), &addresses));
+        sentinels.ballot.get().record(self.at, report.vote(id.to_owned(), &addresses));
         if sentinels.is_news(&report) {
             sentinels.note(report)?;
         }

@@ -8,7 +8,8 @@ use super::target::{Target, Topology};
 use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Terms, reservation_life};
-use crate::resp::{Commands, Dialogue, VOUCHES_FOR};
+use crate::reservations::VOUCHES_FOR;
+use crate::resp::{Commands, Dialogue};
 use crate::transport::Address;
 
 /// The default of `cluster-node-timeout`. It stands in for that of a node that does not tell.
@@ -63,7 +64,7 @@ impl Target {
 
     /// The parameter `reservation_time` of the URL, or zero.
     pub(crate) fn least_reservation_time(&self) -> Duration {
-        self.access.office.least_reservation_time()
+        self.reservation_times.least()
     }
 
     /// How long there may be no master after one has failed. Zero for a plain URL.

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Dialogue, Frame, Said, Vote, refusal};
+use crate::reservations::Vote;
+use crate::resp::{Commands, Dialogue, Frame, Said, refusal};
 use crate::transport::{Address, Location};
 
 /// The channel on which sentinels announce a new master.

@@ -16,6 +16,7 @@ mod login_file;
 mod master_report;
 mod sentinel_monitor;
 mod sentinels;
+mod shared_ballot;
 mod target;
 mod url;
 
@@ -24,5 +25,6 @@ pub(crate) use cluster_layout::{Dissent, Layout, Role};
 pub(crate) use login_file::LoginFile;
 pub(crate) use sentinel_monitor::SentinelListener;
 pub(crate) use sentinels::{LookupFailure, SentinelReport, SentinelState, Sentinels};
+pub(crate) use shared_ballot::SharedBallot;
 pub(crate) use target::Target;
 pub use url::normalize_url;

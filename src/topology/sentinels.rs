@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::master_report::{self, MasterReport};
+use super::shared_ballot::SharedBallot;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::Mutation;
-use crate::resp::{Ballot, Dialogue, Office, Server, VOUCHES_FOR};
+use crate::reservations::{Ballot, VOUCHES_FOR};
+use crate::resp::{Dialogue, Server};
 use crate::transport::{Address, Location, Validity};
 
 /// How long connecting to one sentinel, and its answers, may take.
@@ -42,7 +44,7 @@ pub(crate) struct Sentinels {
     /// Whether the sentinels allow subscriptions.
     pub(super) subscribes: AtomicBool,
     /// Has the answers of all sentinels, for reservations.
-    pub(super) office: Arc<Office>,
+    pub(crate) ballot: Arc<SharedBallot>,
     /// For each sentinel, whether a thread asks it. Empty before the first lock with reservations.
     pub(super) canvassed: Mutex<Vec<bool>>,
 }
@@ -65,13 +67,8 @@ pub(crate) struct LookupFailure {
 type SentinelReply<'a> = (MasterReport, Dialogue<'a>);
 
 impl Sentinels {
-    pub(super) fn new(
-        name: String,
-        sentinels: Vec<Server>,
-        accepts_minority: bool,
-        office: Arc<Office>,
-    ) -> Self {
-        *office.ballot() = Ballot::new(sentinels.len(), accepts_minority, Mutation::default());
+    pub(super) fn new(name: String, sentinels: Vec<Server>, accepts_minority: bool) -> Self {
+        let ballot = Ballot::new(sentinels.len(), accepts_minority, Mutation::default());
         let (first, known, doubt) = (Mutex::new(0), Mutex::new(None), Mutex::new(None));
         let (trouble, subscribes) = (Mutex::new(None), AtomicBool::new(true));
         Self {
@@ -83,7 +80,7 @@ impl Sentinels {
             doubt,
             trouble,
             subscribes,
-            office,
+            ballot: Arc::new(SharedBallot::new(ballot)),
             canvassed: Mutex::default(),
         }
     }
@@ -194,12 +191,12 @@ impl Sentinels {
             return None;
         }
         let (now, master) = (Instant::now(), self.whereabouts());
-        self.office.ballot().mandate(&master, now).map_or(Some(now), |mandate| mandate.until)
+        self.ballot.get().quorum(&master, now).map_or(Some(now), |quorum| quorum.until)
     }
 
     /// Whether reservations need a majority of the sentinels. If not, the client believes one that sees a majority.
     pub(crate) fn counts_majority(&self) -> bool {
-        self.office.ballot().majority().is_some()
+        self.ballot.get().majority().is_some()
     }
 
     /// For how long after a failover a client that believes one sentinel may still renew a reservation at the old master.
@@ -292,7 +289,7 @@ impl Sentinels {
         let mut known = lock(&self.known);
         // Another thread may have received a later answer while this one looked up the name.
         if known.as_ref().is_none_or(|known| known.report.asked <= report.asked) {
-            self.office.ballot().believe(report.vote(String::new(), &addresses));
+            self.ballot.get().believe(report.vote(String::new(), &addresses));
             *known = Some(Known { report, addresses: addresses.clone() });
         }
         Ok(addresses)

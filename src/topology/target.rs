@@ -9,6 +9,7 @@ use super::addresses::Addresses;
 use super::cluster::Cluster;
 use super::sentinels::Sentinels;
 use crate::base::error::{Error, Result, Status};
+use crate::reservations::ReservationTimes;
 use crate::resp::{Access, CurrentLogin, Dialogue, Kind, Login, Server};
 use crate::transport::{Address, Location, Tls, Validity};
 
@@ -16,6 +17,7 @@ use crate::transport::{Address, Location, Tls, Validity};
 pub(crate) struct Target {
     pub(super) topology: Topology,
     pub(super) access: Access,
+    pub(crate) reservation_times: ReservationTimes,
     addresses: Addresses,
     /// Whether the URL names one server by its host name.
     is_named: bool,
@@ -39,6 +41,7 @@ impl Target {
         Self {
             topology,
             access,
+            reservation_times: ReservationTimes::default(),
             addresses: Addresses::default(),
             is_named,
             has_warned: AtomicBool::new(false),

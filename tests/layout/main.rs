@@ -9,14 +9,15 @@ use std::path::Path;
 use sources::{Arrow, arrows};
 
 /// Each layer, by its modules at the top of `src`, and those that it may use. What is not in here may use everything.
-const LAYERS: [(&str, &str); 13] = [
+const LAYERS: [(&str, &str); 14] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
-    ("resp", "transport protocol base"),
-    ("memory", "resp transport base"),
-    ("topology", "memory resp transport protocol base"),
-    ("session", "resp transport protocol base"),
+    ("reservations", "protocol base"),
+    ("resp", "reservations transport protocol base"),
+    ("memory", "resp reservations transport base"),
+    ("topology", "memory resp reservations transport protocol base"),
+    ("session", "resp reservations transport protocol base"),
     ("keepalive", "session topology resp transport protocol base"),
     ("machine", "session protocol base"),
     ("acquire", "machine keepalive session transport protocol base"),
@@ -92,16 +93,35 @@ fn no_files_use_each_other_in_a_circle() {
     assert!(circular.is_empty(), "these files use each other in a circle:{}", shown(&circular));
 }
 
-#[test]
-fn the_machine_has_no_clock_no_mutex_and_no_log() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/machine");
+/// Asserts that the code below this folder of `src` has none of the words.
+fn has_none(folder: &Path, words: &[&str]) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder);
     for file in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if file.is_dir() {
+            has_none(&file, words);
+            continue;
+        }
         let text = std::fs::read_to_string(&file).unwrap();
-        let code = text.split("#[cfg(test)]").next().unwrap();
-        for word in ["::now(", ".elapsed()", "Mutex", "Atomic", "thread::", "log::"] {
+        let code = text.split("#[cfg(test)]").next().unwrap().split("#[test]").next().unwrap();
+        for word in words {
             assert!(!code.contains(word), "{} has {word}", file.display());
         }
     }
+}
+
+const CLOCKS_AND_MUTEXES: [&str; 6] =
+    ["::now(", ".elapsed()", "Mutex", "RwLock", "Once::", "thread::"];
+
+#[test]
+fn the_machines_have_no_clock_no_mutex_and_no_log() {
+    has_none(Path::new("machine"), &[&CLOCKS_AND_MUTEXES[..], &["Atomic", "log::"]].concat());
+    has_none(Path::new("protocol"), &[&CLOCKS_AND_MUTEXES[..], &["log::"]].concat());
+}
+
+#[test]
+fn a_session_has_no_clock_and_no_mutex() {
+    let shared_state = [" lock(", "login.get(", "Ballot", "ReservationTimes"];
+    has_none(Path::new("session"), &[&CLOCKS_AND_MUTEXES[..], &shared_state].concat());
 }
 
 /// A crate of these files.

@@ -1,4 +1,4 @@
-//! A master has to prove by a majority of the sentinels that it is in office, and since when.
+//! A master has to prove by a majority of the sentinels that it is the master, and since when.
 
 use std::collections::HashMap;
 use std::sync::mpsc::channel;

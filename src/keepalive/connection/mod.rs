@@ -24,6 +24,7 @@ use crate::base::stats::Counters;
 use crate::protocol::SharedConnectionId;
 use crate::resp::{Server, dial};
 use crate::session::{AttemptId, Request, Session};
+use crate::topology::SharedBallot;
 use crate::transport::{Address, Sockets, Stream};
 
 /// A connection to the server, with all locks on it.
@@ -59,14 +60,21 @@ struct Core {
     put_off: u8,
     /// When it became idle after its last lock.
     idle_since: Option<Instant>,
+    server: Arc<Server>,
+    /// The answers of the sentinels, from the first lock with a reservation on, and the name by which they know the server.
+    ballot: Option<(Arc<SharedBallot>, String)>,
 }
 
 impl Core {
-    /// Returns the present time, and tells the session if the machine was suspended. Called after each wait.
+    /// Returns the present time, and tells the session if the machine was suspended, and what the sentinels say. Called after
+    /// each wait.
     fn now(&mut self) -> Instant {
         // In this order, the session's clock is never ahead.
         let (uptime, now) = (uptime(), Instant::now());
         self.session.note_uptime(now, uptime);
+        if let Some((ballot, master)) = &self.ballot {
+            self.session.note_quorum(ballot.get().quorum(master, now));
+        }
         now
     }
 }
@@ -143,9 +151,15 @@ impl Connection {
         let (uptime, now) = (uptime(), Instant::now());
         let transports = dial(server, address)?;
         let sockets = Sockets::of(&transports.0, transports.1.as_ref());
-        let mut session = Session::new(transports, server, options.connect_timeout, now)
-            .connected_in(limit)
-            .checked_at(keep_alive.check_phases.next());
+        let mut session = Session::new(
+            transports,
+            server,
+            server.access.login.get(),
+            options.connect_timeout,
+            now,
+        )
+        .connected_in(limit)
+        .checked_at(keep_alive.check_phases.next());
         session.note_uptime(now, uptime);
         if let Some(id) = shared_as {
             // Sets and semaphores share connections also for users who have no rule for that channel.
@@ -162,6 +176,8 @@ impl Connection {
             has_old_login: false,
             put_off: 0,
             idle_since: None,
+            server: server.clone(),
+            ballot: None,
         };
         let connection = Arc::new(Self {
             key,
@@ -176,6 +192,12 @@ impl Connection {
         });
         connection.register()?;
         Ok(connection)
+    }
+
+    /// Lets claims on this connection count only while these answers of the sentinels name its server.
+    pub(super) fn go_by(&self, ballot: &Arc<SharedBallot>) {
+        let core = &mut *self.lock();
+        core.ballot.get_or_insert_with(|| (ballot.clone(), core.server.location.to_string()));
     }
 
     /// The address of the server.
@@ -209,7 +231,8 @@ impl Connection {
         let mut core = self.lock();
         let now = core.now();
         core.rest = Rest::No;
-        core.session.log_in_again(now);
+        let login = core.server.access.login.get();
+        core.session.log_in_again(&login, now);
         if core.session.transports().count() > 1 {
             (core.retired, core.has_old_login) = (true, true);
         }

@@ -9,7 +9,7 @@ use redis::{ServerErrorKind, Value};
 use super::answer::{Answer, Expect, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
-use super::{period, refusal, reservations, rule, script};
+use super::{listing, period, refusal, reservations, rule, script};
 use crate::base::error::{Error, Status};
 use crate::protocol::{Called, Count, Front, Ticket};
 
@@ -103,7 +103,7 @@ pub(super) fn read(
         Expect::Looked => {
             Answer::Looked { is_reserved: integer(value).ok_or(Refusal::Nonsense)? > 0 }
         }
-        Expect::Entries => Answer::Entries(reservations::pongs(value)),
+        Expect::Entries => Answer::Entries(listing::entries(value)),
         Expect::Period => Answer::Period { is_stored: true },
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },

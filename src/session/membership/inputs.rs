@@ -163,7 +163,7 @@ impl Membership {
             }
             Answer::NotAtomic(number) => Input::ExactRefused { number },
             Answer::Clients(list) => return self.listed(list, now, stream),
-            Answer::Followed(followed) => return self.followed(&followed, stream),
+            Answer::Followed(followed) => return self.followed(&followed),
             Answer::Noted { is_old } => return self.noted(is_old),
             Answer::Left => Input::Unsubscribed,
             Answer::Token(token) => {
@@ -185,7 +185,7 @@ impl Membership {
                 return None;
             }
             Answer::Met(announced) => {
-                self.meet(announced, stream);
+                self.meet(announced);
                 return None;
             }
             Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Entries(_) => return None,

@@ -27,7 +27,7 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) -> Option<Input> {
         let Ok(list) = list.inspect_err(|words| self.report_refusal(rule::LIST, words)) else {
-            return self.end_list(None, stream);
+            return self.end_list(None);
         };
         let (names, shared_id) = (self.owner.names.clone(), self.contender.shared_id());
         let own = match shared_id {
@@ -37,7 +37,7 @@ impl Membership {
         self.reaping().with_same_keys = wire::with_same_keys(&list, &own.to_string());
         let members = MemberList::read(&names, &list, shared_id);
         let Some(presence) = members.marks(&names) else {
-            return self.end_list(Some(members.all()), stream);
+            return self.end_list(Some(members.all()));
         };
         let mut commands = Commands::of(&names);
         commands.which(&presence);
@@ -46,14 +46,10 @@ impl Membership {
         None
     }
 
-    fn end_list<T: Transport>(
-        &mut self,
-        list: Option<Vec<Suspect>>,
-        stream: &RespStream<T>,
-    ) -> Option<Input> {
+    fn end_list(&mut self, list: Option<Vec<Suspect>>) -> Option<Input> {
         // A claim may not have shown the entry of a silent holder: it visits only some, and a deferred join has none.
         if let Some(longest) = list.iter().flatten().filter_map(Suspect::announced).max() {
-            self.meet(longest, stream);
+            self.meet(longest);
         }
         let lists = &mut self.reaping().lists;
         *lists = lists.saturating_sub(1);
@@ -66,13 +62,9 @@ impl Membership {
         self.reaping().counts.push_back(Presence::Pinged(watched));
     }
 
-    pub(super) fn followed<T: Transport>(
-        &mut self,
-        followed: &[bool],
-        stream: &RespStream<T>,
-    ) -> Option<Input> {
+    pub(super) fn followed(&mut self, followed: &[bool]) -> Option<Input> {
         match self.reaping().counts.pop_front()? {
-            Presence::Listed(members) => self.end_list(Some(members.present(followed)), stream),
+            Presence::Listed(members) => self.end_list(Some(members.present(followed))),
             Presence::Pinged(watched) => {
                 let absent = watched.into_iter().zip(followed).filter(|(_, followed)| !**followed);
                 Some(Input::Absent(absent.map(|(suspect, _)| suspect).collect()))

@@ -10,7 +10,7 @@ use crate::protocol::{
     Answer, Asker, End, Entry, HolderId, Input, MemberId, Mode, Mutant, Phase, Ping, ReplyTo,
     Reservation, Standing, State, Step, Time, Verdict, announced_in, wire,
 };
-use crate::resp::{Commands, RespStream};
+use crate::resp::{ClaimArguments, Commands, RespStream};
 use crate::session::request::{AttemptId, Request, RequestEvent};
 use crate::session::reserved::{Comeback, Reserved, Usage};
 use crate::transport::Transport;
@@ -28,7 +28,7 @@ impl Membership {
         self
     }
 
-    pub(in crate::session) fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> Usage {
         self.usage
     }
 
@@ -117,21 +117,16 @@ impl Membership {
     }
 
     /// Notes the time that another member announces. A new master has to wait for the longest one.
-    pub(super) fn meet<T: Transport>(&self, announced: Time, stream: &RespStream<T>) {
+    pub(super) fn meet(&self, announced: Time) {
         if let Some(reserved) = &self.request.reserved
             && !self.mutation().is(Mutant::OwnTimeOnly)
         {
-            stream.reservations.office.meet(&self.owner.names, &reserved.entry, announced);
+            self.request.observer.meet(&reserved.entry, announced);
         }
     }
 
     /// Does the same for the member that a message is from.
-    pub(in crate::session) fn meet_sender<T: Transport>(
-        &self,
-        input: &Input,
-        payload: &[u8],
-        stream: &RespStream<T>,
-    ) {
+    pub(in crate::session) fn meet_sender(&self, input: &Input, payload: &[u8]) {
         let sender = match input {
             _ if self.request.reserved.is_none() => return,
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => MemberId::Hex(*id),
@@ -142,7 +137,7 @@ impl Membership {
         if let MemberId::Hex(id) = sender
             && let Some(announced) = announced_in(id.0)
         {
-            self.meet(announced, stream);
+            self.meet(announced);
         }
     }
 
@@ -213,8 +208,10 @@ impl Membership {
                     wire::HolderInfo { db: Some(stream.database()), ..request.holder_info(now) };
                 let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
                 let pong = wire::write_pong((id, mode, None, None), answer, &info);
-                stream.reservations.mutate(mutation);
-                commands.claim(&mut stream.reservations, names, (&entry, claim), (&pong, now));
+                stream.reservations.term.mutation = mutation;
+                let pause = request.observer.pause(&entry);
+                let arguments = ClaimArguments { names, entry: &entry, claim, pong: &pong, pause };
+                commands.claim(&mut stream.reservations, &arguments, now);
                 token
                     .into_iter()
                     .for_each(|(token, kind)| commands.restore_token(names, token, kind));

@@ -87,7 +87,7 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     let mut login = target.login().get();
     parameters.set_login(&mut login, has_db)?;
     target.login().set(login);
-    target.access.office.set_least_reservation_time(parameters.reservation_time()?);
+    target.reservation_times.set_least(parameters.reservation_time()?);
     Ok(target)
 }
 

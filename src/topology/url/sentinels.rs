@@ -47,12 +47,7 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
         server::parse(&format!("redis://{of_sentinels}{host}"), &options)
     };
     let sentinels = hosts.split(',').map(sentinel).collect::<Result<Vec<_>>>()?;
-    let sentinels = Sentinels::new(
-        master.to_owned(),
-        sentinels,
-        settings.accepts_minority,
-        of_master.access.office.clone(),
-    );
+    let sentinels = Sentinels::new(master.to_owned(), sentinels, settings.accepts_minority);
     Ok(Target::new(Topology::Sentinel(Arc::new(sentinels)), of_master.access))
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, Ballot, HoldId, Input, Job, Join, Machine, Notice, Now, Office, Release, RequestEvent,
-    Session, Settings, Topology, Usage,
+    Arrival, Ballot, HoldId, Input, Job, Join, Machine, Notice, Now, Release, RequestEvent,
+    ReservationTimes, Session, Settings, Topology, Usage,
 };
 use portalock::{LockOptions, Wait};
 
@@ -39,7 +39,8 @@ pub struct Process {
     /// The server that it takes for the master, and when it learns of a later one.
     pub master: usize,
     pub learns_at: Option<Moment>,
-    office: Arc<Office>,
+    ballot: Ballot,
+    times: Arc<ReservationTimes>,
     /// The latest epoch that a sentinel has told it, and when it asks again.
     epoch: u64,
     pub asks_at: Moment,
@@ -85,7 +86,8 @@ impl Process {
             paused_until: 0,
             master: 0,
             learns_at: None,
-            office: office(plan),
+            ballot: ballot(plan),
+            times: Arc::default(),
             epoch: 0,
             asks_at: 0,
         }
@@ -126,10 +128,8 @@ impl Process {
     }
 }
 
-fn office(plan: &Plan) -> Arc<Office> {
-    let office = Arc::<Office>::default();
-    *office.ballot() = Ballot::new(SENTINELS, false, plan.mutant().into());
-    office
+fn ballot(plan: &Plan) -> Ballot {
+    Ballot::new(SENTINELS, false, plan.mutant().into())
 }
 
 impl Thread {
@@ -198,7 +198,11 @@ impl World {
         for at in 0..SENTINELS {
             let now = (self.now, process.clock.instant(self.now));
             let Some((names, vote)) = self.sentinels.ask(at, host, now) else { continue };
-            process.office.ballot().record(at, vote);
+            process.ballot.record(at, vote);
+            for line in &mut process.lines {
+                let master = location(self.masters.all[line.master].address);
+                line.session.count_votes(&process.ballot, &master, now.1);
+            }
             if names.epoch >= process.epoch {
                 process.epoch = names.epoch;
                 process.turn_to(self.masters.at(names.address));
@@ -216,7 +220,8 @@ impl World {
         }
         process.lines.clear();
         process.orphans.clear();
-        (process.office, process.epoch, process.asks_at) = (office(&self.plan), 0, 0);
+        (process.ballot, process.epoch, process.asks_at) = (ballot(&self.plan), 0, 0);
+        process.times = Arc::default();
     }
 
     /// Stands in for the thread that removes reservations over a connection of its own.
@@ -339,11 +344,14 @@ impl World {
         let sockets =
             std::iter::once(&plugs.0).chain(&plugs.1).map(|plug| plug.0.clone()).collect();
         let protocol = if self.plan.is_resp2 { "?protocol=resp2" } else { "" };
-        let url = format!("redis://{}{protocol}", location(self.masters.all[master].address));
-        let (office, topology) = (&self.processes[host].office, self.plan.topology);
+        let address = location(self.masters.all[master].address);
+        let url = format!("redis://{address}{protocol}");
+        let Process { times, ballot, .. } = &self.processes[host];
         let now = clock.instant(self.now);
         let mut session =
-            Session::of_client(plugs, &url, office, topology, span(2 * TIMEOUT), now).unwrap();
+            Session::of_client(plugs, &url, times, self.plan.topology, span(2 * TIMEOUT), now)
+                .unwrap();
+        session.count_votes(ballot, &address, now);
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
             let id =

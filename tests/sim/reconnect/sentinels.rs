@@ -9,7 +9,7 @@ use crate::dice::Dice;
 
 pub const SENTINELS: usize = 3;
 
-/// A master's address, and the epoch in which it has got the office.
+/// A master's address, and the epoch in which it was promoted.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Configuration {
     pub epoch: u64,

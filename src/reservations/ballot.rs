@@ -26,14 +26,25 @@ pub struct Vote {
     pub named_for: (Instant, Duration),
 }
 
-/// What the sentinels say of a master.
+/// What a majority of the sentinels says of a master.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Mandate {
+pub(crate) struct Quorum {
     pub(crate) epoch: u64,
     /// `None` without a limit.
     pub(crate) until: Option<Instant>,
-    /// For how long they have named it, at least.
-    pub(crate) age: Duration,
+    /// For how long they have named it, at least, when the votes were counted.
+    age: Duration,
+    counted: Instant,
+}
+
+impl Quorum {
+    pub(super) fn counts_at(&self, now: Instant) -> bool {
+        self.until.is_none_or(|until| now < until)
+    }
+
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        self.age + now.saturating_duration_since(self.counted)
+    }
 }
 
 /// The answers of the sentinels of a URL.
@@ -64,7 +75,7 @@ impl Ballot {
     }
 
     /// Makes all answers too old to count.
-    pub(super) fn outdate(&mut self) {
+    pub(crate) fn outdate(&mut self) {
         for vote in self.votes.iter_mut().chain([&mut self.believed]).flatten() {
             vote.asked = vote.asked.checked_sub(VOUCHES_FOR).unwrap_or(vote.asked);
         }
@@ -91,7 +102,7 @@ impl Ballot {
     }
 
     /// What the sentinels say of the master at this location. `None` if they do not vouch for it now.
-    pub(crate) fn mandate(&self, master: &str, now: Instant) -> Option<Mandate> {
+    pub(crate) fn quorum(&self, master: &str, now: Instant) -> Option<Quorum> {
         let (mut votes, needed) = match self.majority() {
             Some(needed) => (self.distinct(), needed),
             None => (self.believed.iter().collect(), 1),
@@ -111,7 +122,12 @@ impl Ballot {
         });
         let age =
             reached_by(if self.mutation.is(Mutant::OldestVoteCounts) { 1 } else { needed }, ages)?;
-        Some(Mandate { epoch, until: (!is_for_ever).then_some(asked + VOUCHES_FOR), age })
+        Some(Quorum {
+            epoch,
+            until: (!is_for_ever).then_some(asked + VOUCHES_FOR),
+            age,
+            counted: now,
+        })
     }
 }
 
@@ -143,8 +159,8 @@ mod tests {
             }
             ballot.record(at, vote);
         }
-        assert!(ballot.mandate("a", now + VOUCHES_FOR).is_none());
-        ballot.mandate("a", now).map(|mandate| mandate.epoch)
+        assert!(ballot.quorum("a", now + VOUCHES_FOR).is_none());
+        ballot.quorum("a", now).map(|quorum| quorum.epoch)
     }
 
     #[test]

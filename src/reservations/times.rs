@@ -1,49 +1,30 @@
-//! What the connections of a client know together about the masters that make its reservations.
+//! The reservation times that a client knows of. A new master has to pause for the longest one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 
-use super::ballot::Ballot;
 use crate::base::mutex::lock;
 use crate::protocol::{Entry, Names, announced_in, drift_in};
 
 /// For how many locks a client remembers a longer time.
 const MOST_REMEMBERED: usize = 4_096;
 
-/// If the time of day gains more than this, the machine may have been suspended.
-const SUSPENDED: Duration = Duration::from_millis(250);
-
-/// The answers of the sentinels, and the times of other members.
+/// The time in the URL of a client, and those of the other members that it has met.
 #[derive(Debug, Default)]
-pub struct Office {
-    ballot: Mutex<Ballot>,
-    /// The latest use of the ballot, by both clocks.
-    used: Mutex<Option<(Instant, SystemTime)>>,
+pub struct ReservationTimes {
     /// The parameter `reservation_time` of the URL.
     least: OnceLock<Duration>,
     /// By the name of a lock, the longest reservation time among its members, if that is not the own one.
     longest: Mutex<BTreeMap<String, Duration>>,
 }
 
-impl Office {
-    /// The answers of the sentinels.
-    pub fn ballot(&self) -> MutexGuard<'_, Ballot> {
-        let (mut ballot, now) = (lock(&self.ballot), (Instant::now(), SystemTime::now()));
-        // Instants stand still while the machine is suspended, so that old answers would seem recent.
-        if let Some((instant, time)) = lock(&self.used).replace(now)
-            && now.1.duration_since(time).is_ok_and(|span| span > now.0 - instant + SUSPENDED)
-        {
-            ballot.outdate();
-        }
-        ballot
-    }
-
-    pub(crate) fn least_reservation_time(&self) -> Duration {
+impl ReservationTimes {
+    pub(crate) fn least(&self) -> Duration {
         self.least.get().copied().unwrap_or_default()
     }
 
-    pub(crate) fn set_least_reservation_time(&self, span: Duration) {
+    pub(crate) fn set_least(&self, span: Duration) {
         self.least.get_or_init(|| span);
     }
 
@@ -52,8 +33,8 @@ impl Office {
         let Some(mine) = announced_in(own.id.0) else { return };
         let Some(more) = announced.checked_sub(mine).filter(|more| !more.is_zero()) else { return };
         // The parameter of the URL is meant to cover all members, so nothing is added to it.
-        let its = own.needed + more + drift_in(more);
-        if its <= self.pause(names, own) {
+        let longer = own.needed + more + drift_in(more);
+        if longer <= self.pause(names, own) {
             return;
         }
         let mut longest = lock(&self.longest);
@@ -61,20 +42,20 @@ impl Office {
         if longest.len() >= MOST_REMEMBERED {
             longest.pop_first();
         }
-        longest.insert(names.channel().to_owned(), its);
+        longest.insert(names.channel().to_owned(), longer);
         drop(longest);
         if is_first {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();
                 "another member has longer times, which a new client cannot know after a restart or a failover: \
                  add reservation_time={} to the URL of all clients",
-                its.as_secs() + 1
+                longer.as_secs() + 1
             );
         }
     }
 
     /// For how long a new master must not make this entry.
-    pub(super) fn pause(&self, names: &Names, own: &Entry) -> Duration {
-        lock(&self.longest).get(names.channel()).map_or(own.life, |its| own.life.max(*its))
+    pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
+        lock(&self.longest).get(names.channel()).map_or(own.life, |longer| own.life.max(*longer))
     }
 }

@@ -1,6 +1,6 @@
 -- Comes before a script that has to know for how long its server has been the master.
 --
--- A term is one time in office. Only the client can name it, because a script may not call INFO. The master's key has
+-- A term is one time as the master. Only the client can name it, because a script may not call INFO. The master's key has
 -- `<term> <since>`. A client that is not sure of the term goes by that of the key, and checks it with the INFO that follows.
 
 local time = call('time')

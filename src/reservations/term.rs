@@ -1,0 +1,255 @@
+//! What one connection knows of its master's term, and of the age of that term.
+//!
+//! The term is the replication id, and with sentinels also their epoch. A script may not ask for it. So a claim goes by the
+//! term that was right last time, and counts only if the `INFO` behind it shows the same. Its age runs from the first claim,
+//! unless the topology proves more.
+
+use std::time::{Duration, Instant};
+
+use super::ballot::Quorum;
+use crate::protocol::{Mutant, Mutation, Verdict};
+
+/// For how long after an `INFO` a claim may replace the term in the master's key. An idle connection must not start the
+/// pause again with a term that is long over.
+const SURE_FOR: Duration = Duration::from_secs(1);
+
+const MOST_CHANGES: u8 = 4;
+
+/// What can prove that a term is older than its first claim.
+#[derive(Debug)]
+pub(crate) enum AgeSource {
+    /// At a plain address, the server may have run for long before the address led to it.
+    Nothing,
+    /// The sentinels say since when they name the master, if a majority does. Its uptime shows a restart since then.
+    Sentinels(Option<Quorum>),
+    /// A node that was never promoted has been a master since its start. For any other, the master's keys in these slots
+    /// keep the time, also while other slots come and go.
+    Node(Vec<u16>),
+}
+
+/// What a claim tells the script.
+pub(crate) struct AssumedTerm {
+    /// Empty if it is not known.
+    pub(crate) term: String,
+    pub(crate) is_sure: bool,
+    pub(crate) proven_age: Duration,
+    /// Whether the questions for the age have to follow the claim.
+    pub(crate) asks_age: bool,
+    /// The epoch that the claim goes by.
+    pub(crate) epoch: u64,
+}
+
+/// What a script has returned.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) verdict: Verdict,
+    pub(crate) term: String,
+    pub(crate) age: Duration,
+}
+
+/// What `INFO replication` says.
+pub(crate) struct Replication<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) was_promoted: bool,
+}
+
+/// Why no claim at this server counts.
+pub(crate) enum Unusable {
+    /// It does not tell its replication id.
+    NoReplicationId,
+    /// The replies come from changing servers, so that no claim can go by the right term.
+    Unsteady,
+    /// No majority of the sentinels has named it recently.
+    NoQuorum,
+}
+
+/// The answers to the questions for the age.
+#[derive(Debug, Default)]
+pub(crate) struct AgeReplies {
+    pub(crate) uptime: Duration,
+    /// Whether the node is known never to have stood for election.
+    pub(crate) never_stood: bool,
+    /// The term and the age in the master's keys of other slots.
+    pub(crate) anchors: Vec<(String, Duration)>,
+}
+
+/// One claim takes the questions for the age along, however many locks share the connection.
+#[derive(Debug, PartialEq, Eq)]
+enum AgeQuestions {
+    None,
+    Due,
+    Sent,
+}
+
+#[derive(Debug)]
+struct Known {
+    replication_id: String,
+    at: Instant,
+    /// The age that the replies have shown, and when.
+    proof: Option<(Duration, Instant)>,
+}
+
+/// The term of the master at the other end of one connection.
+#[derive(Debug)]
+pub(crate) struct MasterTerm {
+    source: AgeSource,
+    known: Option<Known>,
+    questions: AgeQuestions,
+    /// How many replies in a row have had a new replication id.
+    changes: u8,
+    /// The replies to the latest claim, until its last one.
+    outcome: Option<Outcome>,
+    replies: Option<AgeReplies>,
+    pub(crate) mutation: Mutation,
+}
+
+impl MasterTerm {
+    pub(crate) fn new(source: AgeSource) -> Self {
+        Self {
+            source,
+            known: None,
+            questions: AgeQuestions::None,
+            changes: 0,
+            outcome: None,
+            replies: None,
+            mutation: Mutation::default(),
+        }
+    }
+
+    pub(crate) fn source(&self) -> &AgeSource {
+        &self.source
+    }
+
+    /// Takes the latest count of the sentinels.
+    pub(crate) fn set_quorum(&mut self, quorum: Option<Quorum>) {
+        if let AgeSource::Sentinels(known) = &mut self.source {
+            *known = quorum;
+        }
+    }
+
+    fn quorum(&self, now: Instant) -> Option<&Quorum> {
+        let AgeSource::Sentinels(quorum) = &self.source else { return None };
+        quorum.as_ref().filter(|quorum| quorum.counts_at(now))
+    }
+
+    fn lacks_quorum(&self, now: Instant) -> bool {
+        matches!(self.source, AgeSource::Sentinels(_)) && self.quorum(now).is_none()
+    }
+
+    /// The term for a claim that is sent now.
+    pub(crate) fn assume(&mut self, now: Instant) -> AssumedTerm {
+        let epoch = self.epoch(now);
+        // Without a quorum the epoch is not known.
+        let known = self.known.as_ref().filter(|_| !self.lacks_quorum(now));
+        let is_sure = known.is_some_and(|known| now < known.at + SURE_FOR);
+        let term = known.map(|known| term(&known.replication_id, epoch)).unwrap_or_default();
+        let asks_age = is_sure && self.questions == AgeQuestions::Due;
+        if asks_age {
+            self.questions = AgeQuestions::Sent;
+        }
+        let proven_age = self.proven_age(now).unwrap_or_default();
+        AssumedTerm { term, is_sure, proven_age, asks_age, epoch }
+    }
+
+    fn epoch(&self, now: Instant) -> u64 {
+        let quorum = self.quorum(now).filter(|_| !self.mutation.is(Mutant::TermWithoutEpoch));
+        quorum.map_or(0, |quorum| quorum.epoch)
+    }
+
+    /// `None` if the server has not been asked.
+    fn proven_age(&self, now: Instant) -> Option<Duration> {
+        if matches!(self.source, AgeSource::Nothing) && !self.mutation.is(Mutant::UptimeIsAge) {
+            return Some(Duration::ZERO);
+        }
+        let (age, at) = self.known.as_ref()?.proof?;
+        let age = age + now.saturating_duration_since(at);
+        Some(match self.quorum(now) {
+            Some(quorum) if self.mutation.is(Mutant::RestartKeepsAge) => quorum.age(now),
+            Some(quorum) => age.min(quorum.age(now)),
+            None => age,
+        })
+    }
+
+    /// Takes the first reply to a claim.
+    pub(crate) fn script_returned(&mut self, outcome: Outcome) {
+        self.outcome = Some(outcome);
+    }
+
+    /// The place for the replies between the first and the last one.
+    pub(crate) fn age_replies(&mut self) -> &mut AgeReplies {
+        self.replies.get_or_insert_default()
+    }
+
+    /// Takes the last reply to a claim, and returns what the claim is worth. `None` if the server has refused the script.
+    pub(crate) fn conclude(
+        &mut self,
+        replication: Option<Replication<'_>>,
+        now: Instant,
+    ) -> Result<Option<Verdict>, Unusable> {
+        let replies = self.replies.take();
+        if replies.is_some() {
+            self.questions = AgeQuestions::None;
+        }
+        if let Some(replication) = &replication {
+            self.observe(replication, replies, now);
+        }
+        match self.outcome.take() {
+            None => Ok(None),
+            Some(_) if replication.is_none() => Err(Unusable::NoReplicationId),
+            Some(_) if self.changes > MOST_CHANGES => Err(Unusable::Unsteady),
+            Some(_) if self.lacks_quorum(now) => Err(Unusable::NoQuorum),
+            Some(outcome) => Ok(Some(self.judge(&outcome, now))),
+        }
+    }
+
+    fn observe(
+        &mut self,
+        replication: &Replication<'_>,
+        replies: Option<AgeReplies>,
+        now: Instant,
+    ) {
+        let id = replication.id;
+        let earlier = self.known.take().filter(|known| known.replication_id == id);
+        self.changes = if earlier.is_some() { 0 } else { self.changes.saturating_add(1) };
+        let shown = replies.map(|replies| match self.source {
+            AgeSource::Node(_) => {
+                // Redis forgets a promotion if the replica had never synchronised. The election stays on record.
+                let never_stood =
+                    replies.never_stood || self.mutation.is(Mutant::ElectionForgotten);
+                let is_first = never_stood && !replication.was_promoted;
+                let anchors = replies.anchors.iter().filter(|(term, _)| term == id);
+                let ages = anchors.map(|(_, age)| *age).chain(is_first.then_some(replies.uptime));
+                ages.max().unwrap_or_default()
+            }
+            _ => replies.uptime,
+        });
+        let proof = shown.map(|age| (age, now)).or(earlier.and_then(|known| known.proof));
+        self.known = Some(Known { replication_id: id.to_owned(), at: now, proof });
+    }
+
+    fn judge(&mut self, outcome: &Outcome, now: Instant) -> Verdict {
+        let present = self.known.as_ref().map(|known| term(&known.replication_id, self.epoch(now)));
+        let is_unchecked = self.mutation.is(Mutant::TermUnchecked) && !outcome.term.is_empty();
+        let proven = self.proven_age(now);
+        let verdict = match (outcome.verdict, proven) {
+            _ if present.as_ref() != Some(&outcome.term) && !is_unchecked => Verdict::Void,
+            (Verdict::TooNew(wait), Some(proven)) => {
+                match wait.checked_sub(proven.saturating_sub(outcome.age)) {
+                    Some(wait) => Verdict::TooNew(wait),
+                    None => Verdict::Void,
+                }
+            }
+            (Verdict::TooNew(_), None) => Verdict::Void,
+            (verdict, _) => verdict,
+        };
+        if verdict == Verdict::Void && proven.is_none() && self.questions == AgeQuestions::None {
+            self.questions = AgeQuestions::Due;
+        }
+        verdict
+    }
+}
+
+/// Before the first failover it is the replication id alone, as for a client without sentinels.
+fn term(replication_id: &str, epoch: u64) -> String {
+    if epoch == 0 { replication_id.to_owned() } else { format!("{replication_id}{epoch:016x}") }
+}

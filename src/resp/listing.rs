@@ -1,0 +1,31 @@
+//! Lists the reservations and the periods of a lock.
+
+use redis::Value;
+
+use super::answer::{Expect, ListedEntry, text_of};
+use super::commands::Commands;
+use crate::protocol::{Mode, Names};
+
+impl Commands {
+    /// Lists the entries, with one answer for each mode.
+    pub(crate) fn list_reservations(&mut self, names: &Names) {
+        for mode in [Mode::Exclusive, Mode::Shared] {
+            self.push(Expect::Entries, &["HGETALL".into(), names.reservation_key(mode).into()]);
+        }
+    }
+}
+
+/// Reads a list. An entry is `<term> <expiry> <pong>`.
+pub(super) fn entries(reply: &Value) -> Vec<ListedEntry> {
+    let entry = |text: String| {
+        let mut parts = text.splitn(3, ' ').skip(1);
+        let expiry_ms = parts.next()?.parse().unwrap_or(0);
+        Some(ListedEntry { pong: parts.next()?.to_owned(), expiry_ms })
+    };
+    reply
+        .as_map_iter()
+        .into_iter()
+        .flatten()
+        .filter_map(|(_, text)| entry(text_of(text)?))
+        .collect()
+}
