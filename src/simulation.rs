@@ -5,10 +5,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+pub use crate::acquire::HoldStatus;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
+pub use crate::keepalive::AtomicUptime;
 pub use crate::machine::{
     Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
 };
@@ -195,9 +197,15 @@ impl<P: Transport> Session<P> {
                 return Input::CaughtUp;
             }
             (Call::Leave, session) => _ = release(session, Ask::Never),
+            (Call::BeginPeriod(span), Some(session)) => {
+                session.begin_period(names, attempt, span, now)
+            }
+            (Call::RemovePeriod(sender), Some(session)) => {
+                session.remove_period(names, sender, now)
+            }
             (Call::Desert, Some(session)) => session.desert(names, attempt, now),
             (Call::StopLingering, Some(session)) => session.stop_lingering(),
-            (Call::Desert | Call::StopLingering, None) => {}
+            (_, None) => {}
         }
         Input::Woken
     }

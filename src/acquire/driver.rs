@@ -72,7 +72,7 @@ pub(super) fn finish(core: &LockCore, job: Job) -> Result<()> {
     }
 }
 
-fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: Caller) -> Input {
+pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: Caller) -> Input {
     let pool = &core.pool;
     match action {
         Action::Join(plan) => return join(core, &plan, caller),
@@ -122,6 +122,8 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
             connection.catch_up(Duration::MAX);
             return Input::CaughtUp;
         }
+        Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
+        Call::RemovePeriod(sender) => connection.remove_period(names, sender),
         Call::Desert => connection.desert(names, attempt),
         Call::StopLingering => connection.stop_lingering(),
     }
@@ -196,13 +198,8 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
-    let (target, (terms, usage)) = (core.pool.target(), plan.kind);
-    match usage {
-        Usage::Plain => core.status.joins_on(connection.confirmed().clone(), terms),
-        // Only its reservation confirms such a hold, on whichever connection.
-        Usage::Reserving => core.status.joins_on(Arc::default(), terms),
-        Usage::Returning => {}
-    }
+    let (target, (terms, _)) = (core.pool.target(), plan.kind);
+    core.status.joins_on(plan, connection.confirmed());
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
         let needed = target.needed_life(terms, &core.handle.options);

@@ -4,65 +4,61 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use crate::keepalive::{AtomicUptime, uptime};
-use crate::machine::time_left;
+use crate::keepalive::AtomicUptime;
+use crate::machine::{Join, Notice};
 use crate::protocol::Terms;
+use crate::protocol::hold::{Certainty, Deadline};
+use crate::session::Usage;
 
-/// Without a session timeout, how late a health check may start.
-const CHECK_SLACK: Duration = Duration::from_millis(100);
-
-/// The state of a hold, and when the server last confirmed it.
+/// A copy of what the machine of a lock knows, outside its mutex. All times are uptimes.
 #[derive(Default)]
-pub(super) struct HoldStatus {
+pub struct HoldStatus {
     is_held: AtomicBool,
     /// When the lock was last granted.
     granted: AtomicUptime,
-    /// The confirmed time of the lock's connection, and its terms. They are replaced only while the lock is not held.
+    /// The confirmed time of the hold, and its terms. They are replaced only while the lock is not held.
     confirmed: RwLock<Option<(Arc<AtomicUptime>, Terms)>>,
 }
 
-/// How certain a hold is.
-#[derive(Clone, Copy)]
-pub(crate) struct Certainty {
-    /// The time since the server last confirmed it.
-    pub(crate) age: Duration,
-    /// How long it is still certain. `None` if the program must not believe in it any more.
-    pub(crate) left: Option<Duration>,
-}
-
 impl HoldStatus {
-    /// Notes the connection on which the next hold can begin.
-    pub(super) fn joins_on(&self, confirmed: Arc<AtomicUptime>, terms: Terms) {
+    /// Notes a join on a connection that has this confirmed time.
+    pub fn joins_on(&self, join: &Join, of_connection: &Arc<AtomicUptime>) {
+        let (terms, usage) = join.kind;
+        let confirmed = match usage {
+            Usage::Plain => of_connection.clone(),
+            // Only its reservation confirms such a hold, on whichever connection.
+            Usage::Reserving => Arc::default(),
+            Usage::Returning => return,
+        };
         *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) = Some((confirmed, terms));
     }
 
-    pub(super) fn begin(&self) {
-        self.granted.advance(uptime());
-        self.is_held.store(true, Ordering::Release);
+    /// Follows a notice of the machine.
+    pub fn note(&self, notice: &Notice, now: impl FnOnce() -> Duration) {
+        match notice {
+            Notice::Granted { .. } => {
+                self.granted.advance(now());
+                self.is_held.store(true, Ordering::Release);
+            }
+            Notice::Renewed(at) => self.confirm(*at),
+            Notice::Unheld => self.is_held.store(false, Ordering::Release),
+            _ => {}
+        }
     }
 
-    pub(super) fn end(&self) {
-        self.is_held.store(false, Ordering::Release);
-    }
-
-    pub(super) fn confirm(&self, at: Duration) {
+    pub(crate) fn confirm(&self, at: Duration) {
         if let Ok(Some((confirmed, _))) = self.confirmed.try_read().as_deref() {
             confirmed.advance(at);
         }
     }
 
-    /// `None` if the lock is not held.
-    pub(super) fn certainty(&self) -> Option<Certainty> {
+    /// Returns how certain the hold is. `None` if the lock is not held.
+    pub fn certainty(&self, now: impl FnOnce() -> Duration) -> Option<Certainty> {
         let confirmed = self.confirmed.try_read().ok()?;
         let (confirmed, terms) =
             confirmed.as_ref().filter(|_| self.is_held.load(Ordering::Acquire))?;
-        let age = confirmed.age();
-        let mut left = time_left(*terms, age);
-        if !terms.is_session() {
-            // Only a late check ends such a hold. The checks begin with the grant.
-            let is_in_time = |limit| age.min(self.granted.age()) <= limit + CHECK_SLACK;
-            left = terms.believed_for().is_none_or(is_in_time).then(|| left.unwrap_or_default());
-        }
-        Some(Certainty { age, left })
+        // The clock comes last: a thread that stands still in between must not go by an old time.
+        let (deadline, granted) = (Deadline::after(confirmed.get(), *terms), self.granted.get());
+        Some(deadline.certainty(granted, now()))
     }
 }

@@ -2,7 +2,7 @@
 //! to the program, the log and the counters.
 
 use std::fmt::Display;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::alarm::Alarm;
@@ -14,7 +14,8 @@ use super::process_holds::ProcessHold;
 use crate::base::error::Status;
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime};
-use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings};
+use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, UnusedPeriod};
+use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Names, Terms};
 use crate::session::{AttemptId, Eviction, RequestEvent, RequestObserver};
@@ -206,6 +207,7 @@ impl LockCore {
 
     fn act_on(&self, inner: &mut Inner, notice: Notice) {
         let (counters, handle) = (self.pool.counters(), &self.handle);
+        self.status.note(&notice, uptime);
         match notice {
             Notice::Trouble(error) => handle.report(EventKind::Trouble(error)),
             Notice::Reaped(whom) => handle.report(EventKind::Reaped(whom.map(|id| id.to_string()))),
@@ -218,20 +220,18 @@ impl LockCore {
                     ProcessHold::new(self.names.channel(), handle.latest_hold(), on.address())
                 };
                 inner.listed = inner.machine.connection().map(list);
-                self.status.begin();
                 counters.ends(Status::Ok, waited);
                 counters.holds(is_hand_over);
                 handle.acquired(Ok(()));
             }
-            Notice::Renewed(at) => self.status.confirm(at),
             Notice::Resumed(_) => counters.returned(),
             Notice::Unheld => {
-                self.status.end();
                 inner.listed = None;
                 counters.holds_no_more();
                 // Threads that wait for a verification can return now.
                 self.wake_sleepers(inner);
             }
+            Notice::Period(Storage::Invisible) => warn_of_invisible_period(),
             Notice::Lost(loss) => {
                 counters.lost();
                 handle.lose(loss);
@@ -245,8 +245,15 @@ impl LockCore {
                     }
                 });
             }
+            Notice::Unused(UnusedPeriod { senders, ends }) => {
+                let orphans = self.pool.orphans();
+                senders.into_iter().for_each(|id| orphans.add_period(self.names.clone(), id, ends));
+            }
             Notice::Stalled(_)
             | Notice::Queued(_)
+            | Notice::InPeriod(_)
+            | Notice::Period(_)
+            | Notice::Renewed(_)
             | Notice::Deferred(_)
             | Notice::Verified
             | Notice::Suspended(_)
@@ -312,6 +319,14 @@ pub(super) fn now() -> Now {
     Now { uptime: uptime(), instant: Instant::now() }
 }
 
+fn warn_of_invisible_period() {
+    static SAID: Once = Once::new();
+    SAID.call_once(|| log::warn!(
+        target: "portalock::setup",
+        "the server shows this user no periods, so the least hold ends with this process or its connection: allow +exists"
+    ));
+}
+
 fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
     let holder = id.as_ref().map_or(&"-" as &dyn Display, |id| id);
     match notice {
@@ -324,6 +339,14 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
         ),
         Notice::Queued(ahead) => {
             log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
+        }
+        Notice::InPeriod(until) => log::info!(
+            channel, holder:%, state = "waiting",
+            wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
+            "a period keeps the lock"
+        ),
+        Notice::Unused(_) => {
+            log::info!(channel, holder:%, state = "released"; "the job has not started, so its period is given back");
         }
         Notice::Deferred(until) => log::info!(
             target: "portalock::pause",
@@ -351,6 +374,10 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
             channel, holder:%, state = "lost", reason:? = loss.reason;
             "the lock is lost: {}", loss.message
         ),
-        Notice::Reaped(_) | Notice::Renewed(_) | Notice::Unheld | Notice::Orphaned(..) => {}
+        Notice::Reaped(_)
+        | Notice::Renewed(_)
+        | Notice::Unheld
+        | Notice::Period(_)
+        | Notice::Orphaned(..) => {}
     }
 }

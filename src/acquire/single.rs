@@ -6,15 +6,17 @@ use std::time::Instant;
 use super::callbacks::{AcquiredCallback, Retired};
 use super::driver::{Caller, Progress, drive, finish};
 use super::handle::Handle;
-use super::hold_status::Certainty;
 use super::lock_core::{LockCore, Watcher, now};
 use super::lockable::Lockable;
 use super::random::{arrival, random};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
+use crate::keepalive::uptime;
 use crate::machine::{HoldId, Job, Release, cancelled_error, not_held_error};
 use crate::protocol::Mode;
+use crate::protocol::StoredEntry;
+use crate::protocol::hold::Certainty;
 use crate::session::AttemptId;
 
 /// A check of a hold that is on its way.
@@ -65,8 +67,12 @@ impl LockCore {
     }
 
     /// The result for the thread of a granted acquire. The close of a lock object has released its hold.
-    fn unless_closed(&self) -> Result<()> {
-        if self.handle.is_closed() { Err(cancelled_error()) } else { Ok(()) }
+    fn unless_closed(&self, hold: HoldId) -> Result<()> {
+        if !self.handle.is_closed() {
+            return Ok(());
+        }
+        self.remove_period(Some(hold));
+        Err(cancelled_error())
     }
 
     /// Begins [`Lockable::check`].
@@ -121,7 +127,7 @@ impl Lockable for LockCore {
     fn acquire(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<HoldId> {
         let hold = self.begin(mode, wait)?;
         finish(&self, Job::Acquire(hold))?;
-        self.unless_closed().map(|()| hold)
+        self.unless_closed(hold).map(|()| hold)
     }
 
     fn start(
@@ -141,7 +147,7 @@ impl Lockable for LockCore {
             Progress::Pending(_) if self.leave_to_keep_alive(hold, None)? => return Ok(false),
             Progress::Pending(_) => {}
         }
-        self.unless_closed().map(|()| true)
+        self.unless_closed(hold).map(|()| true)
     }
 
     fn cancel(&self, only: Option<HoldId>) {
@@ -155,7 +161,7 @@ impl Lockable for LockCore {
     }
 
     fn certainty(&self) -> Option<Certainty> {
-        self.status.certainty()
+        self.status.certainty(uptime)
     }
 
     fn check(&self, until: Option<Instant>) -> Result<()> {
@@ -170,9 +176,13 @@ impl Lockable for LockCore {
         self.inner().machine.token()
     }
 
+    fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry> {
+        self.remove_period(only)
+    }
+
     fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         // The lock stays for a while, so no answer to the release can tell whether it was held until now.
-        let is_kept = || self.inner().machine.least_hold_ends(now()).is_some();
+        let is_kept = || self.inner().machine.lingers_until(now()).is_some();
         let needs_check =
             how != Release::Abandon && !self.handle.options.hold_at_least.is_zero() && is_kept();
         let was_held = if needs_check { self.check(None) } else { Ok(()) };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::holders::{self, Holder, Member, Reaped, UnknownSubscribers};
 use super::lock::Lock;
-use crate::acquire::{Event, EventQueue, Events, Handle, LockCore};
+use crate::acquire::{Event, EventQueue, Events, Handle, Lingering, LockCore};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN};
 use crate::base::stats::Stats;
@@ -25,6 +25,7 @@ pub struct Client {
     pub(crate) pool: Arc<Pool>,
     pub(crate) events: Arc<EventQueue>,
     sharing: Arc<OnceLock<Arc<Pool>>>,
+    pub(crate) lingering: Arc<Lingering>,
 }
 
 impl Client {
@@ -46,7 +47,12 @@ impl Client {
     /// * `Forked`: a parent of this process already uses this `memory://` name.
     pub fn new(url: &str, options: ClientOptions) -> Result<Self> {
         let pool = Arc::new(Pool::new(url, options)?);
-        Ok(Self { pool, events: Arc::default(), sharing: Arc::default() })
+        Ok(Self {
+            pool,
+            events: Arc::default(),
+            sharing: Arc::default(),
+            lingering: Arc::default(),
+        })
     }
 
     /// Sets the password, and the user unless that is `None`. New connections use them. Open connections log in
@@ -80,8 +86,9 @@ impl Client {
         self.check_process()?;
         options.check()?;
         let names = self.names_of(name)?;
+        let pool = self.pool_for(1, &options).clone();
         let handle = Handle::new(name, options, self.pool.generation(), self.events.clone());
-        Ok(Lock::new(LockCore::new(self.pool.clone(), handle, names)))
+        Ok(Lock::new(LockCore::new(pool, handle, names), &self.lingering))
     }
 
     /// Connects, logs in and waits for an answer, all within `timeout`. Returns the round-trip time of that
@@ -190,6 +197,17 @@ impl Client {
     /// Returns the pool whose locks share connections, whatever the options of the client say.
     pub(crate) fn sharing_pool(&self) -> &Arc<Pool> {
         self.sharing.get_or_init(|| self.pool.sharing())
+    }
+
+    /// The pool for a few locks with these options. A program can have any number of periods, also after it has dropped
+    /// their locks.
+    pub(crate) fn pool_for(&self, locks: usize, options: &LockOptions) -> &Arc<Pool> {
+        let lingers = options.linger && !options.hold_at_least.is_zero();
+        if lingers && !self.lingering.has_room_for(locks) {
+            self.sharing_pool()
+        } else {
+            &self.pool
+        }
     }
 
     /// Returns the same client, whose locks put nothing into its event queue.

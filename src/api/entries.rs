@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use super::{Client, Lock};
 use crate::base::error::Result;
 use crate::base::options::MAX_SPAN;
-use crate::protocol::Mode;
-use crate::resp::StoredEntry;
+use crate::protocol::StoredEntry;
+use crate::protocol::hold::Storage;
 
 impl Lock {
     /// Keeps the held lock taken for `span`, as `hold_at_least` does, but leaves the release as it is. Returns whether the
@@ -18,42 +18,33 @@ impl Lock {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         loop {
             let parts = self.core.clone().parts();
-            let stored: Vec<_> = parts.iter().map(|part| part.begin_period(span)).collect();
+            let stored = parts.iter().map(|part| part.begin_period(span, false));
+            // Each part has to send its period before the first answer is awaited.
+            let stored: Vec<_> = stored.collect();
             if !stored.contains(&None) {
-                return Ok(!stored.contains(&Some(false)));
+                return Ok(stored.iter().all(|storage| *storage == Some(Storage::Stored)));
             }
             self.verify(until.saturating_duration_since(Instant::now()))?;
         }
     }
 
-    /// The periods that the held lock has for itself. Readers share theirs.
+    /// Begins to remove the periods of a lock that is held or lost, as [`release_unused`](Self::release_unused) does. Returns
+    /// their entries, for a caller that has to know when they are gone.
     #[doc(hidden)]
-    pub fn periods(&self) -> Vec<StoredEntry> {
-        let mut periods = self.entries(true);
-        periods.retain(|period| period.mode == Mode::Exclusive);
-        periods
+    pub fn give_period_back(&self) -> Vec<StoredEntry> {
+        self.core.give_period_back(None)
     }
 
     /// The reservations of the held lock.
     #[doc(hidden)]
     pub fn reservations(&self) -> Vec<StoredEntry> {
-        self.entries(false)
+        self.core.clone().parts().iter().filter_map(|part| part.reservation()).collect()
     }
 
     /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of its grace.
     #[doc(hidden)]
     pub fn end_grace(&self) {
         self.core.clone().parts().iter().for_each(|part| part.end_grace());
-    }
-
-    fn entries(&self, is_period: bool) -> Vec<StoredEntry> {
-        let parts = self.core.clone().parts();
-        let held = parts.iter().filter_map(|part| part.entry());
-        held.filter_map(|(channel, mode, member, reservation)| {
-            let holder = if is_period { member } else { reservation?.id }.to_string();
-            Some(StoredEntry { channel: channel.to_owned(), mode, holder, is_period })
-        })
-        .collect()
     }
 }
 

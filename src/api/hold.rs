@@ -49,9 +49,10 @@ impl Lock {
         self.check_process()?;
         let (id, end) = start_async(self.core.clone(), mode, wait)?;
         // If this future is dropped, the acquire ends first. Then the guard releases what it has got.
-        let hold = Hold { lock: self, id };
+        let unseen = Unseen { lock: self, id };
         end.await?;
-        Ok(hold)
+        std::mem::forget(unseen);
+        Ok(Hold { lock: self, id })
     }
 
     /// The number of the latest acquire, for C. 0 if there was none.
@@ -118,6 +119,18 @@ impl<'a> Hold<'a> {
     /// Asked after a look at the lock object, it shows that the look was at this hold.
     fn is_latest(&self) -> bool {
         self.lock.handle().latest_hold() == self.id
+    }
+}
+
+/// The hold of a future that has not returned it.
+struct Unseen<'a> {
+    lock: &'a Lock,
+    id: HoldId,
+}
+
+impl Drop for Unseen<'_> {
+    fn drop(&mut self) {
+        let _ = self.lock.end_unused(Some(self.id));
     }
 }
 

@@ -449,7 +449,7 @@ impl<'a> Probe<'a> {
             Frame::Answer(Answer::Entries(entries)) => {
                 self.lists_owed -= 1;
                 let is_latest = self.lists_owed < 2;
-                let pongs = entries.iter().filter(|_| is_latest).map(|entry| &entry.pong);
+                let pongs = entries.iter().flatten().filter(|_| is_latest).map(|entry| &entry.pong);
                 self.reserved.extend(pongs.map(|pong| wire::read_pong(pong.as_bytes(), 0)));
             }
             Frame::Answer(Answer::Pinged(number, count)) if number == self.number => {

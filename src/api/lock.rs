@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::acquire::{AcquiredCallback, Handle, Lockable, LostCallback};
+use crate::acquire::{AcquiredCallback, Handle, Lingering, Lockable, LostCallback};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::machine::{HoldId, Release};
@@ -21,6 +21,8 @@ use crate::protocol::Mode;
 /// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of this type too.
 pub struct Lock {
     pub(super) core: Arc<dyn Lockable>,
+    /// Only a lock with `hold_at_least` has it.
+    _lingering: Option<Arc<Lingering>>,
 }
 
 impl fmt::Debug for Lock {
@@ -30,7 +32,7 @@ impl fmt::Debug for Lock {
 }
 
 impl Lock {
-    pub(crate) fn new(core: Arc<dyn Lockable>) -> Self {
+    pub(crate) fn new(core: Arc<dyn Lockable>, lingering: &Arc<Lingering>) -> Self {
         let channel = &*core.handle().name;
         if channel.ends_with('\r') {
             log::warn!(
@@ -45,7 +47,11 @@ impl Lock {
                 log::warn!(channel; "with these options a holder that is cut off may learn it after the next grant: set session_timeout");
             }
         }
-        Self { core }
+        let has_period = !core.handle().options.hold_at_least.is_zero();
+        if has_period {
+            core.clone().parts().iter().for_each(|part| lingering.add(part));
+        }
+        Self { core, _lingering: has_period.then(|| lingering.clone()) }
     }
 
     pub(super) fn handle(&self) -> &Handle {
@@ -53,6 +59,13 @@ impl Lock {
     }
 
     /// Ends the hold, if it is `only` or that is `None`.
+    /// Ends a hold whose job has not started.
+    pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
+        self.check_process()?;
+        self.core.give_period_back(only);
+        self.end(only, Release::Abandon)
+    }
+
     pub(super) fn end(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         self.check_process()?;
         match (self.core.release(only, how), only) {
@@ -163,6 +176,16 @@ impl Lock {
     ///   acquired again.
     pub fn release(&self) -> Result<()> {
         self.end(None, Release::Plain)
+    }
+
+    /// Releases a lock whose job has not started, and gives its period of
+    /// [`hold_at_least`](crate::LockOptions::hold_at_least) back, so that another client can run the job. It does that also
+    /// after a loss, and does not wait for the server. The period of a shared hold stays: it may be another reader's too.
+    ///
+    /// # Errors
+    /// As [`release`](Self::release).
+    pub fn release_unused(&self) -> Result<()> {
+        self.end_unused(None)
     }
 
     /// Releases the lock, and waits until the server has confirmed that it was held until then.

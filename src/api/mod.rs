@@ -22,6 +22,6 @@ pub use crate::base::error::{Error, Result, Status};
 pub use crate::base::loss::{Loss, LossReason};
 pub use crate::base::options::{ClientOptions, LockOptions, MAX_LABEL_BYTES, MAX_SPAN, Wait};
 pub use crate::base::stats::{Stats, Waits};
-pub use crate::protocol::{Mode, State};
 #[doc(hidden)]
-pub use crate::resp::StoredEntry;
+pub use crate::protocol::StoredEntry;
+pub use crate::protocol::{Mode, State};

@@ -1,7 +1,7 @@
 //! The settings of clients and locks, with their ranges.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::error::{Error, Result, Status};
 use crate::protocol::{Mode, Terms};
@@ -212,6 +212,9 @@ pub struct LockOptions {
     least_session_timeout: Duration,
     grace: Option<Duration>,
     pub(crate) hold_at_least: Duration,
+    pub(crate) linger: bool,
+    /// Whether its holds get periods by other means than `hold_at_least`.
+    pub(crate) expects_periods: bool,
     pub(crate) fencing: bool,
     pub(crate) fencing_clock: bool,
     /// Zero for never.
@@ -235,6 +238,8 @@ impl Default for LockOptions {
             least_session_timeout: SESSION_TIMEOUT,
             grace: None,
             hold_at_least: Duration::ZERO,
+            linger: true,
+            expects_periods: false,
             fencing: false,
             fencing_clock: false,
             fencing_expiry: Duration::ZERO,
@@ -405,9 +410,23 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Until when a hold from this time has to last. `None` if that is over.
-    pub(crate) fn least_hold_ends(&self, since: Instant) -> Option<Instant> {
-        Some(since + self.hold_at_least).filter(|end| Instant::now() < *end)
+    /// Sets whether a lock that is released within its period stays on the lock channel until that ends. The default is yes:
+    /// portalocker and portalock 0.2 know no periods, and only this keeps them out. It ends when the client and its locks are
+    /// dropped. Without it, a lock stays only if the server does not keep its period.
+    pub fn linger(&mut self, yes: bool) -> &mut Self {
+        self.linger = yes;
+        self
+    }
+
+    /// Declares that the holds get periods by [`Lock::store_period`](crate::Lock::store_period).
+    #[doc(hidden)]
+    pub fn expect_periods(&mut self) -> &mut Self {
+        self.expects_periods = true;
+        self
+    }
+
+    pub(crate) fn has_periods(&self) -> bool {
+        self.expects_periods || !self.hold_at_least.is_zero()
     }
 
     /// The time that the program has after a loss. Zero without a session timeout.

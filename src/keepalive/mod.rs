@@ -31,5 +31,6 @@ pub(crate) use credentials::LoginRetry;
 pub(crate) use dispatch::{await_dispatch, dispatch};
 pub(crate) use pool::Pool;
 pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
-pub(crate) use uptime::{AtomicUptime, uptime};
+pub use uptime::AtomicUptime;
+pub(crate) use uptime::uptime;
 pub(crate) use waker::Waker;

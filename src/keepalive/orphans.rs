@@ -1,13 +1,14 @@
-//! Removes reservations whose connection has ended before it could do that. Otherwise the next holder would have to wait
-//! until they expire.
+//! Removes reservations whose connection has ended before it could do that, and periods whose job has not started. Otherwise
+//! the next holder would have to wait until they expire.
 
+use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::thread::spawn;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
-use crate::protocol::{Entry, Names};
+use crate::protocol::{Entry, HolderId, Names};
 use crate::resp::{Answer, Commands, Dialogue, Frame};
 use crate::topology::Target;
 
@@ -20,7 +21,10 @@ const PATIENCE: (Duration, Duration) = (Duration::from_millis(250), Duration::fr
 /// How many entries one connection removes.
 const AT_ONCE: usize = 256;
 
-/// The reservations that a client has to remove. A thread does that as long as there are any.
+/// For how long it tries to remove a period.
+const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The entries that a client has to remove. A thread does that as long as there are any.
 pub(crate) struct Orphans {
     target: Arc<Target>,
     /// `None` while there is no thread.
@@ -29,9 +33,16 @@ pub(crate) struct Orphans {
 
 struct Orphan {
     names: Arc<Names>,
-    entry: Entry,
+    entry: Kind,
+    /// When it gives up.
     expires: Instant,
     done: Box<dyn FnOnce() + Send>,
+}
+
+enum Kind {
+    Reservation(Entry),
+    /// That of the writer with this id.
+    Period(HolderId),
 }
 
 impl Orphans {
@@ -46,22 +57,25 @@ impl Orphans {
         entry: Entry,
         done: impl FnOnce() + Send + 'static,
     ) {
+        let expires = Instant::now() + entry.life;
+        self.push(Orphan { names, entry: Kind::Reservation(entry), expires, done: Box::new(done) });
+    }
+
+    /// Removes the period that a writer has sent, if the server can be reached soon.
+    pub(crate) fn add_period(self: &Arc<Self>, names: Arc<Names>, sender: HolderId, ends: Instant) {
+        let expires = ends.min(Instant::now() + PERIOD_PATIENCE);
+        self.push(Orphan { names, entry: Kind::Period(sender), expires, done: Box::new(|| ()) });
+    }
+
+    fn push(self: &Arc<Self>, orphan: Orphan) {
         let mut waiting = lock(&self.waiting);
         if waiting.is_none() {
             let own = self.clone();
             if let Err(error) = spawn("portalock-free", move || own.run()) {
-                return log::warn!(
-                    "a reservation has to expire, because there is no thread: {error}"
-                );
+                return orphan.stays(&format_args!("there is no thread: {error}"));
             }
         }
-        let expires = Instant::now() + entry.life;
-        waiting.get_or_insert_default().push(Orphan {
-            names,
-            entry,
-            expires,
-            done: Box::new(done),
-        });
+        waiting.get_or_insert_default().push(orphan);
     }
 
     fn run(&self) {
@@ -75,11 +89,11 @@ impl Orphans {
                     let later: Vec<_> =
                         batch.extract_if(.., |one| Instant::now() < one.expires).collect();
                     lock(&self.waiting).get_or_insert_default().extend(later);
+                    let periods = batch.iter().filter(|one| matches!(one.entry, Kind::Period(_)));
+                    periods.for_each(|period| period.stays(&error));
                     std::thread::sleep(PAUSE);
                 }
-                Err(error) => {
-                    log::warn!("a reservation cannot be removed, and has to expire: {error}")
-                }
+                Err(error) => batch.iter().for_each(|orphan| orphan.stays(&error)),
             }
             batch.into_iter().for_each(|orphan| (orphan.done)());
         }
@@ -105,11 +119,26 @@ impl Orphans {
             let mut dialogue = Dialogue::open(&server, address, Instant::now() + patience)?;
             dialogue.observe(names);
             let mut commands = Commands::of(names);
-            batch.iter().for_each(|orphan| commands.unreserve_orphan(&orphan.names, &orphan.entry));
+            for Orphan { names, entry, .. } in batch {
+                match entry {
+                    Kind::Reservation(entry) => commands.unreserve_orphan(names, entry),
+                    Kind::Period(sender) => commands.remove_period(names, *sender),
+                }
+            }
             dialogue.send(commands);
             batch.iter().try_for_each(|_| await_removal(&mut dialogue))
         };
         talk().inspect_err(|_| self.target.missed(address))
+    }
+}
+
+impl Orphan {
+    fn stays(&self, why: &dyn Display) {
+        let what = match self.entry {
+            Kind::Reservation(_) => "a reservation",
+            Kind::Period(_) => "the period of a job that has not started",
+        };
+        log::warn!(channel = self.names.channel(); "{what} cannot be removed, and has to expire: {why}");
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn uptime() -> Duration {
 
 /// An [`uptime`] that only moves forward, and that threads share without a mutex.
 #[derive(Debug, Default)]
-pub(crate) struct AtomicUptime {
+pub struct AtomicUptime {
     nanos: AtomicU64,
 }
 
@@ -37,20 +37,12 @@ impl AtomicUptime {
     pub(crate) fn get(&self) -> Duration {
         Duration::from_nanos(self.nanos.load(Ordering::Acquire))
     }
-
-    /// How long ago that was.
-    pub(crate) fn age(&self) -> Duration {
-        let latest = self.get();
-        uptime().saturating_sub(latest)
-    }
 }
 
 #[test]
-fn a_shared_time_ages_and_never_goes_back() {
-    let (place, at, pause) = (AtomicUptime::default(), uptime(), Duration::from_millis(20));
+fn a_shared_time_never_goes_back() {
+    let (place, at) = (AtomicUptime::default(), uptime());
     place.advance(at);
     place.advance(at / 2);
-    std::thread::sleep(pause);
-    let age = place.age();
-    assert!((pause..=uptime() - at).contains(&age), "{age:?}");
+    assert_eq!(place.get(), at);
 }

@@ -27,6 +27,7 @@ pub(super) struct Member {
     /// When its reservation was last confirmed, by the clock of deadlines.
     pub(super) confirmed: Duration,
     pub(super) random: u64,
+    pub(super) is_reader: bool,
 }
 
 impl Member {
@@ -99,6 +100,8 @@ pub(super) struct Attempt<C> {
     hindrance: Option<Arc<str>>,
     /// Before this time the server makes no reservation.
     deferred_until: Option<Instant>,
+    /// The end of the period that it waits for.
+    period_ends: Option<Instant>,
 }
 
 impl<C> Attempt<C> {
@@ -111,6 +114,7 @@ impl<C> Attempt<C> {
             is_queued: false,
             hindrance: None,
             deferred_until: None,
+            period_ends: None,
         }
     }
 
@@ -179,9 +183,17 @@ impl<C: Clone> Acquire<C> {
         let Stage::Attempting(attempt) = &mut self.stage else { return false };
         let is_news = matches!(
             event,
-            RequestEvent::Queued(_) | RequestEvent::Failed(_) | RequestEvent::Deferred(_)
+            RequestEvent::Queued(_)
+                | RequestEvent::Blocked(_)
+                | RequestEvent::Failed(_)
+                | RequestEvent::Deferred(_)
         );
         match event {
+            RequestEvent::Blocked(period_ends) => {
+                attempt.period_ends = period_ends;
+                self.notify(RequestEvent::Queued(0), notices);
+                notices.extend(period_ends.map(Notice::InPeriod));
+            }
             RequestEvent::Queued(ahead) => {
                 (self.has_waited, self.stalled_by) = (true, None);
                 (attempt.ahead, attempt.is_queued, attempt.is_hand_over) =
@@ -357,7 +369,16 @@ impl<C: Clone> Acquire<C> {
         }
         let silence = (stopped == Stopped::Joining && !attempt.is_queued).then_some(silence);
         let ahead = attempt.ahead.ok_or_else(|| attempt.hindrance.clone());
-        self.policy.overdue(cx.settings.names.channel(), holder, is_blocked, silence, ahead, cx.now)
+        let period = attempt.period_ends.and_then(|end| end.checked_duration_since(cx.now));
+        let holder = period.map_or_else(|| holder.to_owned(), describe_period);
+        self.policy.overdue(
+            cx.settings.names.channel(),
+            &holder,
+            is_blocked,
+            silence,
+            ahead,
+            cx.now,
+        )
     }
 
     fn fail(&mut self, error: Error, has_alternative: bool) -> Action<C> {
@@ -396,6 +417,18 @@ impl<C: Clone> Acquire<C> {
         }
         next
     }
+}
+
+/// What holds the lock, for a message.
+fn describe_period(left: Duration) -> String {
+    let seconds = left.as_secs();
+    let left = match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, 0) => format!("{} ms", left.as_millis()),
+        (0, 0, seconds) => format!("{seconds}s"),
+        (0, minutes, seconds) => format!("{minutes}m {seconds}s"),
+        (hours, minutes, _) => format!("{hours}h {minutes}m"),
+    };
+    format!("a period that ends in {left}")
 }
 
 fn too_new(wait: Duration) -> Error {

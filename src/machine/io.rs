@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::join::Join;
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
+use crate::protocol::hold::Storage;
 use crate::protocol::{Entry, HolderId, Stop};
 use crate::session::{Ask, AttemptId, Stopped};
 
@@ -75,6 +76,10 @@ pub enum Call {
     Leave,
     /// Read what has arrived. Answer with `CaughtUp`.
     CatchUp,
+    /// Send a period of this length.
+    BeginPeriod(Duration),
+    /// Remove the period that the writer with this id has sent.
+    RemovePeriod(HolderId),
     /// End the membership, and leave its reservation to expire.
     Desert,
     /// Close the sockets that an ended connection has kept open.
@@ -132,6 +137,8 @@ pub enum Notice {
     Stalled(Error),
     /// This number of waiters comes first.
     Queued(usize),
+    /// A period keeps the lock until this time.
+    InPeriod(Instant),
     /// A new master makes no reservation before this time.
     Deferred(Instant),
     /// The acquire has ended the connection of a silent member.
@@ -147,6 +154,10 @@ pub enum Notice {
     },
     /// The reservation was confirmed at this uptime.
     Renewed(Duration),
+    /// The server has answered the command for a period.
+    Period(Storage),
+    /// Another connection has to remove this period. That of the hold may break before it has done so.
+    Unused(UnusedPeriod),
     /// A verification has come back.
     Verified,
     /// The holder needs another connection.
@@ -161,6 +172,15 @@ pub enum Notice {
     Lost(Loss),
     /// Another connection has to remove this reservation, and then to report `Departed` for the attempt.
     Orphaned(AttemptId, Entry),
+}
+
+/// A period whose job has not started.
+#[derive(Debug)]
+pub struct UnusedPeriod {
+    /// The ids that its entry may name.
+    pub senders: Vec<HolderId>,
+    /// When it ends anyway.
+    pub ends: Instant,
 }
 
 /// What the machine has yet to hand out.

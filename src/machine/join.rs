@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
 use super::settings::Settings;
-use crate::protocol::{Contender, Entry, HolderId, Mode, Terms, Timing};
-use crate::session::{AttemptId, Comeback, Membership, RequestObserver, Usage};
+use crate::protocol::hold::Rules;
+use crate::protocol::{Contender, Entry, Hold, HolderId, Mode, Terms, Timing};
+use crate::session::{AttemptId, Comeback, Membership, Request, RequestObserver, Usage};
 
 /// How an attempt, or a holder that returns, joins the lock channel.
 pub struct Join {
@@ -63,25 +64,35 @@ impl Join {
             // The old connection may still be there under the old id.
             Purpose::Return { comeback, random, .. } => {
                 let id = clock.id(random, terms);
-                (Contender::new(id, self.mode, timing(false)), Some(comeback))
+                (Contender::new(id, self.mode, timing(false)).returning(), Some(comeback))
             }
         };
         let (contender, names) = (contender.with_mutant(settings.mutant), settings.names.clone());
-        let mut membership = Membership::new(contender, terms, names, observer, self.attempt, now);
-        if usage != Usage::Plain {
+        let is_new = comeback.is_none();
+        let tokens = settings.tokens.filter(|_| is_new);
+        let rules = Rules {
+            mode: self.mode,
+            terms,
+            unavailable: settings.timing.unavailable,
+            check_interval: settings.timing.check_interval,
+            reserves: usage != Usage::Plain,
+            fencing: tokens.is_some(),
+            has_periods: settings.has_periods,
+            period: Some(settings.hold_at_least).filter(|span| is_new && !span.is_zero()),
+        };
+        let mut hold = Hold::new(rules, contender.mutation());
+        if let Some(comeback) = comeback {
+            hold = hold.returning(comeback.confirmed);
+        }
+        let mut request = Request::new(observer, self.attempt, hold, tokens, now);
+        if rules.reserves {
             let mut entry = entry(self.id, self.mode);
             if let Purpose::Return { life, .. } = self.purpose {
                 entry.life = life;
             }
-            membership = membership.reserving(entry, comeback);
+            request = request.reserving(entry, comeback);
         }
-        if let (Some(tokens), None) = (settings.tokens, comeback) {
-            membership = membership.fenced(tokens);
-        }
-        if !settings.hold_at_least.is_zero() && comeback.is_none() {
-            membership = membership.with_period(settings.hold_at_least);
-        }
-        Box::new(membership)
+        Box::new(Membership::new(contender, self.kind, names, request, now))
     }
 }
 

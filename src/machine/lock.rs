@@ -8,13 +8,15 @@ use super::arrival::Arrival;
 use super::errors::{in_use_error, lost_error, not_held_error};
 use super::io::{Action, Call, HoldId, Input, Job, Notice, Now, Outbox};
 use super::join::{Expected, Join, Purpose};
-use super::release::{LateLeave, Release, Releasing};
+use super::period::Period;
+use super::release::{LateLeave, Release, Releasing, Stay};
 use super::retry::RetryPolicy;
 use super::returning::{self, Return};
-use super::settings::{Settings, time_left};
+use super::settings::Settings;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
+use crate::protocol::hold::Deadline;
 use crate::protocol::{Entry, HolderId, Mode, Terms};
 use crate::session::{AttemptId, Comeback, RequestEvent, Usage};
 
@@ -27,14 +29,15 @@ const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
 /// After each call, the caller takes the [notices](Self::take_notices). A function that returns `true` asks it to wake
 /// all who drive a job or wait for a verification.
 pub struct Machine<C> {
-    settings: Settings,
+    pub(super) settings: Settings,
     state: State<C>,
-    member: Member,
+    pub(super) member: Member,
     expected: Expected,
     /// The end of the latest turn of a foreign member, and whether the next acquire has yet to wait for it.
     turn: Option<(Instant, bool)>,
-    late_leaves: Vec<LateLeave<C>>,
-    outbox: Outbox<C>,
+    pub(super) period: Option<Period>,
+    pub(super) late_leaves: Vec<LateLeave<C>>,
+    pub(super) outbox: Outbox<C>,
 }
 
 enum State<C> {
@@ -53,8 +56,6 @@ struct Hold<C> {
     connection: C,
     token: Option<u64>,
     since: Instant,
-    /// The same time as an uptime.
-    granted: Duration,
     /// When the latest verification was sent that has come back.
     verified: Option<Instant>,
 }
@@ -69,6 +70,7 @@ impl<C: Clone> Machine<C> {
             member: Member::default(),
             expected: Expected::default(),
             turn: None,
+            period: None,
             late_leaves: Vec::new(),
             outbox: Outbox { notices: Vec::new(), chores: Default::default() },
         }
@@ -152,13 +154,6 @@ impl<C: Clone> Machine<C> {
         !self.is_latest(Some(hold)) || self.acquiring().is_none_or(Acquire::has_news)
     }
 
-    /// Until when `hold_at_least` keeps the present hold. `None` if that time is over.
-    pub fn least_hold_ends(&self, now: Now) -> Option<Instant> {
-        let age = now.uptime.saturating_sub(self.hold()?.granted);
-        let left = self.settings.hold_at_least.saturating_sub(age);
-        (!left.is_zero()).then(|| now.instant + left)
-    }
-
     /// Lets the next acquire go straight into the line.
     pub fn expect_line(&mut self) {
         self.expected.line = true;
@@ -193,7 +188,9 @@ impl<C: Clone> Machine<C> {
             acquire.stage = Stage::BackingOff(*end);
         }
         let attempt = AttemptId { hold: hold.0, number: 0 };
-        self.member = Member { attempt, random, ..Member::default() };
+        self.member =
+            Member { attempt, random, is_reader: mode == Mode::Shared, ..Member::default() };
+        self.period = None;
         self.state = State::Acquiring(acquire);
         Ok(())
     }
@@ -216,7 +213,10 @@ impl<C: Clone> Machine<C> {
         if !self.is_latest(only) {
             return Err(not_held_error());
         }
-        let how = self.least_hold_ends(now).map_or(how, Release::At);
+        let (how, reason) = match (how, self.lingers_until(now)) {
+            (Release::At(_), _) | (_, None) => (how, Stay::Grace),
+            (_, Some(end)) => (Release::At(end), Stay::in_period(self.period_storage())),
+        };
         if self.is_overdue(now) && !matches!(how, Release::At(_)) {
             let message = "the server has not confirmed the lock within the session timeout";
             self.desert(Loss { reason: LossReason::Unresponsive, message: message.to_owned() });
@@ -240,7 +240,11 @@ impl<C: Clone> Machine<C> {
         if let Some(returning) = returning {
             returning.give_up(connection.clone(), attempt, &mut self.outbox.chores);
         }
-        self.late_leaves.push(LateLeave { connection, attempt, at });
+        if reason != Stay::Grace {
+            // A reader can acquire again in its own period. One member keeps others out as well as many.
+            self.end_lingering(now.instant);
+        }
+        self.late_leaves.push(LateLeave { connection, attempt, at, reason });
         self.outbox.notices.push(Notice::Released);
         Ok(None)
     }
@@ -250,7 +254,8 @@ impl<C: Clone> Machine<C> {
         let terms = self.settings.terms;
         let at = now + terms.reap_after().saturating_sub(terms.certain_for());
         if let Some(hold) = self.hold().filter(|_| attempt == self.member.attempt) {
-            self.late_leaves.push(LateLeave { connection: hold.connection.clone(), attempt, at });
+            let connection = hold.connection.clone();
+            self.late_leaves.push(LateLeave { connection, attempt, at, reason: Stay::Grace });
             let message = "an operator has evicted the holder".to_owned();
             self.lose(Loss { reason: LossReason::Evicted, message });
         }
@@ -279,7 +284,7 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    fn is_latest(&self, only: Option<HoldId>) -> bool {
+    pub(super) fn is_latest(&self, only: Option<HoldId>) -> bool {
         only.is_none_or(|hold| hold.0 == self.member.attempt.hold)
     }
 
@@ -303,7 +308,7 @@ impl<C: Clone> Machine<C> {
 
     /// The time until the deadline of a hold with a reservation. The session watches that of other holds.
     fn time_left(&self, now: Now) -> Option<Duration> {
-        time_left(self.settings.terms, now.uptime.saturating_sub(self.member.confirmed))
+        Deadline::after(self.member.confirmed, self.settings.terms).left(now.uptime)
     }
 
     fn is_overdue(&self, now: Now) -> bool {
@@ -367,6 +372,7 @@ impl<C: Clone> Machine<C> {
         let notices = &mut self.outbox.notices;
         match (&mut self.state, event) {
             (_, RequestEvent::Orphaned(entry)) => notices.push(Notice::Orphaned(attempt, entry)),
+            (_, RequestEvent::Period(storage)) => self.period_answered(attempt, storage, now),
             _ if attempt != self.member.attempt => {}
             (_, RequestEvent::BackOff(until)) => self.turn = Some((until, true)),
             (_, RequestEvent::MetLine(line)) => self.expected.line = line,
@@ -381,7 +387,7 @@ impl<C: Clone> Machine<C> {
             }
             (State::Acquiring(acquire), event) => return acquire.notify(event, notices),
             (State::Held(_) | State::Suspended(..), event) => {
-                return self.notify_holder(event, now.instant);
+                return self.notify_holder(event, now);
             }
             (State::Releasing(_), event) => return self.notify_release(event),
             (State::Idle | State::Lost(_), _) => {}
@@ -389,7 +395,7 @@ impl<C: Clone> Machine<C> {
         false
     }
 
-    fn notify_holder(&mut self, event: RequestEvent, now: Instant) -> bool {
+    fn notify_holder(&mut self, event: RequestEvent, now: Now) -> bool {
         match (&mut self.state, event) {
             (State::Held(hold) | State::Suspended(hold, _), RequestEvent::Verified(sent)) => {
                 hold.verified = Some(sent);
@@ -403,12 +409,12 @@ impl<C: Clone> Machine<C> {
                 self.lose(loss);
             }
             (State::Suspended(_, returning), RequestEvent::Away(cause, _)) => {
-                returning.fail(cause.message, now)
+                returning.fail(cause.message, now.instant)
             }
             (State::Suspended(_, returning), RequestEvent::Refused(error)) => {
                 returning.failure = Some(error.to_string())
             }
-            (_, RequestEvent::Away(cause, entry)) => self.suspend(cause, entry, now),
+            (_, RequestEvent::Away(cause, entry)) => self.suspend(cause, entry, now.instant),
             (_, RequestEvent::Back(id)) => self.resume(id, now),
             _ => return false,
         }
@@ -529,20 +535,21 @@ impl<C: Clone> Machine<C> {
     }
 
     fn grant(&mut self, id: HolderId, token: Option<u64>, now: Now) -> bool {
-        let acquire =
-            self.acquiring().filter(|acquire| acquire.interrupt != Some(Interrupt::Close));
-        let Some((acquire, attempt)) = acquire.and_then(|its| Some((its, its.attempt()?))) else {
+        let Some((acquire, attempt)) = self.acquiring().and_then(|its| Some((its, its.attempt()?)))
+        else {
             return false;
         };
+        let is_closed = acquire.interrupt == Some(Interrupt::Close);
         let (waited, is_hand_over) = (acquire.waited(now.instant), attempt.is_hand_over);
         let connection = attempt.connection.clone();
-        self.state = State::Held(Hold {
-            connection,
-            token,
-            since: now.instant,
-            granted: now.uptime,
-            verified: None,
-        });
+        let span = Some(self.settings.hold_at_least).filter(|span| !span.is_zero());
+        self.period = span.map(|span| Period::new(span, id, true, now));
+        if is_closed {
+            let removal = self.give_period_back(Some(HoldId(self.member.attempt.hold)), now);
+            self.outbox.chores.extend(removal.and_then(|(_, call)| call));
+            return false;
+        }
+        self.state = State::Held(Hold { connection, token, since: now.instant, verified: None });
         self.member.id = Some(id);
         self.outbox.notices.push(Notice::Granted { waited, is_hand_over });
         true
@@ -576,7 +583,7 @@ impl<C: Clone> Machine<C> {
         };
     }
 
-    fn resume(&mut self, id: HolderId, now: Instant) {
+    fn resume(&mut self, id: HolderId, now: Now) {
         self.state = match replace(&mut self.state, State::Idle) {
             State::Suspended(mut hold, returning) => {
                 if let Some(new) = returning.connection {
@@ -589,8 +596,9 @@ impl<C: Clone> Machine<C> {
                 }
                 self.outbox
                     .notices
-                    .push(Notice::Resumed(now.saturating_duration_since(returning.since)));
+                    .push(Notice::Resumed(now.instant.saturating_duration_since(returning.since)));
                 self.member.id = Some(id);
+                self.send_period_again(&hold.connection, id, now);
                 State::Held(hold)
             }
             other => other,

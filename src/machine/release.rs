@@ -6,6 +6,7 @@ use super::io::{Action, Call, Input, Notice, Outbox};
 use super::returning::Return;
 use super::settings::Settings;
 use crate::base::error::{Error, Status};
+use crate::protocol::hold::Storage;
 use crate::session::{Ask, AttemptId, Stopped};
 
 /// How the program ends a hold.
@@ -42,6 +43,25 @@ pub(super) struct LateLeave<C> {
     pub(super) connection: C,
     pub(super) attempt: AttemptId,
     pub(super) at: Instant,
+    pub(super) reason: Stay,
+}
+
+/// Why a membership outlasts its hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stay {
+    /// The program may still be at work.
+    Grace,
+    /// As far as it knows, only the membership keeps its period.
+    ForPeriod,
+    /// The server keeps its period too. It only keeps clients out that do not know periods.
+    Lingering,
+}
+
+impl Stay {
+    /// The reason of a hold whose period has this answer.
+    pub(super) fn in_period(storage: Option<Storage>) -> Self {
+        if storage == Some(Storage::Stored) { Self::Lingering } else { Self::ForPeriod }
+    }
 }
 
 impl<C: Clone> Releasing<C> {

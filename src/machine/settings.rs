@@ -37,6 +37,10 @@ pub struct Settings {
     pub mutant: Option<Mutant>,
     pub(super) connect_timeout: Duration,
     pub(super) hold_at_least: Duration,
+    /// Whether an acquire needs the server's word that no period runs.
+    pub(super) has_periods: bool,
+    /// Whether a released hold stays a member until the end of a period that the server keeps.
+    pub(super) lingers: bool,
     pub(super) tokens: Option<Tokens>,
     pub(super) usage: Usage,
 }
@@ -62,6 +66,8 @@ impl Settings {
             mutant: None,
             connect_timeout,
             hold_at_least: options.hold_at_least,
+            has_periods: options.has_periods(),
+            lingers: options.linger,
             tokens: options
                 .fencing_clock
                 .then_some(timed)
@@ -84,9 +90,4 @@ impl Settings {
     pub(crate) fn doubtless_age(&self) -> Duration {
         self.timing.unavailable.min(self.terms.certain_for()) / 2
     }
-}
-
-/// How long a hold is still certain whose latest confirmation is this old. `None` if its deadline has passed.
-pub(crate) fn time_left(terms: Terms, age: Duration) -> Option<Duration> {
-    terms.certain_for().checked_sub(age).filter(|left| !left.is_zero())
 }

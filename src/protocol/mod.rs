@@ -2,21 +2,21 @@
 //!
 //! This module uses no socket, no clock, no thread and no source of random numbers. The caller
 //! tells a [`Contender`] what has happened, and when ([`Input`]). The contender says what to do
-//! next ([`Output`]), and when it needs its next timer ([`Contender::next_timer`]). The same code
+//! next ([`Output`]), and when it needs its next timer ([`Contender::next_timer`]). A [`Hold`] then decides in the
+//! same way whether its grant counts. The same code
 //! runs in production, in the exhaustive explorer (`tests/model`) and in the unit tests.
 
 mod confirmation;
 mod contender;
-mod deadline;
 pub mod eviction;
+mod health_checks;
+pub mod hold;
 mod id;
-mod lookout;
 mod message;
 mod mutant;
 mod name;
 mod names;
 mod probe;
-mod reservation;
 mod roster;
 mod terms;
 mod tokens;
@@ -24,9 +24,9 @@ pub mod wire;
 
 pub use confirmation::Confirmation;
 pub use contender::{Contender, Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
-pub use deadline::{Deadline, Due, Stake};
+pub use health_checks::{Due, HealthChecks, Stake};
+pub use hold::{Claim, Deadline, Entry, Hold, StoredEntry, Verdict, reservation_life};
 pub use id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
-pub use lookout::Lookout;
 pub use message::{
     Answer, Asker, Audience, Call, Called, Cause, Come, Count, Counter, Event, ForeignStanding,
     Front, Mode, Passed, Ping, Record, Standing, State,
@@ -34,7 +34,6 @@ pub use message::{
 pub use mutant::{Mutant, Mutation};
 pub use name::Name;
 pub use names::{MAX_NAME_BYTES, NameError, Names};
-pub use reservation::{Claim, End, Entry, Reservation, Step, Verdict, reservation_life};
 pub use terms::{Terms, announced_by, announced_in, drift_in};
 pub use tokens::Tokens;
 

@@ -64,8 +64,16 @@ pub enum Mutant {
     AnyAnswerRenews,
     /// Counts the session timeout from the arrival of the answer to a renewal.
     RenewAtArrival,
-    /// Says that it has left, although it keeps its reservation.
+    /// Says that it has left, although it keeps its reservation or its period.
     LeaveAloud,
+    /// Passes the lock to the next hold of its connection, although a period has begun since the last look.
+    PassInPeriod,
+    /// Takes a server that cannot show its keys for one without a period.
+    UnknownIsFree,
+    /// Keeps the period of a job that has not started.
+    KeepUnusedPeriod,
+    /// Does not send a period again that was lost with its connection.
+    SendPeriodOnce,
     /// Keeps a fencing token that it has drawn before it had to wait for a reservation.
     KeepEarlyToken,
     /// Waits for the answers on a silent connection until the deadline.
@@ -119,7 +127,7 @@ pub enum Mutant {
 }
 
 /// The fault that is switched on. Without the feature `mutants` none has an effect.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Mutation(pub(super) Option<Mutant>);
 
 impl From<Option<Mutant>> for Mutation {

@@ -60,13 +60,20 @@ impl Client {
             Ok((self.names_of(name)?, options.clone().mode(*mode).clone()))
         };
         let parts = modes.iter().map(part).collect::<Result<_>>()?;
-        let pool = if modes.len() > FEW_NAMES { self.sharing_pool() } else { &self.pool };
+        let pool = if modes.len() > FEW_NAMES {
+            self.sharing_pool()
+        } else {
+            self.pool_for(modes.len(), &options)
+        };
         let recipe = InOrder {
             patience: options.unavailable_timeout,
             fails_when_locked: options.fail_when_locked,
             step: Step::Start,
         };
-        Ok(Lock::new(Composite::new((pool, &self.events), first, options, recipe, parts)))
+        Ok(Lock::new(
+            Composite::new((pool, &self.events), first, options, recipe, parts),
+            &self.lingering,
+        ))
     }
 }
 

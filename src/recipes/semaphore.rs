@@ -78,7 +78,7 @@ impl Client {
             search: Search::from(LOBBY),
         };
         let client = (self.sharing_pool(), &self.events);
-        Ok(Lock::new(Composite::new(client, name, options, recipe, parts)))
+        Ok(Lock::new(Composite::new(client, name, options, recipe, parts), &self.lingering))
     }
 }
 

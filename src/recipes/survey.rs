@@ -142,7 +142,7 @@ impl<'a> Survey<'a> {
             Frame::Answer(Answer::Entries(entries)) => {
                 answers
                     .reserved
-                    .extend(entries.iter().map(|entry| entry.pong.clone().into_bytes()));
+                    .extend(entries.iter().flatten().map(|entry| entry.pong.clone().into_bytes()));
                 answers.lists += 1;
             }
             _ => {}

@@ -3,6 +3,7 @@
 use redis::Value;
 
 use crate::base::error::Error;
+use crate::protocol::hold::Look;
 use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
 
 /// The reply that the server owes next.
@@ -68,8 +69,10 @@ pub(crate) enum Expect {
     Claimed { id: HolderId, is_renewal: bool, part: ClaimPart },
     /// To the removal of the reservation with this id.
     Unreserved(HolderId),
-    /// To the beginning of a period.
-    Period,
+    /// To the beginning of the period of the hold with this number.
+    Period(u64),
+    /// To `INFO memory`.
+    MemoryPolicy,
     /// Whether a reservation excludes the member.
     Looked,
     /// The reservations of one mode.
@@ -203,14 +206,14 @@ pub(crate) enum Answer {
     Met(Time),
     /// The reservation with this id is removed, or the server's error.
     Unreserved(HolderId, Result<(), String>),
-    /// Whether the server has stored the period.
-    Period { is_stored: bool },
-    /// Whether a reservation excludes the member. Not if the user may not ask.
-    Looked { is_reserved: bool },
+    /// Whether the server has stored the period of the hold with this number.
+    Period { hold: u64, is_stored: bool },
+    /// Whether an entry excludes the member, or why the server cannot tell now.
+    Looked(Result<Look, Box<Error>>),
     /// The connection has joined, and is alone. The look behind the join has found no reservation.
     Free { writers: u64 },
-    /// The reservations and the period of one mode.
-    Entries(Vec<ListedEntry>),
+    /// The reservations and the period of one mode, or why the server cannot tell now. None if the user may not ask.
+    Entries(Result<Vec<ListedEntry>, Box<Error>>),
     /// How many connections were ended, or the server's error.
     Killed(Result<u64, String>),
     /// Whether the note about a silent connection is old enough. Not if the server refuses it.
@@ -300,4 +303,9 @@ pub(super) fn text_of(value: &Value) -> Option<String> {
         Value::VerbatimString { text, .. } => Some(text.clone()),
         _ => None,
     }
+}
+
+/// The value of a field in the reply to `INFO`.
+pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }

@@ -5,20 +5,7 @@ use super::commands::Commands;
 use super::dialogue::Dialogue;
 use super::refusal;
 use crate::base::error::{Error, Result};
-use crate::protocol::{Mode, Names};
-
-/// One entry among the reservations of a lock.
-#[derive(Clone, Debug)]
-pub struct StoredEntry {
-    /// The name of the lock, with its prefix.
-    pub channel: String,
-    /// The mode of the hold.
-    pub mode: Mode,
-    /// The id of the holder that has made it.
-    pub holder: String,
-    /// Whether it is a period, and not a reservation.
-    pub is_period: bool,
-}
+use crate::protocol::{Names, StoredEntry};
 
 impl Dialogue<'_> {
     /// Removes entries, each from the lock with these names.
@@ -26,7 +13,7 @@ impl Dialogue<'_> {
         let mut commands = Commands::default();
         for (names, StoredEntry { mode, holder, is_period, .. }) in entries {
             match is_period {
-                true => commands.cancel_period(names, holder),
+                true => commands.cancel_period(Expect::Question, names, holder),
                 false => commands.remove_field(Expect::Question, names, *mode, &**holder, None),
             }
         }

@@ -26,6 +26,7 @@ mod framed;
 mod hello;
 mod listing;
 mod login;
+mod memory_policy;
 mod period;
 mod redirect;
 pub(crate) mod refusal;
@@ -42,7 +43,7 @@ mod usual;
 mod version;
 pub(crate) mod writer;
 
-pub(crate) use answer::{Answer, Members, Said};
+pub(crate) use answer::{Answer, ListedEntry, Members, Said};
 pub(crate) use backlog::Deferrable;
 pub(crate) use call::{CALL, CALL_STRAYS};
 pub(crate) use cluster_node::ClusterNode;
@@ -53,7 +54,6 @@ pub(crate) use dial::dial;
 pub(crate) use dialogue::Dialogue;
 pub(crate) use fencing::DRAW_BY_CLOCK;
 
-pub use entries::StoredEntry;
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use login::{CurrentLogin, Login};
 pub(crate) use redirect::{Redirect, Redirects};

@@ -5,23 +5,30 @@ use std::time::Duration;
 
 use redis::ServerError;
 
-use super::answer::{Answer, Expect};
+use super::answer::Expect;
 use super::commands::{Commands, words};
 use super::rule;
 use super::script;
 use super::writer::Word;
-use crate::protocol::{Mode, Names};
+use crate::protocol::{HolderId, Mode, Names};
 use crate::reservations::{PERIOD, PERIOD_FIELD};
 
 impl Commands {
-    /// Keeps the lock taken for this time. `pong` is what observers learn of the holder.
-    pub(crate) fn begin_period(&mut self, names: &Names, mode: Mode, span: Duration, pong: &[u8]) {
+    /// Keeps the lock taken for this time, for the hold with this number. `pong` is what observers learn of the holder.
+    pub(crate) fn begin_period(
+        &mut self,
+        hold: u64,
+        names: &Names,
+        mode: Mode,
+        span: Duration,
+        pong: &[u8],
+    ) {
         let (key, span) = (names.reservation_key(mode), span.as_nanos().div_ceil(1_000_000) as u64);
-        self.push(Expect::Period, words!["EVAL", PERIOD, "1", key, span, pong]);
+        self.push(Expect::Period(hold), words!["EVAL", PERIOD, "1", key, span, pong]);
     }
 
     /// Takes back the time that renewals have given the key of a period, after the removal of their reservation.
-    pub(crate) fn leave_period(&mut self, names: &Names, mode: Mode) {
+    pub(crate) fn trim_period(&mut self, names: &Names, mode: Mode) {
         self.remove_field(Expect::BestEffort, names, mode, "", None);
     }
 
@@ -30,19 +37,27 @@ impl Commands {
         self.remove_field(Expect::Question, names, mode, PERIOD_FIELD, None);
     }
 
-    /// Ends the period of a writer, as a question, if the member with this id has begun it.
-    pub(super) fn cancel_period(&mut self, names: &Names, holder: &str) {
-        self.remove_field(Expect::Question, names, Mode::Exclusive, PERIOD_FIELD, Some(holder));
+    /// Ends the period of a writer, if the member with this id has begun it. The answer is that for a reservation.
+    pub(crate) fn remove_period(&mut self, names: &Names, holder: HolderId) {
+        self.cancel_period(Expect::Unreserved(holder), names, &holder.to_string());
+    }
+
+    /// Does the same without an answer.
+    pub(crate) fn try_remove_period(&mut self, names: &Names, holder: HolderId) {
+        self.cancel_period(Expect::BestEffort, names, &holder.to_string());
+    }
+
+    pub(super) fn cancel_period(&mut self, expect: Expect, names: &Names, holder: &str) {
+        self.remove_field(expect, names, Mode::Exclusive, PERIOD_FIELD, Some(holder));
     }
 }
 
 /// Reads the error in reply to [`Commands::begin_period`]. The hold goes on.
-pub(super) fn refused(error: &ServerError, in_cluster: bool) -> Answer {
+pub(super) fn warn_of_refusal(error: &ServerError, in_cluster: bool) {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
         let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
         let why = script::failure("the period", error, keys, in_cluster);
         log::warn!(target: "portalock::setup", "the least hold ends with this process or its connection, because {why}");
     });
-    Answer::Period { is_stored: false }
 }

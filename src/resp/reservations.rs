@@ -1,12 +1,14 @@
 //! The commands for reservations, and their replies. `docs/internals/protocol.md`, section 6, has the rules.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redis::{ServerError, Value};
 
-use super::answer::{Answer, ClaimPart, Expect, text_of};
+use super::answer::{Answer, ClaimPart, Expect, field, text_of};
 use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
+use super::memory_policy::MemoryPolicy;
 use super::server::{Kind, Server};
 use super::writer::Word;
 use super::{refusal, rule, script};
@@ -29,6 +31,8 @@ pub(crate) struct Support {
     declares_all: bool,
     blind_until: Option<Instant>,
     pub(crate) term: Box<MasterTerm>,
+    memory_policy: Arc<MemoryPolicy>,
+    has_asked_policy: bool,
 }
 
 /// How the next claim names [`RESERVE`].
@@ -54,6 +58,8 @@ impl Support {
             declares_all: true,
             blind_until: None,
             term: Box::new(MasterTerm::new(source)),
+            memory_policy: server.access.memory_policy.clone(),
+            has_asked_policy: false,
         }
     }
 
@@ -75,6 +81,10 @@ impl Support {
                     Err(why) if is_renewal => Ok(Answer::Claimed(id, Err(Box::new(why)))),
                     answer => answer,
                 })
+            }
+            (Expect::MemoryPolicy, _) => {
+                self.memory_policy.read(&text_of(reply).unwrap_or_default());
+                None
             }
             (Expect::Looked, Value::ServerError(error)) if is_forbidden(error) => {
                 let answer = refusal::shown(error);
@@ -162,6 +172,15 @@ pub(crate) struct ClaimArguments<'a> {
 }
 
 impl Commands {
+    /// Asks whether the server evicts keys, unless the client knows that. It goes before the first entry.
+    pub(crate) fn ask_memory_policy(&mut self, support: &mut Support) {
+        if !std::mem::replace(&mut support.has_asked_policy, true)
+            && !support.memory_policy.is_known()
+        {
+            self.push(Expect::MemoryPolicy, &["INFO".into(), "memory".into()]);
+        }
+    }
+
     /// Sends a claim.
     pub(crate) fn claim(&mut self, support: &mut Support, run: &ClaimArguments<'_>, now: Instant) {
         let script = match support.script {
@@ -360,11 +379,6 @@ fn replication(info: &str) -> Option<Replication<'_>> {
     Some(Replication { id, was_promoted: field(info, "second_repl_offset") != Some("-1") })
 }
 
-/// The value of a field in the reply to `INFO`.
-pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-}
-
 /// `info` is the reply to `INFO replication`.
 fn describe(why: Unusable, info: &Value) -> Error {
     match why {
@@ -404,14 +418,8 @@ fn other_sending(error: &ServerError) -> Option<Sending> {
     }
 }
 
-/// Whether the server does not show reservations to this user, is moving the slot and has none, or is loading its data.
-/// Locks without the option need no keys, and have to go on working.
-pub(super) fn hides_keys(error: &ServerError) -> bool {
-    matches!(error.code(), "ASK" | "LOADING") || is_forbidden(error)
-}
-
 /// Whether the server will never answer this command to this user.
-fn is_forbidden(error: &ServerError) -> bool {
+pub(super) fn is_forbidden(error: &ServerError) -> bool {
     let status = refusal::status_of(error.code(), refusal::details(error));
     matches!(status, Status::Denied | Status::Unsupported)
 }

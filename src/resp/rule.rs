@@ -101,7 +101,8 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         Expect::TimedToken
         | Expect::Claimed { .. }
         | Expect::Unreserved(_)
-        | Expect::Period
+        | Expect::Period(_)
+        | Expect::MemoryPolicy
         | Expect::Looked
         | Expect::Entries
         | Expect::Alive

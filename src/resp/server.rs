@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
 use super::login::CurrentLogin;
+use super::memory_policy::MemoryPolicy;
 use super::redirect::{Node, Redirects};
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
@@ -19,6 +20,7 @@ pub(crate) struct Access {
     pub(crate) version: Arc<RespVersion>,
     /// Whether the server is a node of a cluster. Connections can find it out.
     pub(crate) cluster_node: Arc<ClusterNode>,
+    pub(crate) memory_policy: Arc<MemoryPolicy>,
 }
 
 impl Access {

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::channel::Stopped;
+use super::events::AttemptId;
 use super::membership::Membership;
-use super::request::AttemptId;
-use super::reserved::Usage;
 use super::session::Session;
+use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Names, Phase, Stop};
@@ -44,7 +44,7 @@ impl<T: Transport> Session<T> {
         if !self.is_shared() && (is_late || stream.confirmation.is_reapable()) {
             return Err(self.unresponsive());
         }
-        self.deadline.set_terms(membership.terms());
+        self.checks.set_terms(membership.terms());
         self.usage = membership.usage();
         self.stream.iter_mut().for_each(|stream| stream.confirmation.mutate(membership.mutation()));
         self.channels.prepare(&mut membership);

@@ -9,11 +9,14 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::membership::{Fault, Membership};
-use super::request::{AttemptId, Period, Request, RequestEvent};
-use super::reserved::Usage;
+use super::events::{AttemptId, RequestEvent};
+use super::fault::Fault;
+use super::membership::Membership;
+use super::request::Request;
+use super::usage::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
+use crate::protocol::hold::{self, End};
 use crate::protocol::{Input, Mode, Names, Phase, Stake, Stop, Time, wire};
 use crate::resp::{Answer, Purpose, RespStream};
 use crate::transport::Transport;
@@ -110,11 +113,11 @@ impl ChannelState {
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let last = self.memberships.back()?;
         let readers = if last.usage() == Usage::Plain { &[] } else { &self.readers[..] };
-        let own = [last.next_timer().map(|(at, _)| at), last.next_tending()];
-        own.into_iter().chain(readers.iter().map(Request::reservation_timer)).flatten().min()
+        let own = [last.next_timer().map(|(at, _)| at), last.request.timer];
+        own.into_iter().chain(readers.iter().map(|reader| reader.timer)).flatten().min()
     }
 
-    /// Sends the looks for reservations, and the claims, that are due. Lets go of holders whose return has failed.
+    /// Runs the timers of the holds, and lets go of those that have failed while their connection goes on.
     pub(super) fn tend<T: Transport>(
         &mut self,
         now: Instant,
@@ -122,12 +125,17 @@ impl ChannelState {
         ended: &mut Vec<Request>,
     ) {
         let Some(last) = self.memberships.back_mut() else { return };
-        last.tend(&mut self.readers, now, stream);
-        if last.usage() != Usage::Returning || last.phase() != Phase::Held {
+        last.tend(None, now, stream);
+        if last.usage() != Usage::Plain {
+            self.readers.iter_mut().for_each(|reader| last.tend(Some(reader), now, stream));
+        }
+        if last.usage() == Usage::Reserving || last.phase() != Phase::Held {
             return;
         }
-        ended.extend(self.readers.extract_if(.., |reader| reader.has_ended()));
-        if last.request.has_ended() {
+        if last.usage() == Usage::Returning {
+            ended.extend(self.readers.extract_if(.., |reader| reader.hold.has_ended()));
+        }
+        if last.request.hold.has_ended() {
             match self.readers.pop() {
                 Some(next) => ended.push(last.pass_to(next, now, stream)),
                 None => last.handle(now, Input::Stop(Stop::Cancel), stream),
@@ -137,8 +145,15 @@ impl ChannelState {
 
     /// Ends a request, and leaves its reservation to expire.
     pub(super) fn desert(&mut self, attempt: AttemptId, (reason, error): (LossReason, &Error)) {
-        if let Some(last) = self.memberships.back_mut() {
-            last.desert(&mut self.readers, attempt, (reason, error));
+        let Some(last) = self.memberships.back_mut() else { return };
+        let mut requests = self.readers.iter_mut().chain([&mut last.request]);
+        let request = requests.find(|one| one.attempt() == attempt && !one.hold.has_ended());
+        drop(requests);
+        if let Some(request) = request {
+            request.end(End::Lost, reason, error);
+            if last.usage() == Usage::Reserving {
+                last.fail(Fault::of_hold(reason, error.to_string()));
+            }
         }
     }
 
@@ -198,15 +213,17 @@ impl ChannelState {
 
     /// Grants the lock to the next readers, if a reader holds it. They hold by that reader's membership.
     fn admit_readers<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
-        let Some(holder) = self.memberships.back().filter(|last| last.request.is_held()) else {
+        let Some(holder) = self.memberships.back_mut().filter(|last| last.request.hold.is_held())
+        else {
             return;
         };
-        let may_hold = |next: &Membership| next.wants() == Mode::Shared && holder.lets_in(next);
-        while self.waiting.front().is_some_and(|next| may_hold(next)) {
-            let Some(next) = self.waiting.pop_front() else { return };
+        while let Some(next) = self.waiting.front()
+            && next.wants() == Mode::Shared
+            && holder.lets_in(next)
+            && let Some(next) = self.waiting.pop_front()
+        {
             let mut reader = next.into_request();
-            reader.grant_beside(now);
-            holder.report_grant_to(&mut reader, now, stream);
+            holder.let_in(&mut reader, now, stream);
             self.readers.push(reader);
         }
     }
@@ -254,13 +271,13 @@ impl ChannelState {
                 Stopped::Waiting
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
-            Phase::Held if !self.memberships[at].request.is_held() => Stopped::Waiting,
+            Phase::Held if !self.memberships[at].request.hold.is_held() => Stopped::Waiting,
             Phase::Held if stop != Stop::Release => return Stopped::Held,
             Phase::Held if asks => Stopped::Unproven,
             Phase::Held => Stopped::Held,
             Phase::Leaving | Phase::Gone => return Stopped::Ended,
         };
-        let successor = self.take_successor(now);
+        let successor = self.take_successor(stream.timeline.time(now));
         let membership = &mut self.memberships[at];
         match successor {
             Some(next) => {
@@ -289,13 +306,13 @@ impl ChannelState {
         stream: &mut RespStream<T>,
         ended: &mut Vec<Request>,
     ) -> Stopped {
-        let is_held = self.readers[at].is_held();
+        let is_held = self.readers[at].hold.is_held();
         if is_held && stop != Stop::Release {
             return Stopped::Held;
         }
         let mut reader = self.readers.swap_remove(at);
         if let Some(membership) = self.memberships.back_mut() {
-            membership.unreserve(&mut reader, now, stream);
+            membership.let_go(&mut reader, now, stream);
         }
         self.end_request(reader, asks, now, stream, ended);
         match is_held {
@@ -315,9 +332,9 @@ impl ChannelState {
         ended: &mut Vec<Request>,
     ) {
         // If the connection ends before the server has removed a reservation, another one has to do that.
-        match self.memberships.back().filter(|_| asks && request.is_held() || request.has_entry()) {
+        let waits = asks && request.hold.is_releasing() || request.hold.may_have_entry();
+        match self.memberships.back().filter(|_| waits) {
             Some(membership) => {
-                request.leave();
                 membership.ask_alive(now, stream);
                 self.released.push((stream.timeline.time(now), request));
             }
@@ -339,7 +356,7 @@ impl ChannelState {
     /// Removes and returns the request that can take over from a holder that leaves, without a message to other
     /// members: another reader that holds by the same membership, or the next request, if no member of another process
     /// comes first.
-    fn take_successor(&mut self, now: Instant) -> Option<Request> {
+    fn take_successor(&mut self, now: Time) -> Option<Request> {
         let holder = self.memberships.back()?;
         if holder.phase() != Phase::Held {
             return None;
@@ -347,8 +364,10 @@ impl ChannelState {
         if let Some(reader) = self.readers.pop() {
             return Some(reader);
         }
-        // Behind a period the next request has to join, and so to look.
-        self.waiting.front().filter(|next| holder.lets_in(next) && !holder.is_in_period(now))?;
+        let next = self.waiting.front().filter(|next| holder.lets_in(next))?;
+        if !holder.request.hold.can_pass_to(&next.request.hold, now) {
+            return None;
+        }
         self.waiting.pop_front().map(|next| next.into_request())
     }
 
@@ -362,7 +381,8 @@ impl ChannelState {
         ended: &mut Vec<Request>,
     ) {
         if answer == Answer::Alive {
-            self.readers.iter_mut().for_each(Request::prove);
+            let time = stream.timeline.time(now);
+            self.readers.iter_mut().for_each(|reader| reader.hold.handle(time, hold::Input::Alive));
             self.confirm_released(stream.confirmation.latest_answer(), ended);
         }
         let is_own = |membership: &&mut Box<Membership>| membership.serial() == serial;
@@ -373,14 +393,29 @@ impl ChannelState {
             }
             return;
         };
-        if let Answer::Unreserved(id, Err(_)) = answer {
-            let released = self.released.iter().map(|(_, request)| request);
-            return released
-                .chain([&membership.request])
-                .for_each(|request| request.stays_reserved(id));
-        }
-        if let Answer::Claimed(id, verdict) = answer {
-            return membership.claimed(&mut self.readers, (id, verdict), now, stream);
+        let has_entry = |request: &Request, id| request.entry().is_some_and(|entry| entry.id == id);
+        let mut readers = self.readers.iter_mut();
+        match answer {
+            Answer::Unreserved(id, Err(_)) => {
+                let released = self.released.iter_mut().map(|(_, request)| request);
+                let requests = released.chain([&mut membership.request]);
+                return requests.filter(|one| has_entry(one, id)).for_each(Request::not_unreserved);
+            }
+            Answer::Claimed(id, verdict) => {
+                let reader = readers.find(|reader| has_entry(reader, id));
+                if reader.is_some() || has_entry(&membership.request, id) {
+                    membership.claimed(reader, verdict, now, stream);
+                }
+                return;
+            }
+            Answer::Period { hold, is_stored } => {
+                let reader = readers.find(|reader| reader.attempt().hold == hold);
+                if reader.is_some() || membership.attempt().hold == hold {
+                    membership.tell(reader, hold::Input::PeriodStored(is_stored), now, stream);
+                }
+                return;
+            }
+            _ => {}
         }
         if let Some(input) = membership.take_answer(answer, now, stream) {
             membership.handle(now, input, stream);
@@ -405,11 +440,12 @@ impl ChannelState {
             return;
         }
         if membership.is_rival(channel, payload) && membership.phase() == Phase::Held {
-            return membership.yield_to_rival(&mut self.readers);
+            let requests = self.readers.iter_mut().chain([&mut membership.request]);
+            return requests.for_each(Request::yield_to_rival);
         }
         if let Some(input) = membership.read(channel, payload, legacy) {
             if matches!(input, Input::Ping(_)) && wire::is_return(payload) {
-                membership.meet_returned(self.readers.is_empty());
+                membership.meet_returned(self.readers.is_empty(), now, stream);
             }
             if let Input::Event(_) = input {
                 let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
@@ -420,7 +456,9 @@ impl ChannelState {
         }
         if let Some(sent) = membership.take_verified(now, stream) {
             for request in std::iter::once(&membership.request).chain(&self.readers) {
-                request.confirm(stream.confirmation.confirmed());
+                if request.hold.is_held() {
+                    request.observer.confirm(stream.confirmation.confirmed());
+                }
                 request.notify(RequestEvent::Verified(sent));
             }
         }
@@ -442,45 +480,36 @@ impl ChannelState {
 
     /// Sends a health check for a held lock.
     pub(super) fn verify<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
-        match self.active() {
-            Some(membership) if membership.usage() == Usage::Plain => {
-                membership.handle(now, Input::Verify, stream);
-            }
-            _ => {
-                let own = self.memberships.back_mut().map(|last| &mut last.request);
-                for request in own.into_iter().chain(&mut self.readers) {
-                    request.verify(stream.timeline.time(now));
-                }
-            }
+        let Some(last) = self.active() else { return };
+        if last.usage() == Usage::Plain {
+            return last.handle(now, Input::Verify, stream);
+        }
+        let Some(last) = self.memberships.back_mut() else { return };
+        last.tell(None, hold::Input::Verify, now, stream);
+        for reader in &mut self.readers {
+            last.tell(Some(reader), hold::Input::Verify, now, stream);
         }
     }
 
-    /// Sends a period for the hold of this attempt, unless it has one. Returns what has become of it.
+    /// Sends a period for the hold of this attempt, unless this connection has sent one.
     pub(super) fn begin_period<T: Transport>(
         &mut self,
         attempt: AttemptId,
         span: Duration,
         now: Instant,
         stream: &mut RespStream<T>,
-    ) -> Option<Period> {
-        let last = self.memberships.back_mut()?;
-        let mut requests = std::iter::once(&mut last.request).chain(&mut self.readers);
-        let request = requests.find(|request| request.attempt() == attempt && request.is_held())?;
-        if request.period != Period::Off {
-            return Some(request.period);
+    ) {
+        let Some(last) = self.memberships.back_mut() else { return };
+        let reader = self.readers.iter_mut().find(|reader| reader.attempt() == attempt);
+        if reader.is_some() || last.attempt() == attempt {
+            last.tell(reader, hold::Input::BeginPeriod(span), now, stream);
         }
-        request.period = Period::Due(span);
-        last.request.period = last.send_period(&last.request, now, stream);
-        for reader in &mut self.readers {
-            reader.period = last.send_period(reader, now, stream);
-        }
-        Some(Period::Sent)
     }
 
     /// Whether there are grants that the acquires do not know yet.
     pub(super) fn has_grants(&self) -> bool {
-        self.memberships.back().is_some_and(|last| last.has_grant())
-            || self.readers.iter().any(|reader| reader.is_granted() && reader.is_covered())
+        self.memberships.back().is_some_and(|last| last.request.hold.has_grant())
+            || self.readers.iter().any(|reader| reader.hold.has_grant())
     }
 
     /// Reports the grants.
@@ -488,9 +517,9 @@ impl ChannelState {
         let Some(membership) = self.memberships.back_mut() else {
             return;
         };
-        membership.report_grant(now, stream);
+        membership.report_grant(None, now, stream);
         for reader in &mut self.readers {
-            membership.report_grant_to(reader, now, stream);
+            membership.report_grant(Some(reader), now, stream);
         }
         self.admit_readers(now, stream);
     }
@@ -526,7 +555,8 @@ impl ChannelState {
             let released = self.released.drain(..).map(|(_, request)| request);
             let waiting = self.waiting.drain(..).map(|next| next.into_request());
             for mut request in self.readers.drain(..).chain(released).chain(waiting) {
-                request.abort(reason, error);
+                self.memberships[at].request.hold.outlast(&request.hold);
+                request.end(End::Disconnected, reason, error);
                 ended.push(request);
             }
         }
@@ -546,7 +576,7 @@ impl ChannelState {
     ) {
         let mut memberships = self.memberships.iter();
         let Some(membership) = memberships.find(|own| own.serial() == serial) else { return };
-        if purpose == Purpose::Token && !membership.request.awaits_token() {
+        if purpose == Purpose::Token && !membership.request.hold.awaits_token() {
             return;
         }
         let (waiting, released) = (take(&mut self.waiting), take(&mut self.released));
@@ -558,14 +588,15 @@ impl ChannelState {
     /// What the end of the connection would cost.
     pub(super) fn stake(&self) -> Stake {
         let Some(last) = self.follower() else { return Stake::Nothing };
-        let is_held = last.request.is_held() || self.readers.iter().any(Request::is_held);
+        let is_held =
+            last.request.hold.is_held() || self.readers.iter().any(|reader| reader.hold.is_held());
         if is_held { Stake::Hold } else { Stake::Place }
     }
 
     /// The requests that hold the lock.
     pub(super) fn holders(&self) -> impl Iterator<Item = &Request> {
         let last = self.follower().map(|last| &last.request);
-        last.into_iter().chain(&self.readers).filter(|request| request.is_held())
+        last.into_iter().chain(&self.readers).filter(|request| request.hold.is_held())
     }
 
     /// The last membership, if it is on the lock channel.
@@ -580,7 +611,7 @@ impl ChannelState {
         let requests = self.memberships.into_iter().map(into_request).chain(self.readers);
         let requests = requests.chain(self.released.into_iter().map(|(_, request)| request));
         for mut request in requests.chain(self.waiting.into_iter().map(into_request)) {
-            request.abort(reason, error);
+            request.end(End::Disconnected, reason, error);
             ended.push(request);
         }
     }

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::channel::ChannelState;
-use super::membership::{Fault, Membership};
+use super::fault::Fault;
+use super::membership::Membership;
 use super::request::Request;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;

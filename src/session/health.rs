@@ -13,7 +13,7 @@ impl<T: Transport> Session<T> {
     /// Sends a health check, or ends the connection, if that is due.
     pub(super) fn watch_deadline(&mut self, now: Instant) {
         let Ok(stream) = &self.stream else { return };
-        match self.deadline.poll(stream.timeline.time(now), &stream.confirmation) {
+        match self.checks.poll(stream.timeline.time(now), &stream.confirmation) {
             Some(Due::Check) => self.check(now),
             Some(Due::Loss) => self.abort_unconfirmed(),
             None => {}
@@ -25,14 +25,14 @@ impl<T: Transport> Session<T> {
     pub(super) fn end_if_reapable(&mut self, now: Instant) {
         let Ok(stream) = &mut self.stream else { return };
         stream.confirmation.judge(stream.timeline.time(now));
-        if stream.confirmation.is_reapable() && self.deadline.terms().is_session() {
+        if stream.confirmation.is_reapable() && self.checks.terms().is_session() {
             self.abort_unconfirmed();
         }
     }
 
     fn abort_unconfirmed(&mut self) {
         let server = &self.server;
-        let text = match self.deadline.terms() {
+        let text = match self.checks.terms() {
             Terms::Session { timeout, .. } => {
                 let ms = timeout.as_millis();
                 format!("{server} has not confirmed the lock within the session timeout of {ms} ms")

@@ -13,21 +13,24 @@
 mod attempts;
 mod channel;
 mod channels;
+mod events;
+mod fault;
 mod health;
 mod linger;
 mod membership;
 mod reading;
 mod request;
-mod reserved;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod session;
 mod side_requests;
 mod timers;
+mod usage;
 
 pub use attempts::Ask;
 pub use channel::Stopped;
+pub use events::{AttemptId, RequestEvent};
+pub(crate) use events::{Eviction, RequestObserver};
 pub(crate) use membership::Membership;
-pub use request::{AttemptId, RequestEvent};
-pub(crate) use request::{Eviction, Period, Request, RequestObserver};
-pub use reserved::{Comeback, Usage};
+pub(crate) use request::Request;
 pub(crate) use session::{Counted, Session};
+pub use usage::{Comeback, Usage};

@@ -1,131 +1,64 @@
-//! The part of a membership that belongs to one acquire: where its events go, and which of them it already has.
+//! The part of a membership that belongs to one acquire. It turns the outputs of its [`Hold`] into commands and events, and
+//! decides nothing.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::reserved::Reserved;
-use crate::base::error::Error;
+use super::events::{AttemptId, RequestEvent, RequestObserver};
+use super::fault::Fault;
+use super::usage::Comeback;
+use crate::base::error::{Error, Status};
 use crate::base::loss::{Loss, LossReason};
-use crate::protocol::wire::HolderInfo;
-use crate::protocol::{Entry, HolderId, Mode, Mutant, Mutation, Names, Time, Tokens};
-use crate::resp::Commands;
+use crate::protocol::hold::{self, End, Ending, Failure, Look, Output};
+use crate::protocol::wire::{self, HolderInfo};
+use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, State, Tokens};
+use crate::resp::{ClaimArguments, Commands, ListedEntry, RespStream};
+use crate::transport::Transport;
 
-/// One attempt to acquire a lock. It is unique in the process, because attempts of different lock objects can share a
-/// connection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AttemptId {
-    /// The number of its acquire.
-    pub hold: u64,
-    /// Its number within that.
-    pub number: u32,
-}
-
-/// An event in the life of a request.
-#[derive(Debug)]
-pub enum RequestEvent {
-    /// The lock is held.
-    Granted {
-        /// The id of the member that holds it.
-        id: HolderId,
-        /// The fencing token, if the acquire wanted one.
-        token: Option<u64>,
-    },
-    /// This number of waiters comes first.
-    Queued(usize),
-    /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
-    Unqueued,
-    /// Whether the acquire has found a line of waiters off the lock channel.
-    MetLine(bool),
-    /// Other members do not answer. The request waits for them.
-    Unanswered,
-    /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
-    /// server's error.
-    Hindered(Arc<str>),
-    /// A holder, or a waiter that came first, has left.
-    Freed,
-    /// The attempt has failed.
-    Failed(Error),
-    /// The lock was held, and is lost.
-    Lost(Loss),
-    /// The server has confirmed the leave. For a request that had given up, the end of the connection counts as well.
-    Departed,
-    /// The lock was released, but the connection ended before the server could confirm that it was held until then.
-    Unconfirmed(Loss),
-    /// A verification that was sent at this time has come back.
-    Verified(Instant),
-    /// A foreign member comes next. The next acquire of this lock object has to wait until this time.
-    BackOff(Instant),
-    /// The server has ended the connection of a silent member.
-    Reaped(Option<HolderId>),
-    /// The server makes no reservation before this time, because holders of an earlier master may come back.
-    Deferred(Instant),
-    /// The reservation was confirmed at this time, by the clock of the deadline.
-    Renewed(Time),
-    /// The server has refused to renew the reservation. The request goes on trying.
-    Refused(Error),
-    /// The connection does not carry the hold any more. Its reservation stays.
-    Away(Loss, Entry),
-    /// The holder has returned, as the member with this id.
-    Back(HolderId),
-    /// The request has ended without a hold, or after its release, and the server may still have its reservation.
-    Orphaned(Entry),
-}
-
-/// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into
-/// the connection.
-pub(crate) trait RequestObserver: Send + Sync {
-    /// Reports an event of the request with this attempt.
-    fn notify(&self, attempt: AttemptId, event: RequestEvent);
-    /// Reports the confirmed time of the connection, before an event that relies on it.
-    fn confirm(&self, at: Time);
-    /// What other clients can learn about the acquire, except the time. `None` if they learn nothing.
-    fn holder_info(&self) -> Option<HolderInfo>;
-    /// The time of day, in milliseconds since 1970.
-    fn unix_ms(&self) -> u64;
-    /// Reports the time that another member announces, to a request with this entry.
-    fn meet(&self, entry: &Entry, announced: Duration);
-    /// For how long a new master must not make this entry.
-    fn pause(&self, entry: &Entry) -> Duration;
-    /// Reports that somebody asks for an eviction. That alone proves no right to it.
-    fn asked_to_evict(&self, _eviction: Eviction) {}
-    /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. Unlike the others, it is called
-    /// without the mutex.
-    fn evict(&self, _attempt: AttemptId) -> bool {
-        false
-    }
-}
-
-/// The holds of one lock on one connection that somebody wants to end.
-pub(crate) struct Eviction {
-    /// The id in the name of the connection.
-    pub(crate) connection: u128,
-    pub(crate) holds: Vec<(Arc<dyn RequestObserver>, AttemptId)>,
-}
+const UNCONFIRMED: &str = "the server has not renewed the reservation within the session timeout";
+const TAKEN: &str = "another client has taken the lock";
+const GONE: &str = "the reservation is gone: it has expired, or was removed or evicted";
 
 /// The part of a membership that belongs to one acquire.
 pub(crate) struct Request {
     pub(super) observer: Arc<dyn RequestObserver>,
     attempt: AttemptId,
+    pub(super) hold: Hold,
+    /// The next timer of the hold.
+    pub(super) timer: Option<Instant>,
     since: Since,
-    state: State,
     /// `None` without fencing.
     tokens: Option<Box<Tokens>>,
     /// `None` without the option `reconnect`.
-    pub(super) reserved: Option<Box<Reserved>>,
-    pub(super) period: Period,
+    reserved: Option<Box<Reserved>>,
+    /// The error for the latest claim or look.
+    pub(super) refusal: Option<Box<Error>>,
+    listing: Option<Box<Listing>>,
 }
 
-/// What has become of the period of a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Period {
-    /// The hold has none.
-    Off,
-    /// One of this length begins with the hold.
-    Due(Duration),
-    Sent,
-    Stored,
-    Refused,
+struct Reserved {
+    entry: Entry,
+    /// What the holder has brought along, until it is back.
+    comeback: Option<Comeback>,
+    /// Before this time the server makes no entry.
+    deferred_until: Option<Instant>,
+}
+
+/// The question which entries block the grant.
+#[derive(Default)]
+struct Listing {
+    owed: u32,
+    /// The end of the latest period so far, in milliseconds since 1970.
+    period_ends: Option<u64>,
+}
+
+/// The member by which a request waits or holds.
+pub(super) struct Member<'a> {
+    pub(super) names: &'a Arc<Names>,
+    pub(super) contender: &'a Contender,
+    /// Whether a grant needs a recent answer about the server's role.
+    pub(super) needs_role: bool,
 }
 
 /// The start of the present state.
@@ -148,62 +81,50 @@ impl Since {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    /// It waits for the lock, or for its fencing token.
-    Waiting(Fencing),
-    /// The contender has granted the lock, but a reservation stands in the way.
-    Withheld,
-    /// It has held the lock on another connection, and waits for the server to confirm that it still does.
-    Returning,
-    /// It has the lock, with this token. The acquire does not know it yet.
-    Granted(Option<u64>, Proof),
-    /// The acquire knows that the lock is held.
-    Held,
-    /// It gave up before it held the lock, and is leaving.
-    GivingUp,
-    /// It held the lock, and is leaving.
-    Releasing,
-    /// The acquire knows that the request has ended.
-    Ended,
-}
-
-/// The progress of drawing a fencing token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fencing {
-    /// The request needs no token.
-    Off,
-    /// The token will be drawn after the grant.
-    WithGrant,
-    /// The token was drawn together with the join. It is valid only if the join finds no other member.
-    WithJoin,
-    /// The lock is granted. The acquire learns it when the token has arrived.
-    Awaited,
-}
-
-/// Whether the server has confirmed after the grant that the member is still there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Proof {
-    None,
-    Asked,
-    Given,
-}
-
 impl Request {
-    pub(super) fn new(
+    pub(crate) fn new(
         observer: Arc<dyn RequestObserver>,
         attempt: AttemptId,
+        hold: Hold,
+        tokens: Option<Tokens>,
         now: Instant,
     ) -> Self {
         Self {
             observer,
             attempt,
+            hold,
+            timer: None,
             since: Since::new(now),
-            state: State::Waiting(Fencing::Off),
-            tokens: None,
+            tokens: tokens.map(Box::new),
             reserved: None,
-            period: Period::Off,
+            refusal: None,
+            listing: None,
         }
+    }
+
+    /// Gives it the entry for its reservation. With `comeback`, it holds the lock already.
+    pub(crate) fn reserving(mut self, entry: Entry, comeback: Option<Comeback>) -> Self {
+        if let Some(comeback) = comeback {
+            self.since = Since::new(comeback.since);
+        }
+        self.reserved = Some(Box::new(Reserved { entry, comeback, deferred_until: None }));
+        self
+    }
+
+    pub(super) fn attempt(&self) -> AttemptId {
+        self.attempt
+    }
+
+    pub(super) fn entry(&self) -> Option<&Entry> {
+        self.reserved.as_ref().map(|reserved| &reserved.entry)
+    }
+
+    pub(super) fn deferred_until(&self) -> Option<Instant> {
+        self.reserved.as_ref()?.deferred_until
+    }
+
+    pub(super) fn notify(&self, event: RequestEvent) {
+        self.observer.notify(self.attempt, event);
     }
 
     /// What other clients can learn about the acquire.
@@ -215,290 +136,215 @@ impl Request {
         })
     }
 
-    /// Makes an exclusive grant draw a fencing token.
-    pub(super) fn fence(&mut self, wants: Mode, tokens: Tokens) {
-        if wants == Mode::Exclusive {
-            self.tokens = Some(Box::new(tokens));
-            self.state = State::Waiting(Fencing::WithGrant);
-        }
-    }
-
-    pub(super) fn attempt(&self) -> AttemptId {
-        self.attempt
-    }
-
-    pub(super) fn observed_by(&self) -> (Arc<dyn RequestObserver>, AttemptId) {
-        (self.observer.clone(), self.attempt)
-    }
-
-    pub(super) fn notify(&self, event: RequestEvent) {
-        self.observer.notify(self.attempt, event);
-    }
-
-    fn notify_with_entry(&self, event: impl FnOnce(Entry) -> RequestEvent) {
-        if let Some(reserved) = &self.reserved {
-            self.notify(event(reserved.entry.clone()));
-        }
-    }
-
-    /// Notes that the member joins. A token that is drawn together with the join costs no round trip.
-    pub(super) fn joins(&mut self, commands: &mut Commands, names: &Names) {
-        if self.state == State::Waiting(Fencing::WithGrant) {
-            self.state = State::Waiting(Fencing::WithJoin);
-            self.draw_token(commands, names);
-        }
-    }
-
-    /// Grants the lock. The acquire learns it when the token has arrived.
-    pub(super) fn grant(&mut self, commands: &mut Commands, names: &Names, now: Instant) {
-        self.begin_hold(now);
-        self.state = match self.state {
-            State::Waiting(Fencing::WithGrant) | State::Withheld if self.tokens.is_some() => {
-                self.draw_token(commands, names);
-                State::Waiting(Fencing::Awaited)
-            }
-            State::Waiting(Fencing::WithJoin | Fencing::Awaited) => {
-                State::Waiting(Fencing::Awaited)
-            }
-            _ => State::Granted(None, Proof::None),
-        };
-    }
-
-    /// Grants the lock by the membership of another reader. Readers have no token.
-    pub(super) fn grant_beside(&mut self, now: Instant) {
-        self.begin_hold(now);
-        self.state = State::Granted(None, Proof::None);
-    }
-
-    fn begin_hold(&mut self, now: Instant) {
+    /// Notes that other members take it for a holder from now on.
+    pub(super) fn begin_hold(&mut self, now: Instant) {
         self.since = Since::new(now);
-        self.reserved.iter_mut().for_each(|reserved| reserved.reservation.granted());
     }
 
-    fn draw_token(&self, commands: &mut Commands, names: &Names) {
-        self.tokens.iter().for_each(|tokens| commands.draw_token(names, **tokens));
-    }
-
-    /// Whether the contender has not granted the lock to it yet, or its token is on its way.
-    pub(super) fn is_waiting(&self) -> bool {
-        matches!(self.state, State::Waiting(_))
-    }
-
-    /// Takes back a grant until [`grant`](Self::grant) is called again. Its token is dropped: the holder that it waits for
-    /// may have a higher one.
-    pub(super) fn withhold(&mut self, mutation: Mutation) {
-        match self.state {
-            State::Granted(Some(_), _) | State::Waiting(Fencing::Awaited)
-                if mutation.is(Mutant::KeepEarlyToken) => {}
-            State::Granted(..) | State::Waiting(Fencing::Awaited) => {
-                self.state = State::Withheld;
-                self.notify(RequestEvent::Queued(0));
-            }
-            _ => {}
-        }
-    }
-
-    /// Drops the token of a grant that is not reported yet, until [`grant`](Self::grant) draws another one.
-    pub(super) fn drop_token(&mut self) {
-        if let State::Granted(Some(_), _) | State::Waiting(Fencing::Awaited) = self.state {
-            self.state = State::Withheld;
-        }
-    }
-
-    pub(super) fn is_withheld(&self) -> bool {
-        self.state == State::Withheld
-    }
-
-    /// Makes it the request of a holder that has got the lock at this time.
-    pub(super) fn returns(&mut self, since: Instant) {
-        (self.since, self.state) = (Since::new(since), State::Returning);
-    }
-
-    pub(super) fn is_returning(&self) -> bool {
-        self.state == State::Returning
-    }
-
-    pub(super) fn has_ended(&self) -> bool {
-        self.state == State::Ended
-    }
-
-    /// Whether it has the reservation that it needs, if any.
-    pub(super) fn is_covered(&self) -> bool {
-        self.reserved.as_ref().is_none_or(|reserved| reserved.reservation.is_kept())
-    }
-
-    /// Whether the server may have a reservation of it.
-    pub(super) fn has_entry(&self) -> bool {
-        self.reserved.as_ref().is_some_and(|reserved| reserved.reservation.may_exist())
-    }
-
-    pub(super) fn reservation_timer(&self) -> Option<Instant> {
-        self.reserved.as_ref()?.timer
-    }
-
-    /// Reports that the server has confirmed a claim from the time `at`, which is also `sent`. `id` is that of the member.
-    pub(super) fn renewed(&mut self, id: HolderId, at: Time, sent: Instant) {
-        if !matches!(self.state, State::Returning | State::Held) {
-            return;
-        }
-        self.notify(RequestEvent::Renewed(at));
-        if std::mem::replace(&mut self.state, State::Held) == State::Returning {
-            self.notify(RequestEvent::Back(id));
-        }
-        self.notify(RequestEvent::Verified(sent));
-        let Some(reserved) = &mut self.reserved else { return };
-        if reserved.verifying.take().is_some_and(|asked| asked > at) {
-            reserved.reservation.hurry();
-        }
-    }
-
-    /// Verifies a hold by a renewal of its reservation.
-    pub(super) fn verify(&mut self, now: Time) {
-        if let Some(reserved) = &mut self.reserved {
-            reserved.verifying = Some(now);
-            reserved.reservation.hurry();
-        }
-    }
-
-    /// Has another connection repeat a removal that the server has refused, for example because it is moving the key. A
-    /// request that still waits may need the id again.
-    pub(super) fn stays_reserved(&self, id: HolderId) {
-        let is_own = self.reserved.as_ref().is_some_and(|reserved| reserved.entry.id == id);
-        if is_own && matches!(self.state, State::Releasing | State::GivingUp) {
-            self.notify_with_entry(RequestEvent::Orphaned);
-        }
-    }
-
-    /// Removes its reservation.
-    pub(super) fn unreserve(&mut self, commands: &mut Commands, names: &Names) {
-        if let Some(reserved) = &mut self.reserved
-            && reserved.reservation.remove().is_some()
-        {
-            commands.unreserve(names, &reserved.entry);
-        }
-    }
-
-    /// Takes a token. If it was drawn with a join that found other members, it is dropped: one of them may hold with a
-    /// higher token before this request does.
-    pub(super) fn take_token(&mut self, token: u64) {
-        match self.state {
-            State::Waiting(Fencing::Awaited) => {
-                self.state = State::Granted(Some(token), Proof::None);
-            }
-            State::Waiting(Fencing::WithJoin) => self.state = State::Waiting(Fencing::WithGrant),
-            _ => {}
-        }
-    }
-
-    /// Whether it needs the token that is being drawn.
-    pub(super) fn awaits_token(&self) -> bool {
-        matches!(self.state, State::Waiting(Fencing::WithJoin | Fencing::Awaited))
-    }
-
-    /// Whether the acquire has to learn of the grant.
-    pub(super) fn is_granted(&self) -> bool {
-        matches!(self.state, State::Granted(_, Proof::None | Proof::Given))
-    }
-
-    /// Reports the grant to the acquire, unless it is based on old answers. Then it returns `true`: the server has to be
-    /// asked for a sign of life. Called when all received data is read and the connection seems to be open.
-    ///
-    /// Without a recent confirmation, a process that stood still could take the lock on data from before it was reaped.
-    #[must_use]
-    pub(super) fn report_grant(&mut self, id: HolderId, is_fresh: bool) -> bool {
-        let State::Granted(token, proof) = self.state else {
-            return false;
-        };
-        let has_to_ask = proof == Proof::None && !is_fresh;
-        match proof {
-            _ if has_to_ask => self.state = State::Granted(token, Proof::Asked),
-            Proof::Asked => {}
-            // If this answer was slow too, the connection is slow, and a fresher answer is not possible.
-            Proof::None | Proof::Given => {
-                self.state = State::Held;
-                self.notify(RequestEvent::Granted { id, token });
-            }
-        }
-        has_to_ask
-    }
-
-    /// Whether it has a grant for which the server was asked and has answered.
-    pub(super) fn is_proven(&self) -> bool {
-        matches!(self.state, State::Granted(_, Proof::Given))
-    }
-
-    /// Notes that the server has confirmed the member.
-    pub(super) fn prove(&mut self) {
-        if let State::Granted(token, Proof::Asked) = self.state {
-            self.state = State::Granted(token, Proof::Given);
-        }
-    }
-
-    /// Reports the confirmed time. `at` is that of the connection.
-    pub(super) fn confirm(&self, at: Time) {
-        match (&self.reserved, self.state) {
-            (None, State::Granted(..) | State::Held) => self.observer.confirm(at),
-            // Only the reservation confirms such a hold.
-            (Some(reserved), State::Granted(..)) => {
-                let confirmed = reserved.reservation.confirmed();
-                confirmed.into_iter().for_each(|at| self.notify(RequestEvent::Renewed(at)));
-            }
-            _ => {}
-        }
-    }
-
-    /// Whether the acquire knows that the lock is held.
-    pub(super) fn is_held(&self) -> bool {
-        self.state == State::Held
-    }
-
-    /// Notes that the member is leaving.
-    pub(super) fn leave(&mut self) {
-        self.state = match self.state {
-            State::Held => State::Releasing,
-            State::Ended => State::Ended,
-            _ => State::GivingUp,
-        };
-    }
-
-    /// Notes that the member has left.
+    /// Ends it, because the member has left.
     pub(super) fn depart(&mut self) {
-        self.state = State::Ended;
-        self.notify(RequestEvent::Departed);
+        self.hold.end(End::Left);
+        self.report_end(None);
     }
 
-    /// Ends the request before the member has left. `error` is the reason. A hold with a reservation goes on.
-    pub(super) fn abort(&mut self, reason: LossReason, error: &Error) {
-        match self.state {
-            State::Held | State::Returning if self.reserved.is_some() => {
-                self.state = State::Ended;
-                self.notify_with_entry(|entry| RequestEvent::Away(Loss::of(reason, error), entry));
+    /// Ends it before the member has left. `error` is the reason.
+    pub(super) fn end(&mut self, end: End, reason: LossReason, error: &Error) {
+        self.hold.end(end);
+        self.report_end(Some((reason, error)));
+    }
+
+    /// Ends it, because another member holds.
+    pub(super) fn yield_to_rival(&mut self) {
+        let fault = self.fault(Failure::Taken);
+        self.end(End::Lost, fault.reason, &fault.error);
+    }
+
+    /// Has another connection repeat a removal that the server has refused.
+    pub(super) fn not_unreserved(&mut self) {
+        self.hold.not_unreserved();
+        self.report_end(None);
+    }
+
+    fn report_end(&mut self, cause: Option<(LossReason, &Error)>) {
+        while let Some(output) = self.hold.next_output() {
+            if let Output::Ended(ending) = output {
+                self.report_ending(ending, cause);
             }
-            State::Releasing if self.has_entry() => {
-                self.state = State::Ended;
-                self.notify_with_entry(RequestEvent::Orphaned);
-            }
-            _ if self.has_entry() && !self.has_ended() => {
-                self.notify_with_entry(RequestEvent::Orphaned)
-            }
-            _ => {}
         }
-        self.lose(reason, error);
+        self.timer = None;
     }
 
-    /// Ends the request for good. Its reservation stays until it expires.
-    pub(super) fn lose(&mut self, reason: LossReason, error: &Error) {
-        self.reserved.iter_mut().for_each(|reserved| reserved.reservation.abandon());
-        match std::mem::replace(&mut self.state, State::Ended) {
-            State::Waiting(_) | State::Withheld | State::Granted(..) => {
-                self.notify(RequestEvent::Failed(error.clone()));
+    fn report_ending(&self, ending: Ending, cause: Option<(LossReason, &Error)>) {
+        let loss = || cause.map(|(reason, error)| Loss::of(reason, error));
+        let entry = || self.entry().cloned();
+        let event = match ending {
+            Ending::Departed => Some(RequestEvent::Departed),
+            Ending::Failed => cause.map(|(_, error)| RequestEvent::Failed(error.clone())),
+            Ending::Lost => loss().map(RequestEvent::Lost),
+            Ending::Unconfirmed => loss().map(RequestEvent::Unconfirmed),
+            Ending::Away => {
+                loss().zip(entry()).map(|(loss, entry)| RequestEvent::Away(loss, entry))
             }
-            State::Held | State::Returning => {
-                self.notify(RequestEvent::Lost(Loss::of(reason, error)))
+            Ending::Orphaned => entry().map(RequestEvent::Orphaned),
+        };
+        if let Some(event) = event {
+            self.notify(event);
+        }
+    }
+
+    /// Carries out the outputs of its hold. Returns why the connection has to end, if it has to.
+    pub(super) fn carry_out<T: Transport>(
+        &mut self,
+        member: &Member<'_>,
+        commands: &mut Commands,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) -> Option<Fault> {
+        let (names, id, mode) = (member.names, member.contender.id(), member.contender.wants());
+        while let Some(output) = self.hold.next_output() {
+            match output {
+                Output::Look if stream.reservations.may_look(now) => commands.look(names, mode),
+                Output::Look => {
+                    self.hold
+                        .handle(stream.timeline.time(now), hold::Input::Looked(Look::Forbidden));
+                }
+                Output::Claim(claim) => self.claim(claim, member, commands, now, stream),
+                Output::Unreserve => {
+                    if let Some(entry) = self.entry() {
+                        commands.unreserve(names, entry);
+                    }
+                }
+                Output::DrawToken => {
+                    if let Some(tokens) = &self.tokens {
+                        commands.draw_token(names, **tokens);
+                    }
+                }
+                Output::AskAlive => {
+                    if member.needs_role {
+                        stream.ask_role(names, now);
+                    }
+                    commands.alive();
+                }
+                Output::StorePeriod(span) => {
+                    let pong = wire::as_period(self.pong(member, now, stream.database()));
+                    commands.ask_memory_policy(&mut stream.reservations);
+                    commands.begin_period(self.attempt.hold, names, mode, span, &pong);
+                }
+                Output::TrimPeriod => commands.trim_period(names, mode),
+                Output::GiveUpConnection => stream.confirmation.give_up(),
+                Output::Blocked => {
+                    self.listing.get_or_insert_default().owed += 2;
+                    commands.list_reservations(names);
+                }
+                Output::Withheld => self.notify(RequestEvent::Queued(0)),
+                Output::Deferred(wait) => self.defer(now + wait),
+                Output::Confirmed(at) if self.reserved.is_some() => {
+                    self.notify(RequestEvent::Renewed(at));
+                }
+                Output::Confirmed(at) => self.observer.confirm(at),
+                Output::Granted(token) => {
+                    self.begin_hold(now);
+                    self.notify(RequestEvent::Granted { id, token });
+                }
+                Output::Returned => {
+                    self.reserved.iter_mut().for_each(|reserved| reserved.comeback = None);
+                    self.notify(RequestEvent::Back(id));
+                }
+                Output::Verified(at) => {
+                    self.notify(RequestEvent::Verified(stream.timeline.instant(at)));
+                }
+                Output::Period(storage) => self.notify(RequestEvent::Period(storage)),
+                Output::Failed(why) => return self.fail(why, member),
+                Output::Ended(ending) => self.report_ending(ending, None),
             }
-            State::Releasing => self.notify(RequestEvent::Unconfirmed(Loss::of(reason, error))),
-            State::GivingUp => self.notify(RequestEvent::Departed),
-            State::Ended => {}
+        }
+        self.timer = self.hold.next_timer().map(|at| stream.timeline.instant(at));
+        None
+    }
+
+    fn defer(&mut self, until: Instant) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.deferred_until = Some(until);
+        }
+        self.notify(RequestEvent::Deferred(until));
+    }
+
+    /// What observers learn of the holder from its entries.
+    fn pong(&self, member: &Member<'_>, now: Instant, database: i64) -> Vec<u8> {
+        let (id, mode) = (member.contender.id(), member.contender.wants());
+        let info = HolderInfo { db: Some(database), ..self.holder_info(now) };
+        let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
+        wire::write_pong((id, mode, None, None), answer, &info)
+    }
+
+    fn claim<T: Transport>(
+        &self,
+        claim: Claim,
+        member: &Member<'_>,
+        commands: &mut Commands,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref() else { return };
+        let (names, pause) = (member.names, self.observer.pause(entry));
+        let pong = &self.pong(member, now, stream.database());
+        let support = &mut stream.reservations;
+        support.term.mutation = member.contender.mutation();
+        commands.ask_memory_policy(support);
+        commands.claim(support, &ClaimArguments { names, entry, claim, pong, pause }, now);
+        // A server that has refused a claim has refused the token behind it, too.
+        if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
+            commands.restore_token(names, token, kind);
+        }
+    }
+
+    fn fault(&mut self, why: Failure) -> Fault {
+        let (reason, text) = match (why, self.refusal.take()) {
+            (Failure::Unknown, refusal) => {
+                let answer = refusal.map(|error| format!(": {error}")).unwrap_or_default();
+                let text = format!("it is unknown whether a period runs{answer}");
+                return Fault {
+                    reason: LossReason::Protocol,
+                    error: Error::new(Status::Server, text).into(),
+                };
+            }
+            (Failure::Deadline, Some(refusal)) => (LossReason::Protocol, refusal.to_string()),
+            (Failure::Deadline, None) => (LossReason::Unresponsive, UNCONFIRMED.to_owned()),
+            (Failure::Taken, _) => (LossReason::Unreserved, TAKEN.to_owned()),
+            (Failure::Gone, _) => (LossReason::Unreserved, GONE.to_owned()),
+        };
+        Fault::of_hold(reason, text)
+    }
+
+    fn fail(&mut self, why: Failure, member: &Member<'_>) -> Option<Fault> {
+        let fault = self.fault(why);
+        self.report_end(Some((fault.reason, &fault.error)));
+        let ends_connection = match &self.reserved {
+            // A holder that returns has nothing to protect on this connection. Any other needs its grace.
+            Some(reserved) => reserved.comeback.is_none(),
+            // Nobody gives the connection of a failed attempt back to the pool.
+            None => member.contender.shared_id().is_none(),
+        };
+        ends_connection.then_some(fault)
+    }
+
+    /// Reads a list of the entries that block its grant. With the last one it tells the acquire.
+    pub(super) fn listed(&mut self, entries: &[ListedEntry], wants: Mode, now: Instant) {
+        let Some(listing) = &mut self.listing else { return };
+        let blocks = |entry: &&ListedEntry| {
+            let pong = entry.pong.as_bytes();
+            wire::is_period(pong)
+                && wire::read_pong(pong, 0).holds.is_some_and(|mode| !mode.admits(wants))
+        };
+        let ends = entries.iter().filter(blocks).map(|entry| entry.expiry_ms);
+        listing.period_ends = ends.chain(listing.period_ends).max();
+        listing.owed -= 1;
+        if let Some(listing) = self.listing.take_if(|listing| listing.owed == 0)
+            && self.hold.is_blocked()
+        {
+            let left = listing.period_ends.map(|end| end.saturating_sub(self.observer.unix_ms()));
+            let end = left.and_then(|left| now.checked_add(Duration::from_millis(left)));
+            self.notify(RequestEvent::Blocked(end));
         }
     }
 }

@@ -9,10 +9,10 @@ use super::channel::ChannelState;
 use super::channels::Channels;
 use super::linger::Lingering;
 use super::request::Request;
-use super::reserved::Usage;
+use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Deadline, Names, SharedConnectionId, Terms, Time};
+use crate::protocol::{HealthChecks, Names, SharedConnectionId, Terms, Time};
 use crate::reservations::Quorum;
 use crate::resp::{Commands, ConnectionError, Login, RespStream, Server};
 use crate::transport::Transport;
@@ -30,7 +30,7 @@ pub(crate) struct Session<T> {
     pub(super) stream: Result<RespStream<T>>,
     /// The connection after its end, until the grace is over.
     pub(super) lingering: Option<Box<Lingering<T>>>,
-    pub(super) deadline: Deadline,
+    pub(super) checks: HealthChecks,
     pub(super) usage: Usage,
     /// Whether the server may owe the answer to the removal of a reservation.
     pub(super) is_unreserving: bool,
@@ -67,7 +67,7 @@ impl<T: Transport> Session<T> {
             stream: Ok(stream),
             lingering: None,
             // Each membership brings its terms.
-            deadline: Deadline::new(
+            checks: HealthChecks::new(
                 Terms::Checks { every: Time::ZERO, unavailable: Time::ZERO },
                 0,
             ),
@@ -90,7 +90,7 @@ impl<T: Transport> Session<T> {
 
     /// Sets the phase of the health checks, in 1/65,536 of their interval.
     pub(crate) fn checked_at(self, phase: u16) -> Self {
-        Self { deadline: Deadline::new(self.deadline.terms(), phase), ..self }
+        Self { checks: HealthChecks::new(self.checks.terms(), phase), ..self }
     }
 
     /// Notes the present time by a clock that goes on while the machine is suspended.
@@ -259,13 +259,9 @@ impl<T: Transport> Session<T> {
     fn end(&mut self, why: Error, lingers: bool) {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
         // A holder that is away still keeps out members that do not see its reservation.
-        let away = if self.usage == Usage::Plain {
-            Time::ZERO
-        } else {
-            self.deadline.terms().certain_for()
-        };
-        match self.deadline.linger(&stream.confirmation).filter(|_| lingers).map(|span| span + away)
-        {
+        let away =
+            if self.usage == Usage::Plain { Time::ZERO } else { self.checks.terms().certain_for() };
+        match self.checks.linger(&stream.confirmation).filter(|_| lingers).map(|span| span + away) {
             Some(span) => self.lingering = Some(Box::new(Lingering::new(stream, span))),
             None => stream.close(),
         }
@@ -290,7 +286,7 @@ impl<T: Transport> Session<T> {
                 let text = format!("{}: {}", self.server, fault.error);
                 self.abort(fault.reason, &Error::new(fault.error.status(), text));
             }
-            None => self.deadline.set_stake(self.channels.stake(), &mut stream.confirmation),
+            None => self.checks.set_stake(self.channels.stake(), &mut stream.confirmation),
         }
         Some(result)
     }

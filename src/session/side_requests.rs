@@ -1,10 +1,10 @@
-//! What a connection does beside the protocol of its locks: it counts channels, begins periods, and passes on requests for an eviction.
+//! What a connection does beside the protocol of its locks: it counts channels, begins and ends periods, and passes on requests for an eviction.
 
 use std::time::{Duration, Instant};
 
-use super::request::{AttemptId, Eviction, Period};
+use super::events::{AttemptId, Eviction};
 use super::session::{Counted, Session};
-use crate::protocol::{Entry, Mode, Name, Names, ReplyTo};
+use crate::protocol::{Entry, HolderId, Name, Names, ReplyTo};
 use crate::resp::Commands;
 use crate::transport::Transport;
 
@@ -25,30 +25,33 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    /// Sends a period for the hold of this attempt, unless it has one. Returns what has become of it.
+    /// Sends a period for the hold of this attempt, unless this connection has sent one.
     pub(crate) fn begin_period(
         &mut self,
         names: &Names,
         attempt: AttemptId,
         span: Duration,
         now: Instant,
-    ) -> Period {
-        let period = self.change(names, now, |channel, stream, _| {
+    ) {
+        self.change(names, now, |channel, stream, _| {
             channel.begin_period(attempt, span, now, stream)
         });
         self.write(now);
-        period.flatten().unwrap_or(Period::Off)
     }
 
-    /// The mode and the reservation of the hold of this attempt.
-    pub(crate) fn entry_of(
-        &self,
-        names: &Names,
-        attempt: AttemptId,
-    ) -> Option<(Mode, Option<Entry>)> {
-        let state = self.channels.get(names)?;
-        let request = state.holders().find(|request| request.attempt() == attempt)?;
-        Some((state.follower()?.wants(), request.reserved.as_ref().map(|it| it.entry.clone())))
+    /// Removes the period of a writer with this id. Unlike another connection, this one cannot overtake its own period.
+    pub(crate) fn remove_period(&mut self, names: &Names, holder: HolderId, now: Instant) {
+        let Ok(stream) = &mut self.stream else { return };
+        let mut commands = Commands::of(names);
+        commands.try_remove_period(names, holder);
+        stream.queue(&mut commands, now, None);
+        self.write(now);
+    }
+
+    /// The reservation of the hold of this attempt.
+    pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
+        let mut holders = self.channels.get(names)?.holders();
+        holders.find(|request| request.attempt() == attempt)?.entry().cloned()
     }
 
     /// Tells the holders of a lock that somebody asks for their eviction, on this presence channel.
@@ -58,7 +61,8 @@ impl<T: Transport> Session<T> {
         let Some(presence) = presence.filter(|presence| presence.as_bytes() == channel) else {
             return;
         };
-        let holds: Vec<_> = state.holders().map(|request| request.observed_by()).collect();
+        let holds: Vec<_> =
+            state.holders().map(|request| (request.observer.clone(), request.attempt())).collect();
         if let (Some((first, _)), ReplyTo::Token(connection)) =
             (holds.first().cloned(), names.reply_to(&presence))
         {

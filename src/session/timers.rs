@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::reserved::Usage;
 use super::session::Session;
+use super::usage::Usage;
 use crate::base::loss::LossReason;
 use crate::protocol::Mutant;
 use crate::resp::RespStream;
@@ -20,7 +20,7 @@ impl<T: Transport> Session<T> {
         };
         let owed = self.given_up_at(stream);
         let health =
-            self.deadline.next_timer(&stream.confirmation).map(|at| stream.timeline.instant(at));
+            self.checks.next_timer(&stream.confirmation).map(|at| stream.timeline.instant(at));
         [owed, self.channels.next_timer(), stream.counting.next_timer(), health, self.unread]
             .into_iter()
             .flatten()
@@ -37,17 +37,17 @@ impl<T: Transport> Session<T> {
                 self.usage == Usage::Returning && self.server.is_node() && !stream.is_logged_in();
             let limit = if is_trying_node { limit.min(NODE_LOGIN) } else { limit };
             return Some(
-                since.max(stream.stepped()) + limit.min(self.deadline.terms().certain_for() / 4),
+                since.max(stream.stepped()) + limit.min(self.checks.terms().certain_for() / 4),
             );
         }
-        (!self.deadline.guards_hold()).then(|| since + limit)
+        (!self.checks.guards_hold()).then(|| since + limit)
     }
 
     /// Whether another connection has to take over a reservation if this one is silent.
     fn is_replaceable(&self, stream: &RespStream<T>) -> bool {
         let is_at_stake = match self.usage {
             Usage::Plain => false,
-            Usage::Reserving => self.deadline.guards_hold() || self.is_unreserving,
+            Usage::Reserving => self.checks.guards_hold() || self.is_unreserving,
             Usage::Returning => true,
         };
         is_at_stake && !stream.confirmation.mutation().is(Mutant::NeverReplace)
@@ -59,7 +59,7 @@ impl<T: Transport> Session<T> {
         if let Some(mut lingering) = self.lingering.take_if(|lingering| lingering.poll(now)) {
             lingering.close();
         }
-        if is_all_read || self.deadline.terms().is_session() {
+        if is_all_read || self.checks.terms().is_session() {
             self.watch_deadline(now);
         }
         let (Ok(stream), true) = (&self.stream, is_all_read) else {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, StoredEntry, Wait};
 
 use crate::proxy::Proxy;
 use crate::support::locks::sharing_client;
@@ -97,7 +97,9 @@ fn a_writer_that_is_late_cancels_only_its_own_period() {
     let [late, latest] = [ms(1), LONG * 10].map(|span| {
         let holder = held(lock(&own, "job"));
         assert!(holder.store_period(span, LONG).unwrap());
-        let periods = holder.periods();
+        let (channel, holder_id) = ("job".to_owned(), holder.holder_id().unwrap());
+        let periods =
+            [StoredEntry { channel, mode: Mode::Exclusive, holder: holder_id, is_period: true }];
         holder.release_wait(LONG).unwrap();
         periods
     });

@@ -34,6 +34,7 @@ impl Composite {
             }
             self.alarm.start(self.clone())?;
             inner.state = State::Acquiring(Limit::of(wait));
+            inner.granted.clear();
             Ok(())
         })?;
         report();
@@ -67,9 +68,11 @@ impl Composite {
         let cores: Vec<_> = held.map(|part| part.core.clone()).collect();
         let period = self.handle.options.hold_at_least;
         if !period.is_zero() {
-            cores.iter().for_each(|core| _ = core.begin_period(period));
+            cores.iter().for_each(|core| _ = core.begin_period(period, true));
         }
-        *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slot, since: Instant::now() }));
+        inner.granted =
+            cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();
+        *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slot }));
         inner.state = State::Held;
         self.handle.acquired(Ok(()));
     }

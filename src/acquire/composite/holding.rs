@@ -8,7 +8,6 @@ use super::state::{Composite, Grant, State};
 use crate::acquire::callbacks::{AcquiredCallback, Retired};
 use crate::acquire::driver::{Caller, Progress, drive, finish};
 use crate::acquire::handle::Handle;
-use crate::acquire::hold_status::Certainty;
 use crate::acquire::lock_core::LockCore;
 use crate::acquire::lockable::Lockable;
 use crate::base::error::{Result, Status};
@@ -16,6 +15,8 @@ use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::machine::{HoldId, Job, Release, cancelled_error, lost_error, not_held_error};
 use crate::protocol::Mode;
+use crate::protocol::StoredEntry;
+use crate::protocol::hold::Certainty;
 
 impl Composite {
     fn held(&self) -> Option<Arc<Grant>> {
@@ -120,9 +121,18 @@ impl Lockable for Composite {
     }
 
     /// Releases all parts, and only then waits for the server.
+    fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry> {
+        let inner = lock(&self.inner);
+        let is_meant = match only {
+            Some(hold) => hold == self.handle.latest_hold(),
+            None => matches!(inner.state, State::Held | State::Lost(_)),
+        };
+        let granted = inner.granted.iter().filter(|_| is_meant);
+        granted.flat_map(|(core, hold)| core.remove_period(Some(*hold))).collect()
+    }
+
     fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         let grant = self.begin_release(only)?;
-        let how = self.handle.options.least_hold_ends(grant.since).map_or(how, Release::At);
         let sent: Vec<_> =
             grant.cores.iter().rev().map(|core| (core, send_release(core, how))).collect();
         let ended =

@@ -1,7 +1,7 @@
 //! The data of a composite.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::part::Part;
 use super::recipe::{Limit, Recipe};
@@ -12,6 +12,7 @@ use crate::acquire::lock_core::LockCore;
 use crate::base::loss::Loss;
 use crate::base::options::LockOptions;
 use crate::keepalive::Pool;
+use crate::machine::HoldId;
 use crate::protocol::Names;
 
 /// A lock object that is made of several ordinary locks.
@@ -29,6 +30,8 @@ pub(super) struct Inner {
     pub(super) state: State,
     pub(super) recipe: Box<dyn Recipe>,
     pub(super) parts: Vec<Part>,
+    /// The parts of the latest acquire's grant, also after its end, with the numbers of their holds.
+    pub(super) granted: Vec<(Arc<LockCore>, HoldId)>,
 }
 
 pub(super) enum State {
@@ -46,7 +49,6 @@ pub(super) struct Grant {
     pub(super) cores: Vec<Arc<LockCore>>,
     pub(super) token: Option<u64>,
     pub(super) slot: Option<u32>,
-    pub(super) since: Instant,
 }
 
 impl Composite {
@@ -62,12 +64,13 @@ impl Composite {
         let alarm = Arc::default();
         let part = |(names, mut options): (Names, LockOptions)| {
             // Only a hold of the whole is kept, and not the parts of an acquire that fails.
-            options.hold_at_least = Duration::ZERO;
+            (options.expects_periods, options.hold_at_least) =
+                (options.has_periods(), Duration::ZERO);
             let handle = handle.part(pool.name_in(names.channel()), options);
             Part::new(LockCore::new(pool.clone(), handle, names), &alarm)
         };
         let (recipe, parts) = (Box::new(recipe), parts.into_iter().map(part).collect());
-        let inner = Mutex::new(Inner { state: State::Idle, recipe, parts });
+        let inner = Mutex::new(Inner { state: State::Idle, recipe, parts, granted: Vec::new() });
         Arc::new(Self { handle, alarm, inner, grant: Mutex::default() })
     }
 }

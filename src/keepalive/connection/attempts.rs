@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
-use crate::protocol::{Entry, Mode, Names, Stop};
-use crate::session::{Ask, AttemptId, Counted, Membership, Period, Stopped};
+use crate::protocol::{Entry, HolderId, Names, Stop};
+use crate::session::{Ask, AttemptId, Counted, Membership, Stopped};
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
 const REST: Duration = Duration::from_millis(250);
@@ -101,22 +101,26 @@ impl Connection {
         self.update(&mut core);
     }
 
-    /// Sends a period for the hold of this attempt, unless it has one. Returns what has become of it.
-    pub(crate) fn begin_period(&self, names: &Names, attempt: AttemptId, span: Duration) -> Period {
+    /// Sends a period for the hold of this attempt, unless it has one.
+    pub(crate) fn begin_period(&self, names: &Names, attempt: AttemptId, span: Duration) {
         let mut core = self.lock();
         core.rest = Rest::No;
         let now = core.now();
-        let period = core.session.begin_period(names, attempt, span, now);
+        core.session.begin_period(names, attempt, span, now);
         self.update(&mut core);
-        period
     }
 
-    /// The mode and the reservation of the hold of this attempt.
-    pub(crate) fn entry_of(
-        &self,
-        names: &Names,
-        attempt: AttemptId,
-    ) -> Option<(Mode, Option<Entry>)> {
+    /// Removes the period that the writer with this id has sent.
+    pub(crate) fn remove_period(&self, names: &Names, sender: HolderId) {
+        let mut core = self.lock();
+        core.rest = Rest::No;
+        let now = core.now();
+        core.session.remove_period(names, sender, now);
+        self.update(&mut core);
+    }
+
+    /// The reservation of the hold of this attempt.
+    pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
         self.lock().session.entry_of(names, attempt)
     }
 

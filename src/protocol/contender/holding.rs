@@ -9,7 +9,7 @@ use crate::protocol::message::Mode;
 
 impl Contender {
     /// Makes a new contender that of a holder that returns. It joins and answers as a holder, and
-    /// asks nobody: its [reservation](crate::protocol::Reservation) has kept the lock for it.
+    /// asks nobody: its reservation has kept the lock for it.
     #[must_use]
     pub fn returning(mut self) -> Self {
         self.stage = Stage::Held(Holding::default());

@@ -11,6 +11,7 @@ use super::hello::Product;
 use super::login::Login;
 use super::{listing, period, refusal, reservations, rule, script};
 use crate::base::error::{Error, Status};
+use crate::protocol::hold::Look;
 use crate::protocol::{Called, Count, Front, Ticket};
 
 /// Why a reply cannot be used.
@@ -101,10 +102,11 @@ pub(super) fn read(
         ),
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
         Expect::Looked => {
-            Answer::Looked { is_reserved: integer(value).ok_or(Refusal::Nonsense)? > 0 }
+            let keys = integer(value).ok_or(Refusal::Nonsense)?;
+            Answer::Looked(Ok(if keys > 0 { Look::Taken } else { Look::Clear }))
         }
-        Expect::Entries => Answer::Entries(listing::entries(value)),
-        Expect::Period => Answer::Period { is_stored: true },
+        Expect::Entries => Answer::Entries(Ok(listing::entries(value))),
+        Expect::Period(hold) => Answer::Period { hold, is_stored: true },
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
         Expect::Question => Answer::Said(Said::of(value)),
@@ -118,6 +120,7 @@ pub(super) fn read(
         | Expect::ClusterInfo
         | Expect::Touched
         | Expect::Claimed { .. }
+        | Expect::MemoryPolicy
         | Expect::PongElsewhere
         | Expect::ConnectionCheck
         | Expect::BestEffort
@@ -156,6 +159,7 @@ fn read_error(
     let status = refusal::status_of(code, words);
     match expect {
         Expect::BestEffort
+        | Expect::MemoryPolicy
         | Expect::PongElsewhere
         | Expect::Role(_)
         | Expect::ClusterInfo
@@ -184,7 +188,10 @@ fn read_error(
             log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
             Ok(Answer::Nothing)
         }
-        Expect::Period => Ok(period::refused(error, setting.in_cluster)),
+        Expect::Period(hold) => {
+            period::warn_of_refusal(error, setting.in_cluster);
+            Ok(Answer::Period { hold, is_stored: false })
+        }
         Expect::NoteRemoved => Ok(Answer::Nothing),
         Expect::Publish | Expect::Pong if code == "BUSY" => Ok(Answer::Nothing),
         // A refusal is an answer too. A server refuses pings if it cannot save its data, for example.
@@ -214,12 +221,21 @@ fn read_error(
             )))
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
-        Expect::Looked if reservations::hides_keys(error) => {
-            Ok(Answer::Looked { is_reserved: false })
+        Expect::Looked if reservations::is_forbidden(error) => {
+            Ok(Answer::Looked(Ok(Look::Forbidden)))
         }
+        Expect::Entries if reservations::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
         // A node that is moving the slot still has one of the keys.
-        Expect::Looked if code == "TRYAGAIN" => Ok(Answer::Looked { is_reserved: true }),
-        Expect::Entries if reservations::hides_keys(error) => Ok(Answer::Entries(Vec::new())),
+        Expect::Looked if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
+        // The keys may be at the slot's next node, or in the data that is being loaded.
+        Expect::Looked | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
+            let why = Box::new(failure(expect, status, error, setting.in_cluster));
+            Ok(if expect == Expect::Looked {
+                Answer::Looked(Err(why))
+            } else {
+                Answer::Entries(Err(why))
+            })
+        }
         _ => Err(Refusal::Error(failure(expect, status, error, setting.in_cluster))),
     }
 }

@@ -6,14 +6,15 @@ use super::outputs::Urgency;
 use super::{Membership, databases};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
+use crate::protocol::hold::{self, End, Look};
 use crate::protocol::wire;
 use crate::protocol::{
     Asker, Audience, Event, Input, Names, Phase, Ping, ReplyTo, Standing, State, Stop, Ticket,
     Timer,
 };
 use crate::resp::{self, Commands, Deferrable, RespStream, rule};
-use crate::session::request::{Period, RequestEvent};
-use crate::session::reserved::Usage;
+use crate::session::events::RequestEvent;
+use crate::session::usage::Usage;
 use crate::transport::Transport;
 
 impl Membership {
@@ -24,7 +25,10 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) {
         self.contender.joins_at(self.time(now));
-        self.claim_early(now, stream);
+        self.tell_phase(now, stream);
+        if self.usage == Usage::Reserving && stream.has_room() {
+            self.tell(None, hold::Input::Starts, now, stream);
+        }
         self.carry_out(Urgency::Deferrable(Deferrable::Join), now, stream);
     }
 
@@ -95,7 +99,7 @@ impl Membership {
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
-        self.request.abort(reason, error);
+        self.request.end(End::Disconnected, reason, error);
         self.handle(now, Input::Stop(Stop::Cancel), stream);
     }
 
@@ -138,11 +142,11 @@ impl Membership {
                 return None;
             }
             Answer::Free { writers } => {
-                self.looked(false, now, stream);
+                self.looked(Ok(Look::Clear), now, stream);
                 Input::Joined { members: 1, writers, line: 0 }
             }
-            Answer::Looked { is_reserved } => {
-                self.looked(is_reserved, now, stream);
+            Answer::Looked(look) => {
+                self.looked(look, now, stream);
                 return None;
             }
             Answer::Joined { members, writers, line } => Input::Joined { members, writers, line },
@@ -167,28 +171,26 @@ impl Membership {
             Answer::Noted { is_old } => return self.noted(is_old),
             Answer::Left => Input::Unsubscribed,
             Answer::Token(token) => {
-                self.request.take_token(token);
+                self.tell(None, hold::Input::Token(token), now, stream);
                 return None;
             }
             Answer::Killed(count) => {
                 self.killed(count);
                 return None;
             }
-            Answer::Period { is_stored } => {
-                if self.request.period == Period::Sent {
-                    self.request.period = if is_stored { Period::Stored } else { Period::Refused };
-                }
+            Answer::Entries(entries) => {
+                self.request.listed(&entries.unwrap_or_default(), self.wants(), now);
                 return None;
             }
             Answer::Alive => {
-                self.request.prove();
+                self.tell(None, hold::Input::Alive, now, stream);
                 return None;
             }
             Answer::Met(announced) => {
                 self.meet(announced);
                 return None;
             }
-            Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Entries(_) => return None,
+            Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Period { .. } => return None,
             Answer::Nothing | Answer::Counts(_) | Answer::Said(_) | Answer::InLine(..) => {
                 return None;
             }

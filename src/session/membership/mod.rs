@@ -1,29 +1,28 @@
 //! One membership of a lock channel: a contender on a connection, and the request that it serves.
 //!
 //! `inputs` turns answers and messages of the server into inputs of the contender. `outputs` carries out what the
-//! contender decides.
+//! contender decides. `holds` connects both to the machine that decides whether a grant counts.
 
 mod databases;
+mod holds;
 mod inputs;
 mod outputs;
-mod period;
 mod reaping;
-mod reserving;
+mod returning;
 mod scan_state;
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::scan_state::Reaping;
-use super::request::{AttemptId, Request, RequestEvent, RequestObserver};
-use super::reserved::Usage;
-use crate::base::error::{Error, Status};
-use crate::base::loss::LossReason;
+use super::events::AttemptId;
+use super::fault::Fault;
+use super::request::Request;
+use super::usage::Usage;
 use crate::protocol::{
-    Contender, HolderId, Lookout, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms,
-    Time, Timer, Tokens,
+    Contender, Deadline, HolderId, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms,
+    Time, Timer,
 };
 use crate::resp::{Commands, Owner, RespStream};
 use crate::transport::Transport;
@@ -47,13 +46,6 @@ pub(crate) struct Membership {
     database: i64,
     fault: Option<Fault>,
     usage: Usage,
-    lookout: Lookout,
-    /// The end of the latest period that it has sent, for any of its requests.
-    period_ends: Cell<Option<Instant>>,
-    /// Whether the server answers looks for reservations, as far as the connection knows.
-    may_look: bool,
-    /// Whether it has looked for reservations since its latest join.
-    has_looked: bool,
     /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
     needs_role: bool,
     /// Whether it is subscribed to the events channel.
@@ -72,48 +64,24 @@ pub(crate) struct Membership {
     reaping: Option<Box<Reaping>>,
 }
 
-/// Why the connection has to end.
-#[derive(Clone)]
-pub(super) struct Fault {
-    pub(super) reason: LossReason,
-    pub(super) error: Box<Error>,
-}
-
-impl Fault {
-    /// The answers of the server contradict each other.
-    fn of_server(why: &str) -> Self {
-        Self { reason: LossReason::Protocol, error: Box::new(Error::new(Status::NotRedis, why)) }
-    }
-
-    /// A hold has ended. The other locks of the connection come back on another one.
-    fn of_hold(reason: LossReason, why: String) -> Self {
-        Self { reason, error: Box::new(Error::new(Status::Disconnected, why)) }
-    }
-}
-
 impl Membership {
     pub(crate) fn new(
         contender: Contender,
-        terms: Terms,
+        (terms, usage): (Terms, Usage),
         names: Arc<Names>,
-        observer: Arc<dyn RequestObserver>,
-        attempt: AttemptId,
+        request: Request,
         now: Instant,
     ) -> Self {
         Self {
             contender,
             terms,
-            request: Request::new(observer, attempt, now),
+            request,
             owner: Owner { names, serial: 0 },
             epoch: now,
             joined: None,
             database: 0,
             fault: None,
-            usage: Usage::Plain,
-            lookout: Lookout::default(),
-            period_ends: Cell::new(None),
-            may_look: true,
-            has_looked: false,
+            usage,
             needs_role: false,
             follows_events: false,
             has_seat: false,
@@ -125,10 +93,8 @@ impl Membership {
         }
     }
 
-    /// Makes exclusive grants draw a fencing token.
-    pub(crate) fn fenced(mut self, tokens: Tokens) -> Self {
-        self.request.fence(self.contender.wants(), tokens);
-        self
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
     }
 
     /// After how much silence the system may close the connection. Health checks find a fault earlier, and one lost
@@ -180,13 +146,14 @@ impl Membership {
     /// Whether another request of this process can hold by this membership.
     pub(super) fn lets_in(&self, other: &Self) -> bool {
         self.contender.lets_in(&other.contender)
+            && self.request.hold.vouches_for(&other.request.hold)
     }
 
     /// Whether it is a reader that does not hold yet, and knows of no member that comes first.
     pub(super) fn is_undecided_reader(&self) -> bool {
         let is_blocked =
-            self.is_queued && self.phase() != Phase::Held || self.request.is_withheld();
-        self.wants() == Mode::Shared && !self.request.is_held() && !is_blocked
+            self.is_queued && self.phase() != Phase::Held || self.request.hold.is_blocked();
+        self.wants() == Mode::Shared && !self.request.hold.is_held() && !is_blocked
     }
 
     /// Whether members of other processes may come before a request that waits for this membership.
@@ -202,6 +169,10 @@ impl Membership {
     /// The reason why the connection has to end, if there is one.
     pub(super) fn fault(&self) -> Option<Fault> {
         self.fault.clone()
+    }
+
+    pub(super) fn fail(&mut self, fault: Fault) {
+        self.fault = Some(fault);
     }
 
     /// Whether the server has not answered anything yet.
@@ -237,68 +208,10 @@ impl Membership {
         let sent = self.verified.take()?;
         stream.note_returned(sent, now);
         // Behind an old ping, the message confirms nothing. The loss follows after this read.
-        let is_over = stream.confirmation.is_reapable()
-            || !stream.is_confirmed_within(self.terms.certain_for(), now);
+        let deadline = Deadline::after(stream.confirmation.confirmed(), self.terms);
+        let is_over =
+            stream.confirmation.is_reapable() || deadline.has_passed(stream.timeline.time(now));
         (!(self.terms.is_session() && is_over)).then_some(sent)
-    }
-
-    /// Reports a grant to its request. If the grant is based on old answers, asks the server first.
-    pub(super) fn report_grant<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
-        if !self.has_grant() {
-            return;
-        }
-        let is_fresh = self.confirm_grant(&self.request, now, stream);
-        if is_fresh.is_some_and(|is_fresh| self.request.report_grant(self.contender.id(), is_fresh))
-        {
-            if self.needs_role {
-                stream.ask_role(self.names(), now);
-            }
-            self.ask_alive(now, stream);
-        }
-        self.request.period = self.send_period(&self.request, now, stream);
-        self.needs_role &= !self.request.is_held();
-    }
-
-    /// Does the same for another request that holds by this membership.
-    pub(super) fn report_grant_to<T: Transport>(
-        &self,
-        other: &mut Request,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) {
-        if !other.is_covered() {
-            return;
-        }
-        let is_fresh = self.confirm_grant(other, now, stream);
-        if is_fresh.is_some_and(|is_fresh| other.report_grant(self.contender.id(), is_fresh)) {
-            self.ask_alive(now, stream);
-        }
-        other.period = self.send_period(other, now, stream);
-    }
-
-    /// Passes the confirmed time on, and returns whether it is recent enough for a grant. `None` if no grant is possible
-    /// on this connection any more.
-    fn confirm_grant<T: Transport>(
-        &self,
-        request: &Request,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) -> Option<bool> {
-        // Waiters that do not read announcements reap after their own `unavailable`.
-        let mut recent = self.contender.timing().unavailable / 8 * 7;
-        if let Terms::Session { timeout, .. } = self.terms {
-            if request.is_proven() && !stream.is_confirmed_within(timeout, now) {
-                stream.confirmation.give_up();
-            }
-            if stream.confirmation.is_reapable() {
-                return None;
-            }
-            recent = recent.min(timeout / 4);
-        }
-        request.confirm(stream.confirmation.confirmed());
-        let is_master =
-            !self.needs_role || stream.knows_role_within(self.contender.timing().count_every, now);
-        Some(is_master && stream.is_confirmed_within(recent, now))
     }
 
     /// Asks the server for a sign of life.
@@ -306,25 +219,6 @@ impl Membership {
         let mut commands = Commands::of(&self.owner.names);
         commands.alive();
         self.send(commands, now, stream);
-    }
-
-    /// Serves another request from now on. Returns the previous one.
-    pub(super) fn pass_to<T: Transport>(
-        &mut self,
-        next: Request,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) -> Request {
-        let mut before = std::mem::replace(&mut self.request, next);
-        self.unreserve(&mut before, now, stream);
-        let mut commands = Commands::of(&self.owner.names);
-        self.leave_period(&before, &mut commands);
-        self.request.notify(RequestEvent::Freed);
-        if self.request.is_waiting() {
-            self.request.grant(&mut commands, &self.owner.names, now);
-        }
-        self.send(commands, now, stream);
-        before
     }
 
     /// Tells whether a ticket is of use while it waits for the other memberships of this process. Readers never go into

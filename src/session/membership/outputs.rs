@@ -2,13 +2,14 @@
 
 use std::time::Instant;
 
-use super::{Fault, Membership};
+use super::Membership;
 use crate::protocol::{
-    Answer, Asker, Audience, Event, Mode, Mutant, Name, Names, Output, Phase, Ping, ReplyTo, State,
+    Answer, Asker, Audience, Event, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State, hold,
     wire,
 };
 use crate::resp::{Commands, Count, Deferrable, Members, RespStream};
-use crate::session::request::RequestEvent;
+use crate::session::events::RequestEvent;
+use crate::session::fault::Fault;
 use crate::transport::Transport;
 
 /// How soon the commands for an input have to reach the server.
@@ -29,9 +30,9 @@ impl Membership {
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
+        self.tell_phase(now, stream);
         let Some(first) = self.contender.next_output() else { return };
         self.database = stream.database();
-        self.may_look = stream.reservations.may_look(now);
         let mut commands = stream.commands(&self.owner.names);
         if self.contender.is_standby(self.time(now)) {
             self.put_off_role(&mut commands);
@@ -46,7 +47,17 @@ impl Membership {
                         role_age: commands.role_age,
                     });
                 }
-                output => self.perform(output, urgency, now, &mut commands),
+                output => {
+                    if let Some(input) = hold::Input::before(&output, self.phase()) {
+                        self.tell_within(&mut commands, input, now, stream);
+                    }
+                    let after = hold::Input::after(&output);
+                    let is_silent = self.request.hold.is_silent(stream.timeline.time(now));
+                    self.perform(output, urgency, is_silent, now, &mut commands);
+                    if let Some(input) = after {
+                        self.tell_within(&mut commands, input, now, stream);
+                    }
+                }
             }
             next = self.contender.next_output();
         }
@@ -57,22 +68,34 @@ impl Membership {
         stream.keep(commands);
     }
 
+    /// Tells the hold the phase of the contender.
+    pub(super) fn tell_phase<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        if self.request.hold.phase() != self.phase() {
+            self.tell(None, hold::Input::Phase(self.phase()), now, stream);
+        }
+    }
+
     /// Lets these commands rely on an earlier answer about the server's role, because no grant is likely to follow them.
     fn put_off_role(&mut self, commands: &mut Commands) {
         (commands.role_age, self.needs_role) = (self.contender.timing().unavailable, true);
     }
 
-    fn perform(&mut self, output: Output, urgency: Urgency, now: Instant, commands: &mut Commands) {
+    fn perform(
+        &mut self,
+        output: Output,
+        urgency: Urgency,
+        is_silent: bool,
+        now: Instant,
+        commands: &mut Commands,
+    ) {
         if matches!(output, Output::Join { .. } | Output::DropSeat { .. } | Output::Gone)
             && std::mem::take(&mut self.marks_turn)
         {
             commands.drop_response(self.owner.names.turn());
         }
-        let ends =
-            matches!(output, Output::Leave | Output::LeaveLine { .. } | Output::DropSeat { .. });
         let names = &self.owner.names;
         match output {
-            Output::Join { number, seated } => self.join(number, seated, commands),
+            Output::Join { seated, .. } => self.join(seated, commands),
             Output::TakeSeat => {
                 // A ping follows, so it needs the events, too.
                 commands.subscribe(&[names.seats(), names.events().into()]);
@@ -97,8 +120,6 @@ impl Membership {
             Output::AskAlive => self.ask_alive_channel(commands),
             Output::Ask { number, exact, subscribe, drop, audience } => {
                 self.ask(number, exact, subscribe, audience, commands);
-                self.look(commands, Mutant::NoLookAtPing);
-                self.has_looked = true;
                 self.needs_role = !commands.role_age.is_zero();
                 self.responses(drop).for_each(|old| commands.drop_response(old));
             }
@@ -115,7 +136,7 @@ impl Membership {
                 );
             }
             Output::LookForTurn => commands.look_for_turn(names),
-            Output::Pong { .. } if self.leaves_quietly(now) => {}
+            Output::Pong { .. } if is_silent => {}
             Output::Pong { to, answer } => {
                 let (channel, payload) = (names.response_channel(&to), self.pong(answer, now));
                 match to {
@@ -128,12 +149,8 @@ impl Membership {
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
                 }
             }
-            Output::Granted => {
-                if !std::mem::replace(&mut self.has_looked, true) {
-                    self.look(commands, Mutant::NoLookAtJoin);
-                }
-                self.request.grant(commands, &self.owner.names, now);
-            }
+            // The hold decides whether it counts.
+            Output::Granted => {}
             Output::Queued { ahead } => {
                 self.is_queued = true;
                 self.request.notify(RequestEvent::Queued(ahead));
@@ -144,7 +161,7 @@ impl Membership {
             }
             Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
             Output::Leave => {
-                self.leave(now, commands);
+                self.leave(is_silent, commands);
                 self.marks_turn |= self.contender.gives_turn();
             }
             Output::BackOff { until } => {
@@ -163,9 +180,6 @@ impl Membership {
             Output::Verified { number } => self.verified(number),
             Output::Broken(why) => self.fault = Some(Fault::of_server(why)),
         }
-        if ends && self.contender.phase() == Phase::Leaving {
-            self.request.leave();
-        }
     }
 
     /// Notes that a verification has come back. Earlier ones will not come any more.
@@ -175,7 +189,7 @@ impl Membership {
         }
     }
 
-    fn join(&mut self, number: u32, seated: bool, commands: &mut Commands) {
+    fn join(&mut self, seated: bool, commands: &mut Commands) {
         // On a shared connection, other requests can hold by this membership. So it has to know which other members
         // wait. A writer with a seat is about to ping.
         self.follows_events = seated || self.contender.shared_id().is_some();
@@ -194,14 +208,8 @@ impl Membership {
             Mode::Shared => commands.join_readers(&channels),
         }
         // A writer with a seat is seldom alone. Its ping makes up for what is left out here, or else its grant.
-        self.has_looked = !seated;
         if seated {
             self.put_off_role(commands);
-        } else {
-            self.look(commands, Mutant::NoLookAtJoin);
-        }
-        if number == 0 {
-            self.request.joins(commands, &self.owner.names);
         }
     }
 
@@ -232,13 +240,9 @@ impl Membership {
         commands.ask_members(names.channel(), &wire::write_ping(names, &ping));
     }
 
-    fn leave(&mut self, now: Instant, commands: &mut Commands) {
-        if self.contender.phase() != Phase::BackingOff && !self.mutation().is(Mutant::KeepEntry) {
-            self.request.unreserve(commands, &self.owner.names);
-            self.leave_period(&self.request, commands);
-        }
+    fn leave(&mut self, is_silent: bool, commands: &mut Commands) {
         commands.leave(&self.channels());
-        if !self.leaves_quietly(now) {
+        if !is_silent {
             self.say_left(commands);
         }
         // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off takes its seat
@@ -316,7 +320,9 @@ impl Membership {
             wire::HolderInfo { db: Some(self.database), ..self.request.holder_info(now) };
         match self.contender.phase() {
             Phase::InLine => wire::write_pong_in_line(sender, &holder_info),
-            _ if self.is_withheld() => wire::write_pong_withheld(sender, answer, &holder_info),
+            _ if self.request.hold.is_withheld() => {
+                wire::write_pong_withheld(sender, answer, &holder_info)
+            }
             _ => wire::write_pong(sender, answer, &holder_info),
         }
     }

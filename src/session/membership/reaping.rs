@@ -7,7 +7,7 @@ use super::scan_state::{Presence, Reaping};
 use crate::protocol::wire::{self, MemberList};
 use crate::protocol::{Input, KnownBy, Mutant, Names, Suspect};
 use crate::resp::{Commands, RespStream, rule};
-use crate::session::request::RequestEvent;
+use crate::session::events::RequestEvent;
 use crate::transport::Transport;
 
 impl Membership {

@@ -99,7 +99,7 @@ fn run_once(
     let span = arguments.hold_at_least.filter(|span| !span.is_zero());
     let period = span.map(|span| Period::begin(span, lock, inbox));
     if let Some(code) = is_over(lock, inbox) {
-        period.into_iter().for_each(|period| period.cancel(client));
+        Period::cancel(client, lock);
         let loss = release_lock(lock, inbox, arguments);
         if code == exit::LOST {
             let why = loss.unwrap_or_else(|| "the lock was lost".to_owned());
@@ -111,9 +111,9 @@ fn run_once(
     }
     let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
-        (Some(period), Err(_)) => period.cancel(client),
+        (_, Err(_)) => Period::cancel(client, lock),
         (Some(period), Ok((code, _)))
-            if !(arguments.no_linger && period.is_stored())
+            if !(arguments.no_linger && period.is_stored)
                 && inbox.until_answered(|| lock.check()).is_ok() =>
         {
             // What the command has left in the background is not under the lock.
@@ -184,6 +184,9 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
         None => options.least_session_timeout(SESSION_TIMEOUT),
     };
     options.grace(deadline::announced(arguments.grace))?;
+    if arguments.hold_at_least.is_some_and(|span| !span.is_zero()) {
+        options.expect_periods();
+    }
     if let Some(label) = &arguments.label {
         options.label(label)?;
     }

@@ -2,40 +2,47 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Lock, StoredEntry};
+use portalock::{Client, Lock};
 use rustix::process::Signal;
 
 use super::job::stop_here;
-use super::{orphans, release};
+use super::orphans;
 use crate::news::{Inbox, News};
 use crate::output::{quote, say};
 
 /// How long the server has to answer before portalock looks for signals.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How long it tries to give a period back, and the time between two tries.
+const REMOVAL: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// The time for which the lock stays taken.
 pub struct Period {
     end: Instant,
-    /// `None` unless the server has confirmed them. Then only this process keeps the lock.
-    entries: Option<Vec<StoredEntry>>,
+    /// Whether it outlives this process.
+    pub is_stored: bool,
 }
 
 impl Period {
     /// Has the server store the period. That comes before the job, so no kill can make it run twice.
     pub fn begin(span: Duration, lock: &Lock, inbox: &mut Inbox) -> Self {
         let is_stored = inbox.until_answered(|| lock.store_period(span, PATIENCE)).unwrap_or(false);
-        Self { end: Instant::now() + span, entries: is_stored.then(|| lock.periods()) }
+        Self { end: Instant::now() + span, is_stored }
     }
 
-    /// Whether the period outlives this process.
-    pub fn is_stored(&self) -> bool {
-        self.entries.is_some()
-    }
-
-    /// Leaves the period to another run, because the job has not started. That of a reader stays: it may be another's too.
-    pub fn cancel(self, client: &Client) {
-        if let Err(error) = release::remove(client, &self.entries.unwrap_or_default()) {
-            say(&format!("the lock stays taken for --hold-at-least: {}", error.message()));
+    /// Leaves the period to another run, because the job has not started. Without an answer, the server may have it too. That of a
+    /// reader stays: it may be another's too.
+    pub fn cancel(client: &Client, lock: &Lock) {
+        let (entries, until) = (lock.give_period_back(), Instant::now() + REMOVAL);
+        let left = || until.saturating_duration_since(Instant::now());
+        while let Err(error) = client.remove_entries(&entries, left()) {
+            if !error.is_retryable() || left() < PAUSE * 2 {
+                let (name, why) = (quote(lock.name()), error.message());
+                return say(&format!(
+                    "the command did not start, but its period may keep {name} taken: {why}; portalock evict ends it"
+                ));
+            }
+            std::thread::sleep(PAUSE);
         }
     }
 

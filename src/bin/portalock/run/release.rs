@@ -10,7 +10,7 @@ use crate::news::{self, Inbox, News};
 use crate::output::{quote, say};
 
 /// How long the server has to confirm the release of a lock without a reservation.
-const RELEASE: Duration = Duration::from_secs(2);
+pub const RELEASE: Duration = Duration::from_secs(2);
 
 /// Releases the lock. Returns a message if nobody knows whether the lock was held until then.
 pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
@@ -38,12 +38,7 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
 pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEntry]) {
     lock.end_grace();
     // The server may be away. Then the next command only has to wait longer.
-    let _ = remove(client, reservations);
-}
-
-/// Removes entries over a connection of its own.
-pub fn remove(client: &Client, entries: &[StoredEntry]) -> Result<(), Error> {
-    client.remove_entries(entries, RELEASE)
+    let _ = client.remove_entries(reservations, RELEASE);
 }
 
 /// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.

@@ -113,7 +113,7 @@ fn remove(reservations: &[StoredEntry], client: &dyn Fn() -> Option<Client>) {
     // SAFETY: a plain system call. Nobody else would end the guard if a file system hangs.
     unsafe { libc::alarm(REMOVAL_SECONDS) };
     if let Some(client) = client() {
-        let _ = release::remove(&client, reservations);
+        let _ = client.remove_entries(reservations, release::RELEASE);
     }
 }
 

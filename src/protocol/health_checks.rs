@@ -2,6 +2,7 @@
 
 use super::Time;
 use super::confirmation::Confirmation;
+use super::hold::Deadline;
 use super::mutant::Mutant;
 use super::terms::{Terms, drift_in};
 
@@ -29,7 +30,7 @@ pub enum Due {
 /// The timers of one connection. Call [`set_stake`](Self::set_stake) after each change of its
 /// members, and [`poll`](Self::poll) at [`next_timer`](Self::next_timer).
 #[derive(Debug)]
-pub struct Deadline {
+pub struct HealthChecks {
     terms: Terms,
     stake: Stake,
     /// In 1/65,536 of the interval. Connections with the same phase check together, and share a wake-up.
@@ -39,7 +40,7 @@ pub struct Deadline {
     reprieve: Time,
 }
 
-impl Deadline {
+impl HealthChecks {
     /// Returns the timers of a connection without members.
     pub fn new(terms: Terms, phase: u16) -> Self {
         Self { terms, stake: Stake::Nothing, phase, next_check: None, reprieve: Time::ZERO }
@@ -88,13 +89,15 @@ impl Deadline {
         lingers.then(|| grace + drift_in(self.terms.reap_after()))
     }
 
+    fn deadline(&self, confirmation: &Confirmation) -> Deadline {
+        Deadline::after(confirmation.confirmed(), self.terms)
+    }
+
     fn loss_at(&self, confirmation: &Confirmation) -> Option<Time> {
         match self.terms {
             _ if self.stake != Stake::Hold => None,
             Terms::Session { .. } if confirmation.mutation().is(Mutant::NoDeadline) => None,
-            Terms::Session { timeout, .. } => {
-                Some((confirmation.confirmed() + timeout).max(self.reprieve))
-            }
+            Terms::Session { .. } => Some(self.deadline(confirmation).at().max(self.reprieve)),
             Terms::Checks { every, unavailable } => {
                 confirmation.checks_late_since().map(|sent| sent + every.min(unavailable))
             }
@@ -122,9 +125,9 @@ impl Deadline {
     /// A process that has stood still could not check. If no ping has come, nobody is reaping it,
     /// and one check can show that. The wait must not use up what is left of the grace.
     fn reprieve_from(&self, now: Time, confirmation: &Confirmation) -> Option<Time> {
-        let Terms::Session { timeout, grace, .. } = self.terms else { return None };
+        let Terms::Session { timeout, .. } = self.terms else { return None };
         let stood_still = self.next_check.is_some_and(|due| due + timeout / 4 <= now);
-        let wait = match (confirmation.confirmed() + timeout + grace).checked_sub(now) {
+        let wait = match self.deadline(confirmation).end_of_grace().checked_sub(now) {
             Some(left) => (left / 2).min(timeout / 4),
             None => timeout / 4,
         };
@@ -141,8 +144,8 @@ mod tests {
         Time::from_millis(millis)
     }
 
-    fn holding(terms: Terms, phase: u16) -> (Deadline, Confirmation) {
-        let mut both = (Deadline::new(terms, phase), Confirmation::default());
+    fn holding(terms: Terms, phase: u16) -> (HealthChecks, Confirmation) {
+        let mut both = (HealthChecks::new(terms, phase), Confirmation::default());
         both.0.set_stake(Stake::Hold, &mut both.1);
         both
     }
@@ -152,12 +155,12 @@ mod tests {
     }
 
     /// Returns the times of the checks and of the loss if the server is silent.
-    fn in_silence((mut deadline, mut confirmation): (Deadline, Confirmation)) -> Vec<u128> {
+    fn in_silence((mut checks, mut confirmation): (HealthChecks, Confirmation)) -> Vec<u128> {
         let mut times = Vec::new();
         loop {
-            let now = deadline.next_timer(&confirmation).unwrap();
+            let now = checks.next_timer(&confirmation).unwrap();
             times.push(now.as_millis());
-            match deadline.poll(now, &confirmation).unwrap() {
+            match checks.poll(now, &confirmation).unwrap() {
                 Due::Check => confirmation.check_sent(now),
                 Due::Loss => return times,
             };
@@ -179,16 +182,16 @@ mod tests {
     #[test]
     fn a_process_that_stood_still_waits_for_one_check() {
         for (woken, lost) in [(4_100, 4_300), (60_000, 61_000)] {
-            let (mut deadline, confirmation) = holding(usual(), 0);
-            assert_eq!(deadline.poll(ms(woken), &confirmation), Some(Due::Check));
-            assert_eq!(in_silence((deadline, confirmation)), [lost]);
+            let (mut checks, confirmation) = holding(usual(), 0);
+            assert_eq!(checks.poll(ms(woken), &confirmation), Some(Due::Check));
+            assert_eq!(in_silence((checks, confirmation)), [lost]);
         }
     }
 
     #[test]
     fn a_process_that_stood_still_and_was_pinged_has_lost() {
-        let (mut deadline, mut confirmation) = holding(usual(), 0);
+        let (mut checks, mut confirmation) = holding(usual(), 0);
         confirmation.pong_sent(usual().reap_after());
-        assert_eq!(deadline.poll(ms(4_100), &confirmation), Some(Due::Loss));
+        assert_eq!(checks.poll(ms(4_100), &confirmation), Some(Due::Loss));
     }
 }

@@ -1,0 +1,61 @@
+//! The locks of a client that stay members after their release, until their periods end. Only that keeps clients out that
+//! do not know periods.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+
+use super::lock_core::LockCore;
+use crate::base::mutex::lock;
+
+/// How many such locks have connections of their own. All further ones share.
+const OWN_CONNECTIONS: usize = 8;
+
+/// The client and these locks own it. With the last of them, the server alone keeps the periods.
+#[derive(Default)]
+pub(crate) struct Lingering(Mutex<Locks>);
+
+#[derive(Default)]
+struct Locks {
+    with_own_connection: Vec<Weak<LockCore>>,
+    sharing: Vec<Weak<LockCore>>,
+}
+
+impl Lingering {
+    /// Tells whether this number of further locks can have connections of their own.
+    pub(crate) fn has_room_for(&self, locks: usize) -> bool {
+        let own = &mut lock(&self.0).with_own_connection;
+        own.retain(is_alive);
+        own.len() + locks <= OWN_CONNECTIONS
+    }
+
+    pub(crate) fn add(&self, core: &Arc<LockCore>) {
+        let Locks { with_own_connection, sharing } = &mut *lock(&self.0);
+        let list = if core.pool.is_shared() { sharing } else { with_own_connection };
+        if list.len() == list.capacity() {
+            list.retain(is_alive);
+            // Otherwise a list that stays almost full would be searched for each lock.
+            list.reserve(list.len());
+        }
+        list.push(Arc::downgrade(core));
+    }
+}
+
+fn is_alive(core: &Weak<LockCore>) -> bool {
+    core.strong_count() > 0
+}
+
+impl Drop for Lingering {
+    fn drop(&mut self) {
+        let Ok(Locks { with_own_connection, sharing }) = self.0.get_mut() else { return };
+        let cores = with_own_connection.iter().chain(&*sharing).filter_map(Weak::upgrade);
+        cores
+            .filter(|core| core.handle.generation.is_ours())
+            .for_each(|core| core.stop_lingering());
+    }
+}
+
+impl fmt::Debug for Lingering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lingering").finish_non_exhaustive()
+    }
+}

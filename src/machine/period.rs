@@ -1,0 +1,34 @@
+//! The period that a hold has begun. It outlasts the hold's connections, and the hold itself.
+
+use std::time::{Duration, Instant};
+
+use super::io::Now;
+use crate::protocol::HolderId;
+use crate::protocol::hold::Storage;
+
+/// The period of the latest acquire.
+pub(super) struct Period {
+    /// Its end, as an uptime.
+    ends: Duration,
+    /// The members that have sent it: one for each connection. The server's entry names one of them.
+    pub(super) senders: Vec<HolderId>,
+    /// `None` until the server has answered.
+    pub(super) storage: Option<Storage>,
+    /// Whether the library keeps the membership after the release. The command does that by itself.
+    pub(super) defers_release: bool,
+}
+
+impl Period {
+    pub(super) fn new(span: Duration, sender: HolderId, defers_release: bool, now: Now) -> Self {
+        Self { ends: now.uptime + span, senders: vec![sender], storage: None, defers_release }
+    }
+
+    pub(super) fn left(&self, now: Now) -> Option<Duration> {
+        self.ends.checked_sub(now.uptime).filter(|left| !left.is_zero())
+    }
+
+    /// Its end. `None` if it is over.
+    pub(super) fn ends(&self, now: Now) -> Option<Instant> {
+        self.left(now).map(|left| now.instant + left)
+    }
+}

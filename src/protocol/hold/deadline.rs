@@ -1,0 +1,98 @@
+//! Until when a hold is certain (section 5). No other code computes that.
+
+use crate::protocol::Time;
+use crate::protocol::terms::Terms;
+
+/// Without a session timeout, how late a health check may start.
+const CHECK_SLACK: Time = Time::from_millis(100);
+
+/// The deadline of a hold with these terms.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline {
+    terms: Terms,
+    confirmed: Time,
+}
+
+/// How certain a hold is.
+#[derive(Clone, Copy, Debug)]
+pub struct Certainty {
+    /// The time since the server last confirmed it.
+    pub age: Time,
+    /// How long it is still certain. `None` if the program must not believe in it any more.
+    pub left: Option<Time>,
+}
+
+impl Deadline {
+    /// Returns the deadline that follows a confirmed time: that of the reservation if there is one, or else that of the
+    /// connection.
+    pub fn after(confirmed: Time, terms: Terms) -> Self {
+        Self { terms, confirmed }
+    }
+
+    /// Returns its time.
+    pub fn at(self) -> Time {
+        self.confirmed + self.terms.certain_for()
+    }
+
+    /// Returns the end of the grace behind it.
+    pub fn end_of_grace(self) -> Time {
+        self.confirmed + self.terms.reap_after()
+    }
+
+    /// Returns the time until the deadline. `None` if it has passed.
+    pub fn left(self, now: Time) -> Option<Time> {
+        self.at().checked_sub(now.max(self.confirmed)).filter(|left| !left.is_zero())
+    }
+
+    /// Tells whether it has passed.
+    pub fn has_passed(self, now: Time) -> bool {
+        self.left(now).is_none()
+    }
+
+    /// Returns what the program may believe of a hold that has begun at `granted`.
+    pub fn certainty(self, granted: Time, now: Time) -> Certainty {
+        let (age, left) = (now.saturating_sub(self.confirmed), self.left(now));
+        if self.terms.is_session() {
+            return Certainty { age, left };
+        }
+        // Only a late check ends such a hold. The checks begin with the grant.
+        let is_in_time = |limit| age.min(now.saturating_sub(granted)) <= limit + CHECK_SLACK;
+        let is_believed = self.terms.believed_for().is_none_or(is_in_time);
+        Certainty { age, left: is_believed.then(|| left.unwrap_or_default()) }
+    }
+
+    /// Tells whether the confirmation is recent enough for a grant. A process that has stood still could otherwise take the
+    /// lock by messages from before it was reaped.
+    pub(super) fn allows_grant(self, unavailable: Time, now: Time) -> bool {
+        // Waiters that do not read announcements reap after their own `unavailable`.
+        let mut recent = unavailable / 8 * 7;
+        if let Terms::Session { timeout, .. } = self.terms {
+            recent = recent.min(timeout / 4);
+        }
+        now.saturating_sub(self.confirmed) < recent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(millis: u64) -> Time {
+        Time::from_millis(millis)
+    }
+
+    #[test]
+    fn a_session_ends_at_its_deadline() {
+        let deadline = Deadline::after(ms(1_000), Terms::session(ms(4_000), ms(500)));
+        let left = |now| deadline.certainty(ms(3_000), ms(now)).left;
+        assert_eq!([0, 4_999, 5_000].map(left), [Some(ms(4_000)), Some(ms(1)), None]);
+        assert_eq!(deadline.end_of_grace(), ms(5_500));
+    }
+
+    #[test]
+    fn without_a_session_only_a_late_check_ends_the_hold() {
+        let terms = Terms::Checks { every: ms(2_000), unavailable: ms(1_000) };
+        let left = |now| Deadline::after(ms(0), terms).certainty(ms(500), ms(now)).left;
+        assert_eq!([500, 3_600, 3_601].map(left), [Some(ms(500)), Some(ms(0)), None]);
+    }
+}

@@ -1,0 +1,181 @@
+//! The way from the contender's grant to its report: the fencing token, the looks, and a recent confirmation.
+
+use super::deadline::Deadline;
+use super::io::{End, Evidence, Failure, Look, Output, Storage};
+use super::state::{Guard, Hold, Period, Proof, State};
+use crate::protocol::{Mutant, Phase, Time};
+
+impl Hold {
+    /// Takes the contender over from a hold that has left it.
+    pub fn succeed(&mut self, before: &Self) {
+        if let (Guard::Looks(own), Guard::Looks(lookout)) = (&mut self.guard, before.guard) {
+            *own = lookout;
+        }
+        self.outlast(before);
+        if let State::Waiting { .. } = self.state {
+            self.promote();
+        }
+    }
+
+    /// Records that another hold by the same contender has ended, whose period may go on.
+    pub fn outlast(&mut self, other: &Self) {
+        self.period_ends = self.period_ends.max(other.period_ends);
+    }
+
+    pub(super) fn joined(&mut self, is_first: bool, seated: bool) {
+        if let Guard::Looks(lookout) = &mut self.guard {
+            lookout.has_looked = false;
+        }
+        // A writer with a seat is seldom alone. It looks behind its ping, or else behind its grant.
+        if !seated {
+            self.look(Mutant::NoLookAtJoin);
+        }
+        // A token that is drawn together with the join costs no round trip.
+        if is_first && self.needs_token() && self.state == (State::Waiting { has_drawn: false }) {
+            self.state = State::Waiting { has_drawn: true };
+            self.emit(Output::DrawToken);
+        }
+    }
+
+    /// Looks for entries, unless its own claim would meet them.
+    pub(super) fn look(&mut self, unless: Mutant) {
+        let Guard::Looks(lookout) = &mut self.guard else { return };
+        lookout.has_looked = true;
+        if !self.mutation.is(unless) {
+            lookout.sent();
+            self.emit(Output::Look);
+        }
+    }
+
+    /// Takes the grant of its own contender.
+    pub(super) fn promoted(&mut self) {
+        if matches!(self.guard, Guard::Looks(lookout) if !lookout.has_looked) {
+            self.look(Mutant::NoLookAtJoin);
+        }
+        self.promote();
+    }
+
+    /// Takes a grant, also that of another reader's contender.
+    pub fn promote(&mut self) {
+        (self.phase, self.blocked_since) = (Phase::Held, None);
+        if let Guard::Reserves(reserving) = &mut self.guard {
+            reserving.reservation.promote(self.rules.terms);
+        }
+        self.resume();
+        self.fail_if_unknown();
+    }
+
+    /// Goes on towards the report, with a token that is drawn from now on.
+    pub(super) fn resume(&mut self) {
+        self.state = match self.state {
+            State::Waiting { has_drawn: true } | State::Drawing => State::Drawing,
+            State::Waiting { .. } | State::Withheld if self.needs_token() => {
+                self.emit(Output::DrawToken);
+                State::Drawing
+            }
+            _ => State::Granted(None, Proof::None),
+        };
+    }
+
+    /// Takes back a grant that is not reported. Its token is dropped: the holder that it waits for may have a higher one.
+    pub(super) fn withhold(&mut self, news: Output) {
+        match self.state {
+            State::Granted(Some(_), _) | State::Drawing
+                if self.mutation.is(Mutant::KeepEarlyToken) => {}
+            State::Granted(..) | State::Drawing => {
+                self.state = State::Withheld;
+                self.emit(news);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn looked(&mut self, look: Look, now: Time) {
+        let again_at = self.next_look(self.blocked_since.unwrap_or(now), now);
+        match &mut self.guard {
+            Guard::Reserves(reserving) => return reserving.reservation.looked(look, again_at),
+            Guard::Looks(lookout) => lookout.answered(look, now),
+        }
+        if self.phase != Phase::Held {
+            return;
+        }
+        if look == Look::Taken {
+            self.blocked_since.get_or_insert(now);
+            self.withhold(Output::Blocked);
+        } else if self.is_blocked() && !self.is_withheld() {
+            self.resume();
+        }
+        self.fail_if_unknown();
+    }
+
+    /// Ends the attempt if the server cannot tell whether a period runs. So the program learns why it waits.
+    fn fail_if_unknown(&mut self) {
+        let is_unknown =
+            matches!(self.guard, Guard::Looks(lookout) if lookout.result() == Some(Look::Unknown));
+        let is_unreported =
+            matches!(self.state, State::Drawing | State::Withheld | State::Granted(..));
+        if is_unknown && is_unreported && !self.accepts(Look::Unknown) {
+            self.emit(Output::Failed(Failure::Unknown));
+            self.end(End::Lost);
+        }
+    }
+
+    /// If the token was drawn with a join that found other members, it is dropped: one of them may hold with a higher token
+    /// before this one does.
+    pub(super) fn take_token(&mut self, token: u64) {
+        match self.state {
+            State::Drawing => self.state = State::Granted(Some(token), Proof::None),
+            State::Waiting { .. } => self.state = State::Waiting { has_drawn: false },
+            _ => {}
+        }
+    }
+
+    /// Reports the grant, unless it is based on old answers. Then it asks the server for a sign of life first.
+    pub(super) fn report(&mut self, evidence: Evidence, now: Time) {
+        let (State::Granted(token, proof), true) = (self.state, self.has_grant()) else { return };
+        let of_connection = Deadline::after(evidence.confirmed, self.rules.terms);
+        if self.rules.terms.is_session() {
+            let is_late = proof == Proof::Given && of_connection.has_passed(now);
+            if is_late {
+                self.emit(Output::GiveUpConnection);
+            }
+            if evidence.is_reapable || is_late && !self.mutation.is(Mutant::KeepReapableConnection)
+            {
+                return;
+            }
+        }
+        // If the answer to that question was slow too, the connection is slow, and a fresher one is not possible.
+        let is_recent = of_connection.allows_grant(self.rules.unavailable, now);
+        if proof == Proof::None && !(is_recent && evidence.is_master) {
+            self.state = State::Granted(token, Proof::Asked);
+            return self.emit(Output::AskAlive);
+        }
+        let confirmed = self.reservation().map_or(Some(evidence.confirmed), |own| own.confirmed());
+        self.outputs.extend(confirmed.map(Output::Confirmed));
+        self.state = State::Held;
+        self.emit(Output::Granted(token));
+        if let Some(span) = self.rules.period {
+            self.begin_period(span, now);
+        }
+    }
+
+    pub(super) fn begin_period(&mut self, span: Time, now: Time) {
+        if self.is_held() && matches!(self.period, Period::Unsent | Period::Inherited) {
+            self.period = Period::Sent;
+            self.period_ends = self.period_ends.max(now + span);
+            self.emit(Output::StorePeriod(span));
+        }
+    }
+
+    pub(super) fn period_answered(&mut self, is_stored: bool) {
+        let storage = match self.guard {
+            _ if !is_stored => Storage::Refused,
+            Guard::Looks(lookout) if lookout.latest == Look::Forbidden => Storage::Invisible,
+            _ => Storage::Stored,
+        };
+        if !is_stored {
+            self.period = Period::Refused;
+        }
+        self.emit(Output::Period(storage));
+    }
+}

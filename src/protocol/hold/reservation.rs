@@ -1,0 +1,144 @@
+//! The reservation of one hold: an entry on the server that keeps others waiting while the holder's
+//! connection is down (section 6). At most one of its claims is under way.
+
+use super::io::{Claim, Look, Verdict};
+use crate::protocol::Time;
+use crate::protocol::terms::{Terms, drift_in};
+
+/// Returns how long an entry lives, and how long a new master makes none. `overlap` is the time for
+/// which a replaced master may still answer its clients as the master.
+pub fn reservation_life(terms: Terms, overlap: Time) -> Time {
+    let life = terms.reap_after() + overlap;
+    life + drift_in(life)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Reservation {
+    /// The contender has not granted the lock.
+    Idle,
+    /// An early claim was sent at this time.
+    Early(Time),
+    /// The early claim from this time has made the entry. The contender has not decided yet.
+    Ready(Time),
+    /// The contender has granted the lock, and there is no entry yet.
+    Wanted(Turn),
+    /// Another entry excludes it. It waits with looks, which cost the server a tenth of a claim.
+    Blocked(Turn),
+    /// The server had the entry after this time.
+    Kept { confirmed: Time, renewal: Turn },
+    /// The entry's removal was sent.
+    Removed,
+    /// The entry stays until it expires. So the program has its grace.
+    Ended,
+}
+
+/// The next claim or look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Turn {
+    DueAt(Time),
+    SentAt(Time),
+}
+
+pub(super) const AT_ONCE: Turn = Turn::DueAt(Time::ZERO);
+
+/// What a reservation asks of the server.
+pub(super) enum Question {
+    Claim(Claim),
+    Look,
+}
+
+impl Reservation {
+    /// Returns the state after a claim from this time has succeeded.
+    pub(super) fn kept(sent: Time, terms: Terms) -> Self {
+        Self::Kept { confirmed: sent, renewal: Turn::DueAt(sent + renew_every(terms)) }
+    }
+
+    /// Returns the time at which the latest successful claim was sent, if the entry protects a grant.
+    pub(super) fn confirmed(self) -> Option<Time> {
+        if let Self::Kept { confirmed, .. } = self { Some(confirmed) } else { None }
+    }
+
+    /// Tells whether the server may have an entry that its holder can remove.
+    pub(super) fn may_exist(self) -> bool {
+        !matches!(self, Self::Idle | Self::Wanted(Turn::DueAt(_)) | Self::Blocked(_) | Self::Ended)
+    }
+
+    /// Records the contender's grant.
+    pub(super) fn promote(&mut self, terms: Terms) {
+        *self = match *self {
+            Self::Idle | Self::Removed => Self::Wanted(AT_ONCE),
+            Self::Early(sent) => Self::Wanted(Turn::SentAt(sent)),
+            Self::Ready(sent) => Self::kept(sent, terms),
+            other => other,
+        };
+    }
+
+    /// Records that the contender has no grant. Returns `true` if the entry has to be removed.
+    pub(super) fn demote(&mut self) -> bool {
+        match self {
+            Self::Ready(_) | Self::Wanted(Turn::SentAt(_)) => return self.remove(),
+            Self::Wanted(Turn::DueAt(_)) | Self::Blocked(_) => *self = Self::Idle,
+            _ => {}
+        }
+        false
+    }
+
+    /// Records that the member gives the lock back, or gives up. Returns `true` if the entry has to be removed.
+    pub(super) fn remove(&mut self) -> bool {
+        let after = if self.may_exist() { Self::Removed } else { Self::Ended };
+        std::mem::replace(self, after) != after && after == Self::Removed
+    }
+
+    /// Brings the next renewal forward.
+    pub(super) fn hurry(&mut self) {
+        if let Self::Kept { renewal: renewal @ Turn::DueAt(_), .. } = self {
+            *renewal = AT_ONCE;
+        }
+    }
+
+    /// Handles the answer to a look. Only a claim decides, so any doubt leads to one.
+    pub(super) fn looked(&mut self, look: Look, again_at: Time) {
+        if let Self::Blocked(Turn::SentAt(_)) = self {
+            *self = match look {
+                Look::Taken => Self::Blocked(Turn::DueAt(again_at)),
+                Look::Clear | Look::Unknown | Look::Forbidden => Self::Wanted(AT_ONCE),
+            };
+        }
+    }
+
+    /// Plans the next renewal after an answer that neither confirms the hold nor ends it.
+    pub(super) fn renew_again(&mut self, verdict: Verdict, terms: Terms, now: Time) {
+        if let Self::Kept { renewal, .. } = self {
+            // A server that refuses may be loading its data, or moving the key.
+            let pause =
+                if verdict == Verdict::Refused { renew_every(terms) / 8 } else { Time::ZERO };
+            *renewal = Turn::DueAt(now + pause);
+        }
+    }
+
+    /// Returns the time of the next question.
+    pub(super) fn due(self) -> Option<Time> {
+        match self {
+            Self::Wanted(Turn::DueAt(at))
+            | Self::Blocked(Turn::DueAt(at))
+            | Self::Kept { renewal: Turn::DueAt(at), .. } => Some(at),
+            _ => None,
+        }
+    }
+
+    /// Returns the question that is due, which the caller has to send now.
+    pub(super) fn ask(&mut self, now: Time) -> Option<Question> {
+        let (turn, question) = match self {
+            Self::Wanted(turn) => (turn, Question::Claim(Claim::New)),
+            Self::Blocked(turn) => (turn, Question::Look),
+            Self::Kept { renewal, .. } => (renewal, Question::Claim(Claim::Renewal)),
+            _ => return None,
+        };
+        *turn = Turn::SentAt(now);
+        Some(question)
+    }
+}
+
+fn renew_every(terms: Terms) -> Time {
+    terms.check_every().unwrap_or(terms.certain_for() / 4)
+}

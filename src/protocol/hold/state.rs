@@ -1,0 +1,263 @@
+//! The data of a [`Hold`], and what others may ask of it.
+
+use std::collections::VecDeque;
+
+use super::deadline::Deadline;
+use super::io::{Look, Output, Rules, Timer};
+use super::lookout::{Lookout, next_look};
+use super::reservation::{AT_ONCE, Reservation};
+use crate::protocol::{Mode, Mutant, Mutation, Phase, Time};
+
+/// The state machine of one hold on one connection, from its acquire to its end.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Hold {
+    pub(super) rules: Rules,
+    pub(super) state: State,
+    /// That of the contender by which it waits or holds.
+    pub(super) phase: Phase,
+    pub(super) guard: Guard,
+    /// Since when its grant has waited for an entry.
+    pub(super) blocked_since: Option<Time>,
+    pub(super) period: Period,
+    /// The end of the latest period of any hold by the same contender.
+    pub(super) period_ends: Time,
+    pub(super) mutation: Mutation,
+    pub(super) outputs: VecDeque<Output>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum State {
+    /// It waits for the contender's grant.
+    Waiting {
+        /// Whether a token was drawn with the join. It is valid only if the join finds no other member.
+        has_drawn: bool,
+    },
+    /// The contender has granted the lock, and the fencing token is on its way.
+    Drawing,
+    /// The contender has granted the lock, but an entry stands in the way.
+    Withheld,
+    /// It has the grant, with this token. The program does not know it yet.
+    Granted(Option<u64>, Proof),
+    /// It has held the lock on another connection, and waits for the server to confirm that it still does.
+    Returning,
+    /// The program knows that it holds the lock.
+    Held,
+    /// It gave up before it held the lock, and is leaving.
+    GivingUp,
+    /// It held the lock, and is leaving.
+    Releasing,
+    /// The program knows that it has ended.
+    Ended,
+}
+
+/// Whether the server has confirmed after the grant that the member is still there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Proof {
+    None,
+    Asked,
+    Given,
+}
+
+/// How it respects the entries of other holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Guard {
+    Looks(Lookout),
+    Reserves(Reserving),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Reserving {
+    pub(super) reservation: Reservation,
+    /// A verification that waits for a renewal that is sent after this time.
+    pub(super) verifying: Option<Time>,
+    /// Whether the fencing token may be from before the return of an earlier holder.
+    pub(super) has_early_token: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Period {
+    /// This connection has sent none for the hold.
+    Unsent,
+    /// The server may have one.
+    Sent,
+    /// It may have one from an earlier connection.
+    Inherited,
+    Refused,
+}
+
+impl Guard {
+    fn reserving(reservation: Reservation) -> Self {
+        Self::Reserves(Reserving { reservation, verifying: None, has_early_token: false })
+    }
+}
+
+impl Hold {
+    /// Returns the hold of an acquire.
+    pub fn new(rules: Rules, mutation: Mutation) -> Self {
+        let guard = if rules.reserves {
+            Guard::reserving(Reservation::Idle)
+        } else {
+            Guard::Looks(Lookout::NEW)
+        };
+        Self {
+            rules,
+            state: State::Waiting { has_drawn: false },
+            phase: Phase::Joining,
+            guard,
+            blocked_since: None,
+            period: Period::Unsent,
+            period_ends: Time::ZERO,
+            mutation,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Makes it that of a holder that returns. Its reservation was last confirmed at this time.
+    #[must_use]
+    pub fn returning(self, confirmed: Time) -> Self {
+        let guard = Guard::reserving(Reservation::Kept { confirmed, renewal: AT_ONCE });
+        Self {
+            state: State::Returning,
+            phase: Phase::Held,
+            guard,
+            period: Period::Inherited,
+            ..self
+        }
+    }
+
+    /// Removes and returns the next output.
+    pub fn next_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Returns the latest [`Input::Phase`](super::Input::Phase).
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Returns the time of this timer, if it is set.
+    pub fn due(&self, timer: Timer) -> Option<Time> {
+        match (timer, self.guard) {
+            (Timer::Deadline, _) => self.deadline().map(Deadline::at),
+            (Timer::Ask, Guard::Reserves(Reserving { reservation, .. })) => reservation.due(),
+            (Timer::Ask, Guard::Looks(lookout)) => {
+                let is_blocked = self.phase == Phase::Held && lookout.result() == Some(Look::Taken);
+                // An answer from before the grant is asked for again at once.
+                let at = |since| self.next_look(since, lookout.answered_at);
+                is_blocked.then(|| self.blocked_since.map_or(Time::ZERO, at))
+            }
+        }
+    }
+
+    /// Returns the time of the next timer.
+    pub fn next_timer(&self) -> Option<Time> {
+        [Timer::Deadline, Timer::Ask].into_iter().filter_map(|timer| self.due(timer)).min()
+    }
+
+    /// Returns the timer to handle now, if one is due.
+    pub fn timer_due(&self, now: Time) -> Option<Timer> {
+        let is_due = |timer: &Timer| self.due(*timer).is_some_and(|at| at <= now);
+        [Timer::Deadline, Timer::Ask].into_iter().find(is_due)
+    }
+
+    /// Tells whether [`Input::CaughtUp`](super::Input::CaughtUp) may report a grant.
+    pub fn has_grant(&self) -> bool {
+        matches!(self.state, State::Granted(_, Proof::None | Proof::Given))
+            && self.phase == Phase::Held
+            && !self.is_withheld()
+    }
+
+    /// Tells whether the contender's grant does not count yet. Other members take it for a holder all the same.
+    pub fn is_withheld(&self) -> bool {
+        let counts = match self.guard {
+            Guard::Looks(lookout) => lookout.result().is_some_and(|look| self.accepts(look)),
+            Guard::Reserves(Reserving { reservation, .. }) => reservation.confirmed().is_some(),
+        };
+        self.phase == Phase::Held && !counts && !self.mutation.is(Mutant::GrantUnreserved)
+    }
+
+    /// Tells whether it knows that its grant has to wait.
+    pub fn is_blocked(&self) -> bool {
+        self.state == State::Withheld
+    }
+
+    /// Tells whether the program knows that it holds the lock.
+    pub fn is_held(&self) -> bool {
+        self.state == State::Held
+    }
+
+    /// Tells whether it has held the lock on another connection, and waits for the server.
+    pub fn is_returning(&self) -> bool {
+        self.state == State::Returning
+    }
+
+    /// Tells whether it has held the lock, and is leaving.
+    pub fn is_releasing(&self) -> bool {
+        self.state == State::Releasing
+    }
+
+    /// Tells whether the program knows that it has ended.
+    pub fn has_ended(&self) -> bool {
+        self.state == State::Ended
+    }
+
+    /// Tells whether it needs the token that is being drawn.
+    pub fn awaits_token(&self) -> bool {
+        matches!(self.state, State::Waiting { has_drawn: true } | State::Drawing)
+    }
+
+    /// Tells whether the server may have its reservation.
+    pub fn may_have_entry(&self) -> bool {
+        self.reservation().is_some_and(Reservation::may_exist)
+    }
+
+    /// Tells whether the member must send neither `left` nor a pong, because it leaves an entry behind. Others have to miss
+    /// it, and so to ping and to look again.
+    pub fn is_silent(&self, now: Time) -> bool {
+        let leaves_reservation = self.rules.reserves && self.has_ended();
+        let leaves_period = self.phase != Phase::Held && now < self.period_ends;
+        (leaves_reservation || leaves_period) && !self.mutation.is(Mutant::LeaveAloud)
+    }
+
+    /// Tells whether this other hold can have the contender's grant too, without a look of its own.
+    pub fn vouches_for(&self, other: &Self) -> bool {
+        !matches!(self.guard, Guard::Looks(Lookout { latest: Look::Unknown, .. }))
+            || other.accepts(Look::Unknown)
+    }
+
+    /// Tells whether this other hold can follow without a join. It would not see a period that has begun since the last look.
+    pub fn can_pass_to(&self, other: &Self, now: Time) -> bool {
+        self.vouches_for(other)
+            && (self.period_ends <= now || self.mutation.is(Mutant::PassInPeriod))
+    }
+
+    /// Tells whether this answer lets a grant count. A lock without periods needs no keys, and has to work while the server
+    /// cannot show them.
+    pub(super) fn accepts(&self, look: Look) -> bool {
+        match look {
+            Look::Clear | Look::Forbidden => true,
+            Look::Taken => false,
+            Look::Unknown => !self.rules.has_periods || self.mutation.is(Mutant::UnknownIsFree),
+        }
+    }
+
+    pub(super) fn needs_token(&self) -> bool {
+        self.rules.fencing && self.rules.mode == Mode::Exclusive
+    }
+
+    pub(super) fn reservation(&self) -> Option<Reservation> {
+        if let Guard::Reserves(reserving) = self.guard { Some(reserving.reservation) } else { None }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Deadline> {
+        Some(Deadline::after(self.reservation()?.confirmed()?, self.rules.terms))
+    }
+
+    pub(super) fn next_look(&self, since: Time, answered: Time) -> Time {
+        next_look(self.rules.mode, self.rules.check_interval, since, answered)
+    }
+
+    pub(super) fn emit(&mut self, output: Output) {
+        self.outputs.push_back(output);
+    }
+}

@@ -1,0 +1,106 @@
+//! What a session tells the lock objects, and what it asks them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::base::error::Error;
+use crate::base::loss::Loss;
+use crate::protocol::hold::Storage;
+use crate::protocol::wire::HolderInfo;
+use crate::protocol::{Entry, HolderId, Time};
+
+/// One attempt to acquire a lock. It is unique in the process, because attempts of different lock objects can share a
+/// connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AttemptId {
+    /// The number of its acquire.
+    pub hold: u64,
+    /// Its number within that.
+    pub number: u32,
+}
+
+/// An event in the life of a request.
+#[derive(Debug)]
+pub enum RequestEvent {
+    /// The lock is held.
+    Granted {
+        /// The id of the member that holds it.
+        id: HolderId,
+        /// The fencing token, if the acquire wanted one.
+        token: Option<u64>,
+    },
+    /// This number of waiters comes first.
+    Queued(usize),
+    /// No member comes first, but an entry on the server does: a reservation, or a period with this end.
+    Blocked(Option<Instant>),
+    /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
+    Unqueued,
+    /// Whether the acquire has found a line of waiters off the lock channel.
+    MetLine(bool),
+    /// Other members do not answer. The request waits for them.
+    Unanswered,
+    /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
+    /// server's error.
+    Hindered(Arc<str>),
+    /// A holder, or a waiter that came first, has left.
+    Freed,
+    /// The attempt has failed.
+    Failed(Error),
+    /// The lock was held, and is lost.
+    Lost(Loss),
+    /// The server has confirmed the leave. For a request that had given up, the end of the connection counts as well.
+    Departed,
+    /// The lock was released, but the connection ended before the server could confirm that it was held until then.
+    Unconfirmed(Loss),
+    /// A verification that was sent at this time has come back.
+    Verified(Instant),
+    /// A foreign member comes next. The next acquire of this lock object has to wait until this time.
+    BackOff(Instant),
+    /// The server has ended the connection of a silent member.
+    Reaped(Option<HolderId>),
+    /// The server makes no reservation before this time, because holders of an earlier master may come back.
+    Deferred(Instant),
+    /// The reservation was confirmed at this time, by the clock of the deadline.
+    Renewed(Time),
+    /// The server has refused to renew the reservation. The request goes on trying.
+    Refused(Error),
+    /// The connection does not carry the hold any more. Its reservation stays.
+    Away(Loss, Entry),
+    /// The server has answered the command for the period.
+    Period(Storage),
+    /// The holder has returned, as the member with this id.
+    Back(HolderId),
+    /// The request has ended without a hold, or after its release, and the server may still have its reservation.
+    Orphaned(Entry),
+}
+
+/// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into
+/// the connection.
+pub(crate) trait RequestObserver: Send + Sync {
+    /// Reports an event of the request with this attempt.
+    fn notify(&self, attempt: AttemptId, event: RequestEvent);
+    /// Reports the confirmed time of the connection, before an event that relies on it.
+    fn confirm(&self, at: Time);
+    /// What other clients can learn about the acquire, except the time. `None` if they learn nothing.
+    fn holder_info(&self) -> Option<HolderInfo>;
+    /// The time of day, in milliseconds since 1970.
+    fn unix_ms(&self) -> u64;
+    /// Reports the time that another member announces, to a request with this entry.
+    fn meet(&self, entry: &Entry, announced: Duration);
+    /// For how long a new master must not make this entry.
+    fn pause(&self, entry: &Entry) -> Duration;
+    /// Reports that somebody asks for an eviction. That alone proves no right to it.
+    fn asked_to_evict(&self, _eviction: Eviction) {}
+    /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. Unlike the others, it is called
+    /// without the mutex.
+    fn evict(&self, _attempt: AttemptId) -> bool {
+        false
+    }
+}
+
+/// The holds of one lock on one connection that somebody wants to end.
+pub(crate) struct Eviction {
+    /// The id in the name of the connection.
+    pub(crate) connection: u128,
+    pub(crate) holds: Vec<(Arc<dyn RequestObserver>, AttemptId)>,
+}

@@ -1,0 +1,23 @@
+//! What ends a connection from within.
+
+use crate::base::error::{Error, Status};
+use crate::base::loss::LossReason;
+
+/// Why the connection has to end.
+#[derive(Clone)]
+pub(super) struct Fault {
+    pub(super) reason: LossReason,
+    pub(super) error: Box<Error>,
+}
+
+impl Fault {
+    /// The answers of the server contradict each other.
+    pub(super) fn of_server(why: &str) -> Self {
+        Self { reason: LossReason::Protocol, error: Box::new(Error::new(Status::NotRedis, why)) }
+    }
+
+    /// A hold has ended. The other locks of the connection come back on another one.
+    pub(super) fn of_hold(reason: LossReason, why: String) -> Self {
+        Self { reason, error: Box::new(Error::new(Status::Disconnected, why)) }
+    }
+}
