@@ -17,6 +17,7 @@ pub use crate::machine::{
 pub use crate::memory::call::{ScriptHost, run_call, run_call_strays};
 pub use crate::memory::pings::run_ping;
 pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
+pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
 pub use crate::reservations::{Ballot, ReservationTimes, VOUCHES_FOR, Vote};
@@ -44,6 +45,7 @@ type Events = Arc<Mutex<Vec<(AttemptId, RequestEvent)>>>;
 /// Stands in for a lock object.
 struct Recorder {
     events: Events,
+    confirmed: Arc<AtomicUptime>,
     names: Arc<Names>,
     times: Arc<ReservationTimes>,
 }
@@ -53,7 +55,9 @@ impl RequestObserver for Recorder {
         lock(&self.events).push((attempt, event));
     }
 
-    fn confirm(&self, _at: Duration) {}
+    fn confirm(&self, at: Duration) {
+        self.confirmed.advance(at);
+    }
 
     fn holder_info(&self) -> Option<HolderInfo> {
         None
@@ -76,6 +80,7 @@ impl RequestObserver for Recorder {
 pub struct Session<P> {
     inner: session::Session<P>,
     events: Events,
+    confirmed: Arc<AtomicUptime>,
     times: Arc<ReservationTimes>,
 }
 
@@ -116,7 +121,7 @@ impl<P: Transport> Session<P> {
         };
         let login = server.access.login.get();
         let inner = session::Session::new(pipes, &Arc::new(server), login, answer_timeout, now);
-        Ok(Self { inner, events: Arc::default(), times: times.clone() })
+        Ok(Self { inner, events: Arc::default(), confirmed: Arc::default(), times: times.clone() })
     }
 
     /// Turns this into a shared connection.
@@ -159,7 +164,8 @@ impl<P: Transport> Session<P> {
         now: Instant,
     ) -> Result<Duration> {
         let (events, times) = (self.events.clone(), self.times.clone());
-        let recorder = Arc::new(Recorder { events, names: settings.names.clone(), times });
+        let (names, confirmed) = (settings.names.clone(), self.confirmed.clone());
+        let recorder = Arc::new(Recorder { events, confirmed, names, times });
         let membership = join.membership(settings, recorder, entry, clock, now);
         let limit = membership.silence_limit();
         self.inner.add(membership, now, || now).map(|()| limit)
@@ -201,7 +207,7 @@ impl<P: Transport> Session<P> {
                 session.begin_period(names, attempt, span, now)
             }
             (Call::RemovePeriod(sender), Some(session)) => {
-                session.remove_period(names, sender, now)
+                session.remove_period(names, attempt, sender, now)
             }
             (Call::Desert, Some(session)) => session.desert(names, attempt, now),
             (Call::StopLingering, Some(session)) => session.stop_lingering(),
@@ -221,15 +227,16 @@ impl<P: Transport> Session<P> {
         self.inner.close();
     }
 
-    /// Returns the events since the last call, each with its attempt.
+    /// Returns the events since the last call, each with its attempt. Like the library's connection after each call, it also
+    /// passes the confirmed time on.
     pub fn take_events(&mut self) -> Vec<(AttemptId, RequestEvent)> {
+        self.inner.confirmed_at().into_iter().for_each(|at| self.confirmed.advance(at));
         std::mem::take(&mut lock(&self.events))
     }
 
-    /// Returns the confirmed time, counted from the start of the session. `is_held` is true until the session timeout
-    /// after it.
-    pub fn confirmed_at(&self) -> Option<Duration> {
-        self.inner.confirmed_at()
+    /// Returns the confirmed time, for [`HoldStatus::joins_on`].
+    pub fn confirmed(&self) -> &Arc<AtomicUptime> {
+        &self.confirmed
     }
 
     /// Returns when the next timer is due.

@@ -123,7 +123,7 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
             return Input::CaughtUp;
         }
         Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
-        Call::RemovePeriod(sender) => connection.remove_period(names, sender),
+        Call::RemovePeriod(sender) => connection.remove_period(names, attempt, sender),
         Call::Desert => connection.desert(names, attempt),
         Call::StopLingering => connection.stop_lingering(),
     }

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
@@ -491,18 +491,18 @@ impl ChannelState {
         }
     }
 
-    /// Sends a period for the hold of this attempt, unless this connection has sent one.
-    pub(super) fn begin_period<T: Transport>(
+    /// Passes an input to the hold of this attempt.
+    pub(super) fn tell_hold<T: Transport>(
         &mut self,
         attempt: AttemptId,
-        span: Duration,
+        input: hold::Input,
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
         let Some(last) = self.memberships.back_mut() else { return };
         let reader = self.readers.iter_mut().find(|reader| reader.attempt() == attempt);
         if reader.is_some() || last.attempt() == attempt {
-            last.tell(reader, hold::Input::BeginPeriod(span), now, stream);
+            last.tell(reader, input, now, stream);
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::events::{AttemptId, Eviction};
 use super::session::{Counted, Session};
-use crate::protocol::{Entry, HolderId, Name, Names, ReplyTo};
+use crate::protocol::{Entry, HolderId, Name, Names, ReplyTo, hold};
 use crate::resp::Commands;
 use crate::transport::Transport;
 
@@ -34,13 +34,22 @@ impl<T: Transport> Session<T> {
         now: Instant,
     ) {
         self.change(names, now, |channel, stream, _| {
-            channel.begin_period(attempt, span, now, stream)
+            channel.tell_hold(attempt, hold::Input::BeginPeriod(span), now, stream)
         });
         self.write(now);
     }
 
     /// Removes the period of a writer with this id. Unlike another connection, this one cannot overtake its own period.
-    pub(crate) fn remove_period(&mut self, names: &Names, holder: HolderId, now: Instant) {
+    pub(crate) fn remove_period(
+        &mut self,
+        names: &Names,
+        attempt: AttemptId,
+        holder: HolderId,
+        now: Instant,
+    ) {
+        self.change(names, now, |channel, stream, _| {
+            channel.tell_hold(attempt, hold::Input::PeriodUnused, now, stream)
+        });
         let Ok(stream) = &mut self.stream else { return };
         let mut commands = Commands::of(names);
         commands.try_remove_period(names, holder);

@@ -8,14 +8,15 @@
 use std::num::NonZeroU32;
 
 use portalock::protocol::{
-    Audience, Call, Called, Cause, Come, Contender, Count, Counter, Event, ForeignStanding, Front,
-    HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo, Standing, State,
-    Stop, Suspect, Ticket, Time, Timer, Timing,
+    self, Audience, Call, Called, Cause, Come, Contender, Count, Counter, Event, ForeignStanding,
+    Front, Hold, HolderId, Input, MemberId, Mode, Output, Passed, Phase, Ping, Record, ReplyTo,
+    Standing, State, Stop, Suspect, Ticket, Time, Timer, Timing,
 };
 
 use crate::case::Case;
 use crate::fingerprint::{ByFingerprint, ByWord, of_value};
 use crate::foreign::code_of;
+use crate::hold;
 use crate::message::{Kind, Message, deliveries, state_code};
 use crate::world::{Set, just};
 
@@ -60,6 +61,8 @@ pub enum Stimulus {
     Delivery(Message),
     Timer(u8),
     Stop(Stop),
+    /// A timer of its hold.
+    Hold(protocol::hold::Timer),
 }
 
 impl Stimulus {
@@ -68,6 +71,7 @@ impl Stimulus {
             Self::Delivery(message) => u64::from(message.pack()),
             Self::Timer(timer) => 1 << 20 | u64::from(timer),
             Self::Stop(stop) => 2 << 20 | stop as u64,
+            Self::Hold(timer) => 3 << 20 | timer as u64,
         }
     }
 }
@@ -78,8 +82,8 @@ pub enum Effect {
     Join {
         seated: bool,
     },
-    /// A command of the line.
-    Line(Message),
+    /// A command of the line, or of the hold.
+    Command(Message),
     Ask {
         first: bool,
         keeps: bool,
@@ -96,6 +100,8 @@ pub enum Effect {
         state: u8,
     },
     Granted,
+    /// The hold reports the grant to the program.
+    Reported,
     Leave {
         known: bool,
         keeps_seat: bool,
@@ -118,11 +124,15 @@ pub struct Facts {
     pub phase: Phase,
     /// Whether each of [`TIMERS`] is set.
     pub armed: [bool; 9],
+    /// See [`hold::armed`].
+    pub hold_armed: [bool; 2],
+    /// Whether it has a hold that has not reported a grant.
+    pub is_unreported: bool,
 }
 
 pub struct Book<'a> {
     case: &'a Case,
-    contenders: Vec<Contender>,
+    contenders: Vec<(Contender, Option<Hold>)>,
     facts: Vec<Facts>,
     numbers: ByFingerprint<Actor>,
     reactions: ByWord<Reaction>,
@@ -131,10 +141,15 @@ pub struct Book<'a> {
 
 impl<'a> Book<'a> {
     pub fn new(case: &'a Case) -> Self {
-        let nobody = Facts { phase: Phase::Gone, armed: [false; 9] };
+        let nobody = Facts {
+            phase: Phase::Gone,
+            armed: [false; 9],
+            hold_armed: [false; 2],
+            is_unreported: false,
+        };
         Self {
             case,
-            contenders: vec![gone(); 3],
+            contenders: vec![(gone(), None); 3],
             facts: vec![nobody; 3],
             numbers: ByFingerprint::default(),
             reactions: ByWord::default(),
@@ -179,7 +194,8 @@ impl<'a> Book<'a> {
         if self.case.expects_turn {
             begun = begun.expecting_turn();
         }
-        self.enter(begun, who, false)
+        let hold = hold::of(self.case, who, self.timing());
+        self.enter(begun, hold, Some(protocol::hold::Input::Starts), who, false)
     }
 
     fn timing(&self) -> Timing {
@@ -191,40 +207,94 @@ impl<'a> Book<'a> {
         if let Some(reaction) = self.reactions.get(&key) {
             return *reaction;
         }
-        let before = &self.contenders[actor as usize];
+        let (before, hold) = &self.contenders[actor as usize];
         let is_open = before.phase() == Phase::Waiting && !before.is_resolved();
         let mut after = before.clone();
-        if !is_for_a_former_ticket(before, stimulus) {
+        let for_hold = match stimulus {
+            Stimulus::Delivery(message) => hold::input(message),
+            Stimulus::Hold(timer) => Some(protocol::hold::Input::Timer(timer)),
+            _ => None,
+        };
+        if for_hold.is_none() && !is_for_a_former_ticket(before, stimulus) {
             after.handle(Time::ZERO, self.input(before, who, stimulus));
         }
-        let reaction = self.enter(after, who, is_open);
+        let reaction = self.enter(after, hold.clone(), for_hold, who, is_open);
         self.reactions.insert(key, reaction);
         reaction
     }
 
-    fn enter(&mut self, mut after: Contender, who: u8, is_open: bool) -> Reaction {
+    fn enter(
+        &mut self,
+        mut after: Contender,
+        mut hold: Option<Hold>,
+        for_hold: Option<protocol::hold::Input>,
+        who: u8,
+        is_open: bool,
+    ) -> Reaction {
         let resolves = is_open && (after.is_resolved() || after.phase() == Phase::Held);
-        let from = self.effects.len() as u32;
-        while let Some(output) = after.next_output() {
-            let effect = self.effect_of(output, who, &after);
-            self.effects.extend(effect);
+        let (from, mut effects) = (self.effects.len() as u32, std::mem::take(&mut self.effects));
+        match &mut hold {
+            Some(hold) => self.step_both(&mut after, hold, for_hold, who, &mut effects),
+            None => {
+                while let Some(output) = after.next_output() {
+                    effects.extend(self.effect_of(output, who, &after));
+                }
+            }
         }
+        self.effects = effects;
         let effects = (from, self.effects.len() as u32);
-        Reaction { next: self.number(after), resolves, effects }
+        Reaction { next: self.number((after, hold)), resolves, effects }
     }
 
-    fn number(&mut self, contender: Contender) -> Actor {
+    /// Carries out the outputs of a contender, and tells its hold.
+    fn step_both(
+        &self,
+        contender: &mut Contender,
+        hold: &mut Hold,
+        input: Option<protocol::hold::Input>,
+        who: u8,
+        effects: &mut Vec<Effect>,
+    ) {
+        use protocol::hold::Input as Told;
+        let phase = contender.phase();
+        let news = (hold.phase() != phase).then_some(Told::Phase(phase));
+        news.into_iter().chain(input).for_each(|input| hold::tell(hold, input, who, effects));
+        while let Some(output) = contender.next_output() {
+            let (before, after) = (Told::before(&output, phase), Told::after(&output));
+            before.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
+            effects.extend(match self.effect_of(output, who, contender) {
+                Some(Effect::Answer { .. }) if hold.is_silent(Time::ZERO) => None,
+                Some(Effect::Leave { keeps_seat, .. }) if hold.is_silent(Time::ZERO) => {
+                    Some(Effect::Leave { known: false, keeps_seat })
+                }
+                effect => effect,
+            });
+            after.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
+        }
+        hold::catch_up(hold, who, effects);
+        if hold.has_ended() && phase == Phase::Held {
+            contender.handle(Time::ZERO, Input::Stop(Stop::Cancel));
+            self.step_both(contender, hold, None, who, effects);
+        }
+    }
+
+    fn number(&mut self, both: (Contender, Option<Hold>)) -> Actor {
+        let (contender, hold) = &both;
         if contender.phase() == Phase::Gone {
             return GONE;
         }
         let next = self.contenders.len() as Actor;
-        let number = *self.numbers.entry(of_value(&contender)).or_insert(next);
+        let number = *self.numbers.entry(of_value(&both)).or_insert(next);
         if number == next {
-            let armed = TIMERS.map(|timer| contender.due(timer).is_some());
-            self.facts.push(Facts { phase: contender.phase(), armed });
-            self.contenders.push(contender);
+            self.facts.push(Facts {
+                phase: contender.phase(),
+                armed: TIMERS.map(|timer| contender.due(timer).is_some()),
+                hold_armed: hold.as_ref().map_or([false; 2], hold::armed),
+                is_unreported: hold.as_ref().is_some_and(|hold| !hold.is_held()),
+            });
+            self.contenders.push(both);
         } else if self.case.audited {
-            self.audit(&contender, &self.contenders[number as usize]);
+            self.audit(contender, &self.contenders[number as usize].0);
         }
         number
     }
@@ -268,6 +338,7 @@ impl<'a> Book<'a> {
             Stimulus::Delivery(message) => self.delivered(contender, who, message),
             Stimulus::Timer(timer) => Input::Timer(TIMERS[usize::from(timer)]),
             Stimulus::Stop(stop) => Input::Stop(stop),
+            Stimulus::Hold(_) => unreachable!("it is not for the contender"),
         }
     }
 
@@ -382,7 +453,7 @@ impl<'a> Book<'a> {
     fn effect_of(&self, output: Output, who: u8, after: &Contender) -> Option<Effect> {
         let phase = after.phase();
         let has_seats = self.case.may_have_line() && self.case.plan(who).wants == Mode::Exclusive;
-        let line = |kind, n: bool| Effect::Line(Message::new(kind, who).count(n.into()));
+        let line = |kind, n: bool| Effect::Command(Message::new(kind, who).count(n.into()));
         Some(match output {
             // Seats and calls change nothing if the line is always empty.
             Output::TakeSeat | Output::Call(_) | Output::DropSeat { confirm: false }
@@ -396,7 +467,7 @@ impl<'a> Book<'a> {
             Output::DrawTicket => line(Kind::Draw, false),
             Output::EnterLine => line(Kind::EnterLine, false),
             Output::MoveInLine { .. } => {
-                Effect::Line(Message::new(Kind::MoveInLine, who).count(after.ticket()?.0 as u8))
+                Effect::Command(Message::new(Kind::MoveInLine, who).count(after.ticket()?.0 as u8))
             }
             Output::LeaveLine { confirm } => line(Kind::LeaveLine, confirm),
             Output::AskAlive => line(Kind::AskAlive, false),
@@ -405,7 +476,7 @@ impl<'a> Book<'a> {
                 let call = Message::new(Kind::Call, (cause == Cause::GaveUp).into())
                     .count(seats as u8)
                     .stale(count > 1);
-                Effect::Line(call.beside(head as u8).third(until as u8))
+                Effect::Command(call.beside(head as u8).third(until as u8))
             }
             Output::LeaveForLine { known } => Effect::Leave { known, keeps_seat: false },
             Output::Ask { exact, subscribe, drop, audience, .. } => {

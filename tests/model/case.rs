@@ -19,6 +19,16 @@ pub struct Plan {
     pub id: HolderId,
 }
 
+/// What the holds of a member keep on the node.
+#[derive(Clone, Copy, Debug)]
+pub enum Guard {
+    /// Nothing. They look for the entries of others.
+    Looks,
+    Reservation,
+    Period,
+    Both,
+}
+
 /// The members of a case, the failures that may happen, and how the node behaves.
 #[derive(Clone)]
 pub struct Case {
@@ -34,6 +44,10 @@ pub struct Case {
     pub noise: u8,
     /// Whether the noise is the news of another counter of tickets instead.
     pub other_counter: bool,
+    /// Whether it is a refusal of a look instead.
+    pub refuses_looks: bool,
+    /// One for each member. Without any, the contenders have no holds.
+    guards: Vec<Guard>,
     /// The number of pattern subscribers. They receive pings and never answer.
     pub patterns: u8,
     /// Whether the node runs a pipeline in one step.
@@ -102,6 +116,8 @@ impl Case {
             premature: 0,
             noise: 0,
             other_counter: false,
+            refuses_looks: false,
+            guards: Vec::new(),
             patterns: 0,
             one_pipeline: false,
             reply_first: false,
@@ -164,6 +180,20 @@ impl Case {
     /// A waiter in the line learns so many times of a counter that its ticket is not from.
     pub fn other_counter(self, noise: u8) -> Self {
         Self { noise, other_counter: true, ..self.named(&format!("{noise} other counters")) }
+    }
+
+    /// The node cannot answer so many looks, as while it loads its data.
+    pub fn refused_looks(self, noise: u8) -> Self {
+        Self { noise, refuses_looks: true, ..self.named(&format!("{noise} refused looks")) }
+    }
+
+    /// Gives each contender its hold.
+    pub fn guarded(self, guards: &[Guard]) -> Self {
+        Self { guards: guards.to_vec(), ..self.named(&format!("{guards:?}")) }
+    }
+
+    pub fn guard(&self, who: u8) -> Option<Guard> {
+        self.guards.get(usize::from(self.plan(who).member)).copied()
     }
 
     pub fn patterns(self, patterns: u8) -> Self {
@@ -259,7 +289,12 @@ impl Case {
             Some(only) => only == property,
             // Garbage may look like an answer. That is allowed, as long as no other property
             // breaks.
-            None => property != Property::Heard || self.noise == 0 || self.other_counter,
+            None => {
+                property != Property::Heard
+                    || self.noise == 0
+                    || self.other_counter
+                    || self.refuses_looks
+            }
         }
     }
 

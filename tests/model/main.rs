@@ -1,10 +1,11 @@
 //! An exhaustive explorer of the lock protocol. It runs the [`portalock::protocol::Contender`] of
-//! the library against a model of one Redis node, and tries every order of events.
+//! the library, and its [`portalock::protocol::Hold`], against a model of one Redis node, and tries every order of events.
 //!
 //! * [`case`]: the cases to explore: members, rounds, ids, the number of failures, and how the node
 //!   behaves.
 //! * [`message`]: the messages. A ping number becomes "latest" or "stale".
 //! * [`book`]: all contenders so far. Each one runs each input once.
+//! * [`hold`], [`entries`]: the hold beside a contender, and its reservation and period on the node.
 //! * [`world`]: one state of the whole model, and its form as bytes.
 //! * [`node`]: what each command does on the server.
 //! * [`steps`]: the possible next steps, their results, and the properties that must hold.
@@ -14,10 +15,12 @@
 
 mod book;
 mod case;
+mod entries;
 mod explore;
 mod fingerprint;
 mod foreign;
 mod foreign_members;
+mod hold;
 mod live;
 mod message;
 mod node;
@@ -26,6 +29,7 @@ mod steps;
 mod world;
 
 mod cases;
+mod holds;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod soak;

@@ -9,7 +9,7 @@ use portalock::protocol::State;
 
 use crate::world::Set;
 
-/// First the commands, then the deliveries.
+/// First the commands of a contender, then its deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Subscribes to the lock channel, the events channel and the first response channel. If `n` is 1,
@@ -99,9 +99,17 @@ pub enum Kind {
     Alive,
     /// Another counter stands at the first ticket. If `n` is 1, it stands far above all tickets.
     Counter,
+
+    /// The commands of a hold, and their replies. `n` is the code of a claim, of a verdict, or of what a look has found.
+    Look,
+    Claim,
+    Unreserve,
+    StorePeriod,
+    Looked,
+    Claimed,
 }
 
-const KINDS: [Kind; 41] = [
+const KINDS: [Kind; 47] = [
     Kind::Subscribe,
     Kind::CountJoin,
     Kind::SubscribeReply,
@@ -143,11 +151,17 @@ const KINDS: [Kind; 41] = [
     Kind::Called,
     Kind::Alive,
     Kind::Counter,
+    Kind::Look,
+    Kind::Claim,
+    Kind::Unreserve,
+    Kind::StorePeriod,
+    Kind::Looked,
+    Kind::Claimed,
 ];
 
-/// Returns the messages that a member can receive.
+/// Returns the messages that a contender can receive.
 pub fn deliveries() -> impl Iterator<Item = Kind> {
-    KINDS[Kind::Joined as usize..].iter().copied()
+    KINDS[Kind::Joined as usize..Kind::Look as usize].iter().copied()
 }
 
 impl Kind {
@@ -166,6 +180,8 @@ impl Kind {
                 | Self::Rolled
                 | Self::Drawn
                 | Self::Called
+                | Self::Looked
+                | Self::Claimed
         )
     }
 
@@ -183,6 +199,8 @@ impl Kind {
                 | Self::ListMembers
                 | Self::Draw
                 | Self::Call
+                | Self::Look
+                | Self::Claim
         )
     }
 }

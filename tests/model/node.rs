@@ -90,6 +90,9 @@ impl Rules<'_> {
                 self.deliver(world, who, Message::new(Kind::Unsubscribed, who));
             }
             Kind::PublishLeft => self.publish(world, Message::new(Kind::Left, who)),
+            Kind::Look | Kind::Claim | Kind::Unreserve | Kind::StorePeriod => {
+                self.serve_entries(world, who, command);
+            }
             delivery => unreachable!("{delivery:?} is not a command"),
         }
         let goes_on = [

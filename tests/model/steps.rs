@@ -27,11 +27,12 @@
 //! `cases::the_reduction_does_not_change_the_result` and the mutants compare the search with and
 //! without the reduction.
 
-use portalock::protocol::{Phase, Stop};
+use portalock::protocol::{Phase, Stop, hold};
 
 use crate::book::{Book, DEAD, Effect, GONE, OUT_OF_TIME, REJOIN, Reaction, Stimulus, UNSTARTED};
 use crate::case::Case;
 use crate::foreign::{ACTS, Act};
+use crate::hold::looked;
 use crate::message::{Kind, Message, state_code};
 use crate::world::{Acquire, World, just};
 
@@ -61,6 +62,15 @@ pub enum Step {
     Counter(u8, u8),
     /// The foreign member does its next step.
     Foreign(Act),
+    /// The hold sends its next claim or look.
+    Ask(u8),
+    /// The deadline of a hold with a reservation has come.
+    Deadline(u8),
+    /// The reservation of this acquire expires. Its program has stopped before.
+    Expire(u8),
+    EndPeriod(u8),
+    /// The node answers the next look with an error.
+    RefuseLook(u8),
 }
 
 impl Step {
@@ -79,6 +89,11 @@ impl Step {
             Self::Garbage(who) => (10, who, 0),
             Self::PingAgain(who) => (11, who, 0),
             Self::Counter(who, which) => (12, who, which),
+            Self::Ask(who) => (13, who, 0),
+            Self::Deadline(who) => (13, who, 1),
+            Self::Expire(who) => (13, who, 2),
+            Self::EndPeriod(who) => (13, who, 3),
+            Self::RefuseLook(who) => (13, who, 4),
         };
         kind | u16::from(who) << 4 | u16::from(timer) << 7
     }
@@ -98,6 +113,8 @@ impl Step {
             10 => Self::Garbage(who),
             11 => Self::PingAgain(who),
             12 => Self::Counter(who, (bits >> 7) as u8),
+            13 => [Self::Ask, Self::Deadline, Self::Expire, Self::EndPeriod, Self::RefuseLook]
+                [usize::from(bits >> 7)](who),
             _ => Self::Foreign(ACTS[usize::from(who)]),
         }
     }
@@ -180,8 +197,13 @@ impl<'a> Rules<'a> {
             return;
         }
         let facts = self.book.facts(acquire.actor);
-        if facts.phase == Phase::Held {
+        if facts.phase == Phase::Held && !facts.is_unreported {
             choices.push((Step::Release(who), true));
+        }
+        let [asks, has_deadline] = facts.hold_armed;
+        if world.timeouts > 0 && facts.phase == Phase::Held {
+            choices.extend(facts.is_unreported.then_some((Step::Timeout(who), false)));
+            choices.extend(has_deadline.then_some((Step::Deadline(who), false)));
         }
         if world.timeouts > 0
             && matches!(
@@ -212,6 +234,7 @@ impl<'a> Rules<'a> {
         for timer in (0..REJOIN).filter(|timer| facts.armed[*timer]) {
             choices.push((Step::Timer(who, timer as u8), quiet));
         }
+        choices.extend(asks.then_some((Step::Ask(who), quiet)));
     }
 
     fn other_acts(&self, world: &World, who: u8, choices: &mut Vec<Choice>) {
@@ -226,6 +249,7 @@ impl<'a> Rules<'a> {
             choices.push((Step::Notice(who), true));
         }
         self.noises(world, who, choices);
+        self.entry_acts(world, who, choices);
         let stands_for_its_member = self.case.plan(who).after.is_none();
         if world.crashes > 0 && stands_for_its_member && self.may_crash(world, who) {
             choices.push((Step::Crash(who), false));
@@ -233,7 +257,7 @@ impl<'a> Rules<'a> {
     }
 
     fn noises(&self, world: &World, who: u8, choices: &mut Vec<Choice>) {
-        if world.noise == 0 {
+        if world.noise == 0 || self.case.refuses_looks {
             return;
         }
         if self.case.other_counter {
@@ -329,7 +353,33 @@ impl<'a> Rules<'a> {
                 Ok(())
             }
             Step::Foreign(act) => self.act_foreign(world, act),
-            Step::Release(who) => self.put(world, who, Stimulus::Stop(Stop::Release)),
+            Step::Release(who) => {
+                world.entries.at_work &= !just(who);
+                self.put(world, who, Stimulus::Stop(Stop::Release))
+            }
+            Step::Ask(who) => {
+                world.premature -= u8::from(!ordinary);
+                self.put(world, who, Stimulus::Hold(hold::Timer::Ask))
+            }
+            Step::Deadline(who) => {
+                world.timeouts -= 1;
+                self.put(world, who, Stimulus::Hold(hold::Timer::Deadline))
+            }
+            Step::Expire(who) => {
+                world.entries.reservations &= !just(who);
+                world.entries.at_work &= !just(who);
+                Ok(())
+            }
+            Step::EndPeriod(who) => {
+                world.entries.periods &= !just(who);
+                Ok(())
+            }
+            Step::RefuseLook(who) => {
+                world.noise -= 1;
+                world.at_mut(who).commands.pop();
+                self.deliver(world, who, looked(who, hold::Look::Unknown));
+                Ok(())
+            }
             Step::Timeout(who) => {
                 world.timeouts -= u8::from(!ordinary);
                 self.put(world, who, Stimulus::Stop(Stop::Timeout))
@@ -419,7 +469,8 @@ impl<'a> Rules<'a> {
                 let more = [(known, Kind::PublishLeft), (keeps_seat, Kind::TakeSeat)];
                 more.iter().filter(|it| it.0).for_each(|it| self.write(world, who, &[it.1]));
             }
-            Effect::Line(command) => world.at_mut(who).commands.push(command),
+            Effect::Command(command) => world.at_mut(who).commands.push(command),
+            Effect::Reported => return self.reported(world, who),
             Effect::Gone => {}
             Effect::Broken(_) if !self.case.watches(Property::Sense) => {}
             Effect::Broken(why) => return violated(Property::Sense, format!("#{who}: {why}")),

@@ -4,6 +4,7 @@ use portalock::protocol::Phase;
 
 use crate::book::{Actor, Book, DEAD, GONE, UNSTARTED};
 use crate::case::{Case, MAX_ACQUIRES};
+use crate::entries::Entries;
 use crate::foreign::{At, Foreign};
 use crate::message::Queue;
 
@@ -63,6 +64,7 @@ pub struct World {
     pub noise: u8,
     /// The latest ticket.
     pub tickets: u8,
+    pub entries: Entries,
     pub acquires: [Acquire; MAX_ACQUIRES],
     pub foreign: Foreign,
 }
@@ -121,6 +123,9 @@ impl World {
     pub fn encode(&self, case: &Case, bytes: &mut Vec<u8>) {
         bytes.push(self.crashes | self.timeouts << 2 | self.premature << 4 | self.noise << 6);
         bytes.push(self.tickets);
+        if case.guard(0).is_some() {
+            bytes.extend([self.entries.reservations, self.entries.periods, self.entries.at_work]);
+        }
         for who in case.acquires() {
             let acquire = self.at(who);
             let flags = u8::from(acquire.subscribed) | u8::from(acquire.reply_stale) << 1;
@@ -154,6 +159,10 @@ impl World {
         self.premature = budgets >> 4 & 3;
         self.noise = budgets >> 6;
         self.tickets = take(bytes);
+        if case.guard(0).is_some() {
+            let [reservations, periods, at_work] = [(); 3].map(|()| take(bytes));
+            self.entries = Entries { reservations, periods, at_work };
+        }
         for who in case.acquires() {
             let acquire = self.at_mut(who);
             acquire.actor = u32::from_le_bytes([take(bytes), take(bytes), take(bytes), 0]);
@@ -184,10 +193,11 @@ impl World {
 
     /// Becomes the same state as `other`. The parts that the case does not use are not copied.
     pub fn copy_from(&mut self, case: &Case, other: &Self) {
-        let Self { crashes, timeouts, premature, noise, tickets, acquires, foreign } = other;
+        let Self { crashes, timeouts, premature, noise, tickets, entries, acquires, foreign } =
+            other;
         (self.crashes, self.timeouts) = (*crashes, *timeouts);
         (self.premature, self.noise) = (*premature, *noise);
-        self.tickets = *tickets;
+        (self.tickets, self.entries) = (*tickets, *entries);
         let used = case.plans.len();
         self.acquires[..used].copy_from_slice(&acquires[..used]);
         if case.foreign_member.is_some() {

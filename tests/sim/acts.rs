@@ -146,6 +146,7 @@ impl World {
             return false;
         };
         me.machine.joins_on(join, line);
+        me.status.joins_on(join, place.session.confirmed());
         let no_entry = |_, _| unreachable!("no lock has the option reconnect");
         let Ok(patience) = place.session.add(join, me.machine.settings(), no_entry, clock, now)
         else {
@@ -246,6 +247,8 @@ impl Driver for World {
     }
 
     fn notice(&mut self, actor: usize, notice: Notice) {
+        let now = self.time(actor).uptime;
+        self.actors[actor].status.note(&notice, || now);
         match notice {
             Notice::Granted { .. } => self.is_granted(actor, self.actors[actor].machine.token()),
             // A waiter that goes into the line has not asked any member yet.

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 use portalock::protocol::Terms;
-use portalock::simulation::{AttemptId, Job, Machine, Session};
+use portalock::simulation::{AttemptId, HoldStatus, Job, Machine, Session};
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
@@ -53,7 +53,6 @@ impl Host {
 /// A connection, as the process sees it.
 pub struct Line {
     pub session: Session<Plug>,
-    pub opened: Instant,
     /// The connection for channels.
     pub conn: usize,
     /// That one, and with RESP2 the one for other commands.
@@ -67,6 +66,7 @@ pub struct Line {
 pub struct Actor {
     pub doing: Doing,
     pub machine: Machine<usize>,
+    pub status: HoldStatus,
     /// The number of the latest acquire.
     pub serial: u64,
     pub deadline: Option<Instant>,
@@ -92,6 +92,7 @@ impl Actor {
         Self {
             doing: Doing::Idle(0),
             machine,
+            status: HoldStatus::default(),
             serial,
             deadline: None,
             cancelled: false,

@@ -14,6 +14,9 @@ use crate::scripts::{Data, Engine, number};
 
 type Name = Vec<u8>;
 
+const USE_KEYS: [&[u8]; 7] =
+    [b"EVAL", b"EVALSHA", b"EXISTS", b"EXPIRE", b"HDEL", b"HGETALL", b"INCR"];
+
 /// A connection that another client has ended with `CLIENT KILL`.
 pub struct Kill {
     pub by: usize,
@@ -44,6 +47,8 @@ pub struct Node {
     /// In a cluster, whether it has stood for election. It has forgotten its promotion, as a replica that never synchronised does.
     pub has_stood: Option<bool>,
     pub refuses_claims: bool,
+    /// Whether it reads its data from the disk. Channels work meanwhile, but no keys.
+    pub is_loading: bool,
     /// The client whose next message is refused.
     pub refuses_message_of: Option<usize>,
     /// Whether the reply to a publish comes before its message, as in Redis 7.2 and newer.
@@ -136,6 +141,10 @@ impl Node {
         self.commands += 1;
         if self.refuses(conn, words[0]) {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
+        } else if self.is_loading && USE_KEYS.contains(&words[0]) {
+            self.reply(conn, |out| {
+                out.extend(b"-LOADING Redis is loading the dataset in memory\r\n")
+            });
         } else {
             self.run(conn, &words);
         }
@@ -154,7 +163,7 @@ impl Node {
         }
     }
 
-    fn eval(&mut self, conn: usize, words: &[&[u8]]) -> Reply {
+    pub fn eval(&mut self, conn: usize, words: &[&[u8]]) -> Reply {
         let (keys, reservations) = (take(&mut self.keys), take(&mut self.reservations));
         let count = &|channel: &[u8]| self.counted(channel) as u64;
         let mut data = Data { keys, reservations, published: Vec::new(), count };

@@ -5,7 +5,6 @@
 //! And a process that stands still at its deadline is told late, although `is_held` is false in time.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use portalock::protocol::Terms;
 
@@ -19,9 +18,8 @@ pub struct Belief {
     pub actor: usize,
     hold: Hold,
     conns: Range<usize>,
-    timeout: Duration,
     grace: Moment,
-    /// `is_held` is true before this time, by the rule of `src/acquire/hold_status.rs`.
+    /// `is_held` is true before this time.
     until: Moment,
     /// When the loss was reported.
     told: Option<Moment>,
@@ -35,25 +33,32 @@ impl Belief {
 
 impl World {
     pub fn begin_belief(&mut self, actor: usize, hold: Hold) {
-        let Terms::Session { timeout, grace, .. } = self.setup.terms(actor) else { return };
+        let Terms::Session { grace, .. } = self.setup.terms(actor) else { return };
         let host = &self.hosts[self.conns[hold.conn].host];
         let line = host.lines[self.conns[hold.conn].line].as_ref().expect("a holder has a line");
         let (conns, grace) = (line.conns.clone(), host.clock.true_span(grace));
-        let belief = Belief { actor, hold, conns, timeout, grace, until: self.now, told: None };
+        let belief = Belief { actor, hold, conns, grace, until: self.now, told: None };
         self.must_be_member(&belief).into_iter().for_each(|what| self.judge.violates(what));
         self.beliefs.push(belief);
     }
 
-    /// Takes over the confirmed time of a connection.
+    /// Asks the library until when `is_held` is true for an actor. `None` if it is false now.
+    fn held_until(&self, actor: usize) -> Option<Moment> {
+        let clock = self.hosts[self.setup.actors[actor].host].clock;
+        let now = clock.elapsed(self.now);
+        Some(clock.true_span(now + self.actors[actor].status.certainty(|| now)?.left?))
+    }
+
+    /// Asks again for the holds of a connection.
     pub fn renew_beliefs(&mut self, host: usize, line: usize) {
-        let clock = self.hosts[host].clock;
-        let Some(place) = self.line(host, line) else { return };
-        let Some(confirmed) = place.session.confirmed_at() else { return };
-        let (conn, confirmed) = (place.conn, place.opened + confirmed);
+        let Some(conn) = self.line(host, line).map(|place| place.conn) else { return };
         let is_here = |belief: &Belief| belief.hold.conn == conn && belief.told.is_none();
-        for belief in self.beliefs.iter_mut().filter(|belief| is_here(belief)) {
-            belief.until = belief.until.max(clock.moment(confirmed + belief.timeout));
+        let mut beliefs = std::mem::take(&mut self.beliefs);
+        for belief in beliefs.iter_mut().filter(|belief| is_here(belief)) {
+            belief.until =
+                self.held_until(belief.actor).map_or(belief.until, |it| it.max(belief.until));
         }
+        self.beliefs = beliefs;
         let mut alive = self.beliefs.iter().filter(|it| is_here(it) && it.until > self.now);
         if let Some(what) = alive.find_map(|belief| self.must_be_member(belief)) {
             self.judge.violates(what);
@@ -61,8 +66,10 @@ impl World {
     }
 
     pub fn end_belief(&mut self, actor: usize) {
+        let held_until = self.held_until(actor);
         for belief in self.beliefs.iter_mut().filter(|belief| belief.is_held_by(actor)) {
-            (belief.until, belief.told) = (belief.until.min(self.now), Some(self.now));
+            (belief.until, belief.told) =
+                (held_until.unwrap_or(belief.until.min(self.now)), Some(self.now));
         }
     }
 

@@ -44,13 +44,13 @@ impl World {
         let (opened, conns) = (self.instant(host), conn..self.conns.len());
         let session = Session::new(plugs, URL, span(self.setup.answer_timeout), opened);
         let mut session = session.expect("the URL is valid").checked_at(self.dice.word() as u16);
+        session.note_uptime(opened, self.hosts[host].clock.elapsed(self.now));
         if self.setup.shares[host] {
             let id = terms.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), opened);
             self.hosts[host].shared.push((terms, line));
         }
-        let new =
-            Line { session, opened, conn, conns, retired: false, visit_due: false, ring_due: None };
+        let new = Line { session, conn, conns, retired: false, visit_due: false, ring_due: None };
         self.hosts[host].lines.push(Some(new));
         line
     }

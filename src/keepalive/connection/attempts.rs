@@ -111,11 +111,11 @@ impl Connection {
     }
 
     /// Removes the period that the writer with this id has sent.
-    pub(crate) fn remove_period(&self, names: &Names, sender: HolderId) {
+    pub(crate) fn remove_period(&self, names: &Names, attempt: AttemptId, sender: HolderId) {
         let mut core = self.lock();
         core.rest = Rest::No;
         let now = core.now();
-        core.session.remove_period(names, sender, now);
+        core.session.remove_period(names, attempt, sender, now);
         self.update(&mut core);
     }
 

@@ -73,6 +73,7 @@ impl Hold {
                 self.emit(Output::DrawToken);
                 State::Drawing
             }
+            granted @ State::Granted(..) => granted,
             _ => State::Granted(None, Proof::None),
         };
     }

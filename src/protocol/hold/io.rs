@@ -88,6 +88,8 @@ pub enum Input {
     CaughtUp(Evidence),
     /// The program wants a period of this length, unless the hold has one.
     BeginPeriod(Time),
+    /// The job has not started, and the removal of its period is sent.
+    PeriodUnused,
     /// The program wants to know whether its reservation still stands.
     Verify,
     /// The time of a timer has come.

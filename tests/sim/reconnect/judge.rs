@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use portalock::LossReason;
 use portalock::protocol::Mode;
 
+use super::periods::Periods;
 use super::plan::{Fault, GRACE, Plan, Weather};
 use crate::agenda::{MS, Moment};
 
@@ -27,6 +29,9 @@ pub struct Judge {
     tokens: BTreeMap<usize, u64>,
     /// When the lock was last held, or not wanted.
     busy_at: Moment,
+    /// The modes of holds with a timed release, and the times before which the lock must not be free.
+    kept: Vec<(Mode, Moment)>,
+    pub periods: Periods,
     pub returns: u64,
     pub losses: u64,
 }
@@ -43,6 +48,8 @@ impl Judge {
             beliefs,
             tokens,
             busy_at: 0,
+            kept: Vec::new(),
+            periods: Periods::default(),
             returns: 0,
             losses: 0,
         }
@@ -52,7 +59,7 @@ impl Judge {
         self.violation.get_or_insert(what);
     }
 
-    pub fn granted(&mut self, attempt: u64, mode: Mode, until: Moment, now: Moment) {
+    pub fn granted(&mut self, attempt: u64, mode: Mode, now: Moment) {
         // The grace is measured by a clock that may be 1 % fast.
         let is_at_work =
             |old: &Belief| !old.mode.admits(mode) && old.until + GRACE * 99 / 100 > now;
@@ -62,7 +69,11 @@ impl Judge {
                 belief.until
             ));
         }
-        self.beliefs.insert(attempt, Belief { mode, until });
+        self.kept.retain(|(_, until)| now < *until);
+        if self.weather == Weather::Calm && self.kept.iter().any(|(old, _)| !old.admits(mode)) {
+            self.violates(format!("{attempt} gets the lock at {now}, before a timed release"));
+        }
+        self.beliefs.insert(attempt, Belief { mode, until: now });
     }
 
     pub fn token(&mut self, master: usize, token: u64, is_new: bool) {
@@ -73,16 +84,21 @@ impl Judge {
         self.tokens.insert(master, highest.max(token));
     }
 
-    pub fn confirmed(&mut self, attempt: u64, until: Moment) {
-        self.beliefs.entry(attempt).and_modify(|belief| belief.until = belief.until.max(until));
+    /// `is_held` is true for this hold now.
+    pub fn believes(&mut self, attempt: u64, now: Moment) {
+        self.beliefs.entry(attempt).and_modify(|belief| belief.until = now);
     }
 
-    pub fn lost(&mut self, attempt: u64, now: Moment) {
+    pub fn lost(&mut self, attempt: u64, reason: LossReason, now: Moment) {
         self.losses += 1;
-        self.beliefs.entry(attempt).and_modify(|belief| belief.until = belief.until.min(now));
-        if !self.may_lose {
+        if !self.may_lose && reason != LossReason::Evicted {
             self.violates(format!("{attempt} loses the lock at {now}"));
         }
+    }
+
+    /// A hold is released with this delay.
+    pub fn keeps(&mut self, mode: Mode, now: Moment, delay: Moment) {
+        self.kept.push((mode, now + delay * 99 / 100));
     }
 
     /// The program has released the lock, or has died.
@@ -91,7 +107,8 @@ impl Judge {
     }
 
     pub fn look(&mut self, is_wanted: bool, now: Moment) {
-        if !is_wanted || !self.beliefs.is_empty() {
+        let is_kept = self.kept.iter().any(|(_, until)| now < *until) || self.periods.may_run(now);
+        if !is_wanted || is_kept || !self.beliefs.is_empty() {
             self.busy_at = now;
         } else if self.weather == Weather::Calm && now > self.busy_at + HAND_OVER {
             self.violates(format!("the lock lies free since {}", self.busy_at));

@@ -2,8 +2,11 @@
 
 use std::collections::VecDeque;
 
+use portalock::protocol::{Mode, Names};
 use portalock::simulation::Reservations;
 
+use super::periods::Kept;
+use super::programs::LOCK;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::keys::Keys;
@@ -26,6 +29,26 @@ pub struct Server {
     /// It accepts connections from this time on.
     pub up_at: Moment,
     pub refuses_until: Moment,
+    pub loads_until: Moment,
+    /// The number of its data. It is that of the server before it if it has loaded them.
+    pub data: usize,
+}
+
+impl Server {
+    pub fn kept(&mut self) -> Kept {
+        let (names, now) = (Names::new(LOCK).unwrap(), self.node.keys.now());
+        let mut entries = String::new();
+        for mode in [Mode::Exclusive, Mode::Shared] {
+            let hash = self
+                .node
+                .reservations
+                .hash(names.reservation_key(mode).to_string().as_bytes(), now);
+            entries.extend(
+                hash.and_then(|hash| str::from_utf8(hash.fields.get(&b"period"[..])?).ok()),
+            );
+        }
+        Kept { data: self.data, entries }
+    }
 }
 
 pub struct Masters {
@@ -42,7 +65,15 @@ impl Masters {
         let mut node = Node::default();
         (node.engine, node.has_stood) = (engine, is_cluster.then_some(false));
         node.reservations.texts.insert("portalock-master".into(), format!("{:040x} 0", 0).into());
-        let first = Server { node, address: 0, started: 0, up_at: 0, refuses_until: 0 };
+        let first = Server {
+            node,
+            address: 0,
+            started: 0,
+            up_at: 0,
+            refuses_until: 0,
+            loads_until: 0,
+            data: 0,
+        };
         Self { all: vec![first], address: 0, former: None, clock, copies: VecDeque::new() }
     }
 
@@ -62,6 +93,7 @@ impl Masters {
         for server in &mut self.all {
             server.node.keys.advance(self.clock.elapsed(LONG_AGO + now));
             server.node.uptime = (LONG_AGO + now).saturating_sub(server.started) / SECOND;
+            server.node.is_loading = now < server.loads_until;
             server.node.refuses_claims = now < server.refuses_until;
         }
         if now.is_multiple_of(COPY_EVERY) {
@@ -74,6 +106,14 @@ impl Masters {
     /// Puts an empty server at the master's address, from this time on. An old one has run for long by then.
     pub fn replace(&mut self, up_at: Moment, is_old: bool) {
         self.add(Node::default(), if is_old { 0 } else { LONG_AGO + up_at }, up_at);
+    }
+
+    /// Lets the present master load the data of the server before it, until this time.
+    pub fn load(&mut self, from: usize, until: Moment) {
+        let (latest, old) = (self.latest(), &self.all[from]);
+        let (kept, data) = ((old.node.reservations.clone(), old.node.keys.clone()), old.data);
+        let new = &mut self.all[latest];
+        ((new.node.reservations, new.node.keys), new.data, new.loads_until) = (kept, data, until);
     }
 
     /// Promotes a replica that has the data of so many copies ago. Returns its address.
@@ -98,6 +138,15 @@ impl Masters {
         // Only a server that has just started is a master without an election.
         node.has_stood = self.all[0].node.has_stood.map(|_| started == 0);
         self.copies.clear();
-        self.all.push(Server { node, address: self.address, started, up_at, refuses_until: 0 });
+        let (address, data) = (self.address, self.all.len());
+        self.all.push(Server {
+            node,
+            address,
+            started,
+            up_at,
+            refuses_until: 0,
+            loads_until: 0,
+            data,
+        });
     }
 }

@@ -1,10 +1,13 @@
 //! Holds with reservations, at servers that forget and fail over. Time goes in steps of a millisecond.
 //!
 //! * [`plan`]: what is simulated. [`world`]: one run, and its network.
-//! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes. [`judge`]: the checks.
+//! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
+//! * [`judge`], [`periods`]: the checks.
 
+mod jobs;
 mod judge;
 mod masters;
+mod periods;
 mod plan;
 mod programs;
 mod sentinels;
@@ -14,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use portalock::protocol::Mutant;
 
+use self::judge::Judge;
 use self::plan::{Fault, Plan, Slip};
 use self::world::World;
 use crate::runs::setting;
@@ -24,44 +28,72 @@ const SEEDS: u64 = 200;
 const RARE: [(Slip, u64); 2] =
     [(Slip::Client(Mutant::RenewAtArrival), 418), (Slip::Client(Mutant::KeepEarlyEntry), 56)];
 
-/// Runs seeds as long as `goes_on` says so. Returns the number of returns, and of losses.
-fn must_hold(first: u64, goes_on: impl Fn(u64) -> bool) -> (u64, u64) {
-    let (mut returns, mut losses) = (0, 0);
+/// [`Plan::draw`] or [`Plan::varied`].
+type Draw = fn(u64, Option<&[Fault]>, Option<Slip>) -> Plan;
+
+/// Runs seeds as long as `goes_on` says so. Returns the numbers of returns, losses, jobs with a period, and unused periods.
+fn must_hold(draw: Draw, first: u64, goes_on: impl Fn(u64) -> bool) -> [u64; 4] {
+    let mut sums = [0; 4];
     for seed in (first..).take_while(|seed| goes_on(*seed)) {
-        let judge = World::run(Plan::draw(seed, None, None)).judge;
-        assert_eq!(judge.violation, None, "seed {seed}; PORTALOCK_SIM_SEED prints its trace");
-        (returns, losses) = (returns + judge.returns, losses + judge.losses);
+        let Judge { violation, returns, losses, periods, .. } =
+            World::run(draw(seed, None, None)).judge;
+        assert_eq!(violation, None, "seed {seed}; PORTALOCK_SIM_SEED prints its trace");
+        let counts = [returns, losses, periods.started, periods.unused];
+        sums = std::array::from_fn(|at| sums[at] + counts[at]);
     }
-    (returns, losses)
+    sums
+}
+
+/// Runs the usual seeds, and returns their counts. `None` if the user has asked for one seed.
+fn usual_seeds_hold(draw: Draw) -> Option<[u64; 4]> {
+    let Some(seed) = setting("PORTALOCK_SIM_SEED") else {
+        return Some(must_hold(draw, 1, |seed| seed <= SEEDS));
+    };
+    must_hold(draw, seed, |its| its == seed);
+    None
 }
 
 #[test]
 fn reservations_keep_their_promises() {
-    if let Some(seed) = setting("PORTALOCK_SIM_SEED") {
-        must_hold(seed, |its| its == seed);
-        return;
-    }
-    let (returns, losses) = must_hold(1, |seed| seed <= SEEDS);
+    let Some([returns, losses, ..]) = usual_seeds_hold(Plan::draw) else { return };
     assert!(returns > SEEDS && losses > SEEDS / 10, "{returns} returns, {losses} losses");
+}
+
+#[test]
+fn periods_keep_their_promises() {
+    let Some([.., jobs, unused]) = usual_seeds_hold(Plan::varied) else { return };
+    assert!(jobs > 5 * SEEDS && unused > 2 * SEEDS, "{jobs} jobs, {unused} unused periods");
+}
+
+fn soak(draw: Draw) {
+    let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
+    let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));
+    let [returns, losses, jobs, unused] = must_hold(draw, first, |_| begun.elapsed() < span);
+    println!(
+        "{returns} returns, {losses} losses, {jobs} jobs with a period, {unused} unused periods"
+    );
 }
 
 #[test]
 #[ignore = "long: ./dev soak sim"]
 fn soak_of_reservations_finds_no_violation() {
-    let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
-    let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));
-    let (returns, losses) = must_hold(first, |_| begun.elapsed() < span);
-    println!("{returns} returns, {losses} losses");
+    soak(Plan::draw);
+}
+
+#[test]
+#[ignore = "long: ./dev soak sim"]
+fn soak_of_periods_finds_no_violation() {
+    soak(Plan::varied);
 }
 
 /// Each fault is looked for among the failures that show it. The same run must be right without it.
-fn are_found(slips: &[(Slip, &[Fault])]) {
+fn are_found(draw: Draw, slips: &[(Slip, &[Fault])]) {
     let is_missed = |(slip, faults): &&(Slip, &[Fault])| {
-        let violation =
-            |seed, slip| World::run(Plan::draw(seed, Some(faults), slip)).judge.violation;
+        let violation = |seed, slip| World::run(draw(seed, Some(faults), slip)).judge.violation;
         let known = RARE.iter().filter(|(rare, _)| rare == slip).map(|(_, seed)| *seed);
-        let found =
-            known.chain(1..500).find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
+        let found = known
+            .chain(1..setting("PORTALOCK_SIM_TRIES").unwrap_or(500))
+            .find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
         let Some((seed, what)) = found else { return true };
         println!("{slip:?}: seed {seed}: {what}");
         assert_eq!(violation(seed, None), None, "{faults:?}, seed {seed}");
@@ -72,44 +104,73 @@ fn are_found(slips: &[(Slip, &[Fault])]) {
 }
 
 #[test]
+fn the_simulator_finds_a_fault_for_each_rule_of_periods() {
+    use {Fault::*, Mutant::*, Slip::*};
+    are_found(
+        Plan::varied,
+        &[
+            (Client(UnknownIsFree), &[Loading]),
+            (Client(KeepUnusedPeriod), &[Reset]),
+            (Client(SendPeriodOnce), &[Reset, Blackhole]),
+            (Client(PassInPeriod), &[]),
+            // period.lua
+            (Lua("call('hset', key, FIELD,", "tostring(FIELD,"), &[]),
+            (Lua("left = math.max(span, call('pttl', key))", "left = span / 2"), &[]),
+            // remove_field.lua
+            (Lua("not all[i + 1]:find(holder, 1, true)", "false"), &[]),
+            (Lua("if holder then", "if holder then do return 0 end"), &[Reset]),
+            (Lua("redis.call('pexpire', key, left)", "redis.call('pexpire', key, 1)"), &[]),
+            // reserve.lua
+            (Lua("left = math.max(life, call('pttl', own))", "left = life"), &[]),
+        ],
+    );
+}
+
+#[test]
 fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
     use {Fault::*, Mutant::*, Slip::*};
-    are_found(&[
-        (Client(GrantUnreserved), &[HalfClose]),
-        (Client(KeepEarlyEntry), &[]),
-        (Client(NoLookAtJoin), &[HalfClose]),
-        (Client(NoLookAtPing), &[HalfClose]),
-        (Client(LeaveAloud), &[RefuseMessage]),
-        (Client(KeepEarlyToken), &[Restart]),
-        (Client(AnyAnswerRenews), &[RefuseClaims, HalfClose]),
-        (Client(RenewAtArrival), &[HalfClose, Partition]),
-        (Client(NeverReplace), &[Blackhole]),
-        (Client(IgnoreReturn), &[HalfClose, Flush]),
-        (Client(KeepEntry), &[]),
-    ]);
+    are_found(
+        Plan::draw,
+        &[
+            (Client(GrantUnreserved), &[HalfClose]),
+            (Client(KeepEarlyEntry), &[]),
+            (Client(NoLookAtJoin), &[HalfClose]),
+            (Client(NoLookAtPing), &[HalfClose]),
+            (Client(LeaveAloud), &[RefuseMessage]),
+            (Client(KeepEarlyToken), &[Restart]),
+            (Client(AnyAnswerRenews), &[RefuseClaims, HalfClose]),
+            (Client(RenewAtArrival), &[HalfClose, Partition]),
+            (Client(NeverReplace), &[Blackhole]),
+            (Client(IgnoreReturn), &[HalfClose, Flush]),
+            (Client(KeepEntry), &[]),
+        ],
+    );
 }
 
 #[test]
 fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
     use {Fault::*, Mutant::*, Slip::*};
-    are_found(&[
-        (Lua("elseif wait > 0 then", "elseif false then"), &[Restart, Partition]),
-        (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
-        (NoOverlap, &[Failover]),
-        (NoOverlap, &[Failback]),
-        (Lua("is_there and claim ~= 'renewal'", "false"), &[Failover, Partition]),
-        (Lua("now - since or -1", "now - since or 1e9"), &[Replacement, Partition]),
-        (Client(TermUnchecked), &[Failover, Partition]),
-        (Client(UptimeIsAge), &[Replacement, Partition]),
-        (Client(ElectionForgotten), &[Election, Partition]),
-        (Lua("ARGV[1], true, 0)", "ARGV[1], true, 1e6)"), &[Election, Partition]),
-        (Client(TermWithoutEpoch), &[Failback]),
-        (Client(RestartKeepsAge), &[Restart, RestartOfSentinel, Partition]),
-        (Client(OldestVoteCounts), &[Failback]),
-        (Client(OneSentinelVouches), &[Failback]),
-        (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
-        (Client(VotesNeverAge), &[Failback]),
-        (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
-        (Lua("wait, announcement}", "wait, 0}"), &[RestartWithMixedTimes]),
-    ]);
+    are_found(
+        Plan::draw,
+        &[
+            (Lua("elseif wait > 0 then", "elseif false then"), &[Restart, Partition]),
+            (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
+            (NoOverlap, &[Failover]),
+            (NoOverlap, &[Failback]),
+            (Lua("is_there and claim ~= 'renewal'", "false"), &[Failover, Partition]),
+            (Lua("now - since or -1", "now - since or 1e9"), &[Replacement, Partition]),
+            (Client(TermUnchecked), &[Failover, Partition]),
+            (Client(UptimeIsAge), &[Replacement, Partition]),
+            (Client(ElectionForgotten), &[Election, Partition]),
+            (Lua("ARGV[1], true, 0)", "ARGV[1], true, 1e6)"), &[Election, Partition]),
+            (Client(TermWithoutEpoch), &[Failback]),
+            (Client(RestartKeepsAge), &[Restart, RestartOfSentinel, Partition]),
+            (Client(OldestVoteCounts), &[Failback]),
+            (Client(OneSentinelVouches), &[Failback]),
+            (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
+            (Client(VotesNeverAge), &[Failback]),
+            (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
+            (Lua("wait, announcement}", "wait, 0}"), &[RestartWithMixedTimes]),
+        ],
+    );
 }

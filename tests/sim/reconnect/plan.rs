@@ -53,6 +53,10 @@ pub enum Fault {
     RestartOfSentinel,
     /// The first host has a longer session. It is cut off while it holds, and the server restarts if the other waits.
     RestartWithMixedTimes,
+    /// The server starts again with its data, and takes a while to load them.
+    Loading,
+    /// An operator ends the holds and the periods.
+    Evict,
 }
 
 /// How much a run demands.
@@ -79,11 +83,13 @@ pub struct Plan {
     pub topology: Topology,
     pub slip: Option<Slip>,
     pub engine: Engine,
+    /// Whether programs also close their locks, leave jobs unstarted, and release in all ways.
+    pub is_varied: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// A process without the option has no failures of its own, because it promises nothing then.
+    /// A process without the option promises nothing after a failure of its own. Only the command has any.
     pub reconnects: bool,
     pub shares: bool,
     pub timeout: Moment,
@@ -93,6 +99,12 @@ pub struct Setting {
     /// What its packets take more than others.
     pub distance: Moment,
     pub begins_at: Moment,
+    pub fences: bool,
+    /// Zero for none.
+    pub period: Moment,
+    pub lingers: bool,
+    /// Whether it stores its period after the grant, and waits for the answer.
+    pub is_command: bool,
 }
 
 impl Setting {
@@ -152,6 +164,10 @@ impl Plan {
             threads: if is_mixed { 1 } else { dice.between(1, 2) as usize },
             reads,
             begins_at: if is_mixed && number == 1 { dice.pick(&[0, 1_100 * MS]) } else { 0 },
+            fences: true,
+            period: 0,
+            lingers: true,
+            is_command: false,
             distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
         let hosts = (0..count).map(setting).collect();
@@ -174,7 +190,29 @@ impl Plan {
                 _ => Engine::of_seed(seed),
             },
             dice,
+            is_varied: false,
         }
+    }
+
+    /// Does the same for programs that use all their means. Most have periods.
+    pub fn varied(seed: u64, only: Option<&[Fault]>, slip: Option<Slip>) -> Self {
+        let mut plan = Self { is_varied: true, ..Self::draw(seed, only, slip) };
+        let (dice, faults) = (&mut plan.dice, &mut plan.faults);
+        let has_periods = only.is_some() || !dice.one_in(4);
+        if only.is_none() && !faults.is_empty() && !faults.contains(&Fault::RestartWithMixedTimes) {
+            faults.extend(dice.one_in(2).then_some(Fault::Evict));
+            // The sentinels of this world do not follow a restart.
+            let loads = has_periods && plan.topology == Topology::Single && dice.one_in(2);
+            faults.extend(loads.then_some(Fault::Loading));
+        }
+        for host in plan.hosts.iter_mut().filter(|_| has_periods) {
+            host.period = dice.pick(&[200 * MS, SECOND, 3 * SECOND]);
+            host.is_command =
+                !host.reconnects && faults.contains(&Fault::Loading) || dice.one_in(2);
+            (host.lingers, host.fences) = (dice.one_in(2), dice.one_in(2));
+        }
+        plan.longest_section = plan.longest_section.min(SECOND);
+        plan
     }
 
     pub fn mutant(&self) -> Option<Mutant> {

@@ -1,40 +1,41 @@
-//! The processes. Their lock objects and their sessions are the library's.
+//! The processes and their connections. Their lock objects and their sessions are the library's.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
+use portalock::protocol::{Entry, HolderId, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, Ballot, HoldId, Input, Job, Join, Machine, Notice, Now, Release, RequestEvent,
-    ReservationTimes, Session, Settings, Topology, Usage,
+    Arrival, AttemptId, Ballot, Input, Join, Machine, Notice, Now, RequestEvent, ReservationTimes,
+    SCRIPTS, Session, Topology, Usage,
 };
-use portalock::{LockOptions, Wait};
 
-use super::plan::{END, Plan, Setting, Slip, TIMEOUT};
+use super::jobs::{Doing, Thread};
+use super::masters::Server;
+use super::plan::{Plan, Setting, Slip, TIMEOUT};
 use super::sentinels::{SENTINELS, location};
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
-use crate::driver::{Driver, Progress};
+use crate::driver::Driver;
 use crate::net::{Plug, Socket};
 
-const LOCK: &str = "lock";
-/// The time after a failed acquire, and between two removals of reservations.
-const PAUSE: Moment = 50 * MS;
+pub const LOCK: &str = "lock";
+/// The time after a failed acquire, and between two removals of entries.
+pub const PAUSE: Moment = 50 * MS;
 /// The time between two questions to each sentinel.
 const ASK_EVERY: Moment = SECOND;
 /// No process has more threads. The number of an actor says its host and its thread.
-const THREADS: usize = 8;
+pub const THREADS: usize = 8;
 
 pub struct Process {
     setting: Setting,
-    clock: Clock,
+    pub clock: Clock,
     lines: Vec<Line>,
-    threads: Vec<Thread>,
-    /// The reservations that another connection has to remove.
-    orphans: Vec<Entry>,
+    pub threads: Vec<Thread>,
+    /// The entries that another connection has to remove, and when that can be at the server.
+    orphans: Vec<(Moment, Orphan)>,
     pub paused_until: Moment,
     /// The server that it takes for the master, and when it learns of a later one.
     pub master: usize,
@@ -54,22 +55,9 @@ struct Line {
     master: usize,
 }
 
-struct Thread {
-    machine: Machine<usize>,
-    doing: Doing,
-    /// The number and the mode of its latest acquire.
-    hold: u64,
-    mode: Mode,
-    /// When `is_held` turns false.
-    deadline: Moment,
-}
-
-#[derive(Clone, Copy)]
-enum Doing {
-    Idle { until: Moment },
-    Acquiring { since: Moment },
-    Holding { since: Moment, until: Moment },
-    Releasing(Job),
+pub enum Orphan {
+    Reservation(AttemptId, Entry),
+    Period(HolderId),
 }
 
 impl Process {
@@ -105,7 +93,7 @@ impl Process {
     pub fn waits_since(&self, time: Moment) -> bool {
         self.threads
             .iter()
-            .any(|thread| matches!(thread.doing, Doing::Acquiring { since } if since <= time))
+            .any(|thread| matches!(thread.doing, Doing::Acquiring { since, .. } if since <= time))
     }
 
     /// Whether a thread has held from this time on.
@@ -132,29 +120,12 @@ fn ballot(plan: &Plan) -> Ballot {
     Ballot::new(SENTINELS, false, plan.mutant().into())
 }
 
-impl Thread {
-    fn new(plan: &Plan, setting: Setting, until: Moment) -> Self {
-        let mut options = LockOptions::new();
-        options
-            .fencing(true)
-            .reconnect(setting.reconnects)
-            .unavailable_timeout(span(TIMEOUT / 2))
-            .unwrap();
-        let mut settings =
-            Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
-        (settings.terms, settings.mutant, settings.timing.channel_waiters) =
-            (setting.terms(), plan.mutant(), 2);
-        let (machine, doing) = (Machine::new(settings), Doing::Idle { until });
-        Self { machine, doing, hold: 0, mode: Mode::Exclusive, deadline: 0 }
-    }
-}
-
 impl World {
     /// Lets a process do what is due.
     pub fn work(&mut self, host: usize) {
         let (now, latest, process) = (self.now, self.masters.latest(), &mut self.processes[host]);
         if now < process.paused_until {
-            return;
+            return self.ask_beliefs(host);
         }
         if process.learns_at.take_if(|at| *at <= now).is_some() {
             process.turn_to(latest);
@@ -179,6 +150,7 @@ impl World {
             self.act(host * THREADS + thread);
         }
         self.remove_orphans(host);
+        self.ask_beliefs(host);
         let Process { lines, setting, .. } = &mut self.processes[host];
         lines
             .iter_mut()
@@ -214,7 +186,7 @@ impl World {
         let process = &mut self.processes[host];
         for thread in &mut process.threads {
             if thread.machine.is_held() {
-                self.judge.ended(thread.hold);
+                self.judge.ended(thread.attempt.hold);
             }
             *thread = Thread::new(&self.plan, process.setting, self.now + SECOND);
         }
@@ -224,20 +196,64 @@ impl World {
         process.times = Arc::default();
     }
 
-    /// Stands in for the thread that removes reservations over a connection of its own.
+    /// Asks for each thread what `pl_lock_is_held` answers, also if its process stands still.
+    fn ask_beliefs(&mut self, host: usize) {
+        for actor in self.actors(host) {
+            if self.is_held(actor) {
+                let hold = self.thread(actor).attempt.hold;
+                self.judge.believes(hold, self.now);
+            }
+        }
+    }
+
+    fn actors(&self, host: usize) -> std::ops::Range<usize> {
+        host * THREADS..host * THREADS + self.processes[host].threads.len()
+    }
+
+    /// Notes that a failure has ended the connections of a process.
+    pub fn severed(&mut self, host: usize) {
+        let process = &mut self.processes[host];
+        for thread in process.threads.iter_mut().filter(|_| !process.setting.reconnects) {
+            thread.is_severed = true;
+            self.judge.ended(thread.attempt.hold);
+        }
+    }
+
+    /// Stands in for the witness of an eviction.
+    pub fn evict(&mut self, host: usize) {
+        for actor in self.actors(host) {
+            let attempt = self.thread(actor).attempt;
+            self.change(actor, |machine, now| machine.evict(attempt, now.instant));
+        }
+    }
+
+    pub fn orphan(&mut self, host: usize, orphan: Orphan) {
+        let way = self.plan.latency.1 + self.plan.hosts[host].distance;
+        self.processes[host].orphans.push((self.now + 3 * way, orphan));
+    }
+
+    /// Stands in for the thread that removes entries over a connection of its own.
     fn remove_orphans(&mut self, host: usize) {
-        if self.is_cut(host) || !self.now.is_multiple_of(PAUSE) {
+        let (now, master) = (self.now, self.processes[host].master);
+        let Server { up_at, loads_until, .. } = self.masters.all[master];
+        if self.is_cut(host) || !now.is_multiple_of(PAUSE) || now < up_at.max(loads_until) {
             return;
         }
-        let process = &mut self.processes[host];
-        let node = &mut self.masters.all[process.master].node;
-        for entry in process.orphans.drain(..) {
-            let key = Names::new(LOCK).unwrap().reservation_key(entry.mode).to_string();
-            node.reservations.execute(
-                &[b"HDEL", key.as_bytes(), &entry.id.hex()],
-                node.keys.now(),
-                |_| 0,
-            );
+        let (_, script) = SCRIPTS.iter().find(|(name, _)| *name == "remove_field").unwrap();
+        let due: Vec<_> =
+            self.processes[host].orphans.extract_if(.., |(at, _)| *at <= now).collect();
+        for (_, orphan) in due {
+            let (mode, arguments) = match &orphan {
+                Orphan::Reservation(_, entry) => (entry.mode, vec![entry.id.to_string()]),
+                Orphan::Period(id) => (Mode::Exclusive, vec!["period".into(), id.to_string()]),
+            };
+            let key = Names::new(LOCK).unwrap().reservation_key(mode).to_string();
+            let words =
+                ["EVAL", script, "1", &key].into_iter().chain(arguments.iter().map(|it| &**it));
+            self.masters.all[master].node.eval(0, &words.map(str::as_bytes).collect::<Vec<_>>());
+            if let Orphan::Reservation(attempt, _) = orphan {
+                self.tell(master, attempt, RequestEvent::Departed);
+            }
         }
     }
 
@@ -245,97 +261,29 @@ impl World {
     fn hear(&mut self, host: usize) {
         for at in 0..self.processes[host].lines.len() {
             for (attempt, event) in self.processes[host].lines[at].session.take_events() {
-                let line = self.processes[host].lines[at].number;
-                self.trace(|| format!("host {host}, line {line}, {attempt:?}: {event:?}"));
-                let owner =
-                    self.processes[host].threads.iter().position(|its| its.hold == attempt.hold);
-                // Any lock object can pass on the reservation of an earlier acquire.
-                let owner = owner.or(matches!(event, RequestEvent::Orphaned(_)).then_some(0));
-                if let Some(thread) = owner {
-                    self.change(host * THREADS + thread, |machine, now| {
-                        machine.notify(attempt, event, now)
-                    });
-                }
+                let Line { number, master, .. } = self.processes[host].lines[at];
+                self.trace(|| format!("host {host}, line {number}, {attempt:?}: {event:?}"));
+                self.tell(master, attempt, event);
             }
         }
     }
 
-    fn thread(&mut self, actor: usize) -> &mut Thread {
-        &mut self.processes[actor / THREADS].threads[actor % THREADS]
-    }
-
-    fn act(&mut self, actor: usize) {
-        if self.machine(actor).needs_upkeep() {
-            self.drive(actor, Job::Upkeep);
+    fn tell(&mut self, master: usize, attempt: AttemptId, event: RequestEvent) {
+        let Some(&actor) = self.owners.get(&attempt.hold) else { return };
+        if self.thread(actor).attempt == attempt {
+            self.heard(actor, master, &event);
         }
-        let (now, Thread { doing, hold, .. }) = (self.now, self.thread(actor));
-        let (doing, hold) = (*doing, *hold);
-        self.thread(actor).doing = match doing {
-            Doing::Idle { until } if (until..END).contains(&now) => self.begin(actor),
-            Doing::Acquiring { .. } => match self.drive(actor, Job::Acquire(HoldId(hold))) {
-                Progress::Pending(_) => return,
-                Progress::Ended(Ok(())) => Doing::Holding {
-                    since: now,
-                    until: now + self.dice.skewed(MS, self.plan.longest_section),
-                },
-                Progress::Ended(Err(_)) => Doing::Idle { until: now + PAUSE },
-            },
-            Doing::Holding { until, .. } if until <= now || !self.machine(actor).is_held() => {
-                self.trace(|| format!("actor {actor} releases hold {hold}"));
-                match self.change(actor, |machine, now| machine.release(None, Release::Plain, now))
-                {
-                    Ok(Some(job)) => {
-                        self.judge.ended(hold);
-                        self.thread(actor).doing = Doing::Releasing(job);
-                        return self.act(actor);
-                    }
-                    _ => Doing::Idle { until: now + PAUSE },
-                }
-            }
-            Doing::Releasing(job) if matches!(self.drive(actor, job), Progress::Ended(_)) => {
-                Doing::Idle { until: now + self.dice.skewed(0, 300 * MS) }
-            }
-            _ => return,
-        };
+        self.change(actor, |machine, now| machine.notify(attempt, event, now));
     }
 
-    fn arrival(&self) -> Arrival {
+    pub fn arrival(&self) -> Arrival {
         Arrival::of(Duration::from_micros(self.now))
     }
 
-    fn begin(&mut self, actor: usize) -> Doing {
-        let setting = self.plan.hosts[actor / THREADS];
-        let mode = if self.dice.below(8) < setting.reads { Mode::Shared } else { Mode::Exclusive };
-        let wait = match self.dice.below(8) {
-            0 => Wait::Once,
-            1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),
-            _ => Wait::Forever,
-        };
-        self.latest += 1;
-        let (hold, arrival, random) = (self.latest, self.arrival(), self.dice.word());
-        self.change(actor, |machine, now| {
-            machine.acquire(HoldId(hold), mode, wait, arrival, random, now.instant)
-        })
-        .expect("the lock object is not in use");
-        let thread = self.thread(actor);
-        // Without the option, a program believes in its lock until it is told of the loss.
-        (thread.hold, thread.mode, thread.deadline) =
-            (hold, mode, if setting.reconnects { 0 } else { Moment::MAX / 2 });
-        Doing::Acquiring { since: self.now }
-    }
-
-    /// Checks the fencing token of a hold against those of the master that has just confirmed it.
-    fn judge_token(&mut self, actor: usize, is_new: bool) {
-        let Thread { machine, hold, mode, .. } = self.thread(actor);
-        let (token, line, hold, mode) =
-            (machine.token(), *machine.connection().unwrap(), *hold, *mode);
-        let master =
-            self.processes[actor / THREADS].line(line).expect("a holder has a connection").master;
-        match (token, mode) {
-            (Some(token), _) => self.judge.token(master, token, is_new),
-            (None, Mode::Exclusive) => self.judge.violates(format!("{hold} has no token")),
-            (None, Mode::Shared) => {}
-        }
+    /// The server at which a thread holds or waits.
+    pub fn master_of(&mut self, actor: usize) -> Option<usize> {
+        let line = *self.machine(actor).connection()?;
+        Some(self.processes[actor / THREADS].line(line)?.master)
     }
 
     fn open(&mut self, host: usize, usage: Usage) -> usize {
@@ -374,26 +322,7 @@ impl Driver for World {
     }
 
     fn notice(&mut self, actor: usize, notice: Notice) {
-        let (now, clock) = (self.now, self.processes[actor / THREADS].clock);
-        let Thread { hold, mode, deadline, .. } = *self.thread(actor);
-        match notice {
-            Notice::Renewed(at) => {
-                let deadline = clock.true_span(at + span(self.plan.hosts[actor / THREADS].timeout));
-                self.thread(actor).deadline = deadline;
-                self.judge.confirmed(hold, deadline);
-            }
-            Notice::Granted { .. } => {
-                self.judge.granted(hold, mode, deadline, now);
-                self.judge_token(actor, true);
-            }
-            Notice::Resumed(_) => {
-                self.judge.returns += 1;
-                self.judge_token(actor, false);
-            }
-            Notice::Lost(_) => self.judge.lost(hold, now),
-            Notice::Orphaned(_, entry) => self.processes[actor / THREADS].orphans.push(entry),
-            _ => {}
-        }
+        self.noticed(actor, notice);
     }
 
     fn join(&mut self, actor: usize, join: &Join) -> Input {
@@ -411,9 +340,14 @@ impl Driver for World {
             |id, mode| Entry { id, mode, life, needed: life, master_key: Names::master_key(None) };
         let (clock, now) = (self.arrival(), self.time(actor).instant);
         let Process { lines, threads, .. } = &mut self.processes[host];
-        let (line, machine) = (&mut lines[at], &mut threads[actor % THREADS].machine);
-        machine.joins_on(join, line.number);
-        let added = line.session.add(join, machine.settings(), entry, clock, now);
+        let (line, thread) = (&mut lines[at], &mut threads[actor % THREADS]);
+        thread.machine.joins_on(join, line.number);
+        thread.status.joins_on(join, line.session.confirmed());
+        thread.attempt = join.attempt;
+        // The end of a connection that is open already may be on its way.
+        thread.is_severed &= open.is_some();
+        self.owners.insert(join.attempt.hold, actor);
+        let added = line.session.add(join, thread.machine.settings(), entry, clock, now);
         self.hear(host);
         added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: open.is_none() })
     }

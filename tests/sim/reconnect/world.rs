@@ -1,6 +1,7 @@
 //! One run: the connections, their packets, and the failures.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
 
@@ -8,7 +9,7 @@ use portalock::simulation::Topology;
 
 use super::judge::Judge;
 use super::masters::Masters;
-use super::plan::{END, Fault, Plan, TIMEOUT, Weather};
+use super::plan::{END, Fault, Plan, Setting, TIMEOUT, Weather};
 use super::programs::Process;
 use super::sentinels::Sentinels;
 use crate::agenda::{MS, Moment, SECOND};
@@ -41,6 +42,8 @@ pub struct World {
     pub judge: Judge,
     /// The source of numbers for connections and attempts.
     pub latest: u64,
+    /// The actor of each hold.
+    pub owners: BTreeMap<u64, usize>,
     conns: Vec<Conn>,
     /// Until when the packets of each host are held back: to the server, and from it.
     cut_until: Vec<[Moment; 2]>,
@@ -65,6 +68,7 @@ impl World {
             sentinels: Sentinels::default(),
             judge: Judge::new(&plan),
             latest: 0,
+            owners: BTreeMap::new(),
             conns: Vec::new(),
             cut_until: vec![[0; 2]; plan.hosts.len()],
             is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
@@ -91,12 +95,23 @@ impl World {
             (0..world.processes.len()).for_each(|host| world.work(host));
             world.carry();
             world.judge.look(world.processes.iter().any(Process::is_busy), world.now);
+            world.look_for_unused_periods();
             world.now += MS;
             if world.now > END + AFTERMATH {
                 world.judge.violates("an acquire never ends".to_owned());
             }
         }
         world
+    }
+
+    fn look_for_unused_periods(&mut self) {
+        if self.plan.is_varied && self.now.is_multiple_of(20 * MS) {
+            let master = self.masters.latest();
+            if let Some(what) = self.judge.periods.look(&self.masters.all[master].kept(), self.now)
+            {
+                self.judge.violates(what);
+            }
+        }
     }
 
     pub fn trace(&self, what: impl FnOnce() -> String) {
@@ -224,16 +239,22 @@ impl World {
         let (fault, now, master) =
             (self.dice.pick(&self.plan.faults), self.now, self.masters.latest());
         let until = now + self.dice.between(MS, if is_mild { TIMEOUT / 3 } else { 3 * TIMEOUT });
-        let hosts: Vec<_> =
-            (0..self.processes.len()).filter(|host| self.plan.hosts[*host].reconnects).collect();
+        let can_fail = |host: &usize| {
+            let Setting { reconnects, is_command, .. } = self.plan.hosts[*host];
+            reconnects || is_command && fault == Fault::Reset
+        };
+        let hosts: Vec<_> = (0..self.processes.len()).filter(can_fail).collect();
         // Failures of holders matter most.
         let holder = hosts.iter().copied().find(|host| self.processes[*host].holds());
         let host =
             holder.filter(|_| !self.dice.one_in(4)).unwrap_or_else(|| self.dice.pick(&hosts));
         self.trace(|| format!("FAULT {fault:?} of host {host} until {} ms", until / MS));
+        let cuts_off = [Fault::Crash, Fault::Partition, Fault::Failover, Fault::Failback];
+        self.judge.periods.failure(until + self.plan.overlap, cuts_off.contains(&fault));
         match fault {
             Fault::Reset | Fault::HalfClose => {
-                self.sever(|conn| conn.host == host, fault == Fault::Reset)
+                self.sever(|conn| conn.host == host, fault == Fault::Reset);
+                self.severed(host);
             }
             Fault::Blackhole => {
                 for conn in self.conns.iter_mut().filter(|conn| conn.host == host) {
@@ -256,7 +277,21 @@ impl World {
                 self.masters.all[master].node.refuses_message_of =
                     (!own.is_empty()).then(|| self.dice.pick(&own));
             }
-            Fault::Flush => self.masters.all[master].node.reservations.hashes.clear(),
+            Fault::Flush => {
+                self.masters.all[master].node.reservations.hashes.clear();
+                self.judge.periods.flush(now);
+            }
+            Fault::Evict => {
+                (0..self.processes.len()).for_each(|host| self.evict(host));
+                let hashes = self.masters.all[master].node.reservations.hashes.values_mut();
+                hashes.for_each(|hash| _ = hash.fields.remove(&b"period"[..]));
+                self.judge.periods.flush(now);
+            }
+            Fault::Loading => {
+                self.replace(now, false);
+                self.masters.load(master, until);
+                (0..self.processes.len()).for_each(|host| self.severed(host));
+            }
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
             Fault::Restart | Fault::Replacement | Fault::Election => {
                 self.replace(until, fault != Fault::Restart)

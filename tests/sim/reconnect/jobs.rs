@@ -1,0 +1,348 @@
+//! The threads of the programs: each acquires its lock object, runs a job or leaves it, and releases.
+
+use std::sync::Arc;
+
+use portalock::protocol::{HolderId, Mode, Names};
+use portalock::simulation::{
+    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, Release, RequestEvent, Settings,
+    Storage,
+};
+use portalock::{LockOptions, Wait};
+
+use super::plan::{END, Plan, Setting, TIMEOUT};
+use super::programs::{LOCK, Orphan, PAUSE, THREADS};
+use super::world::World;
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::driver::{Driver, Progress};
+
+pub struct Thread {
+    pub machine: Machine<usize>,
+    pub status: HoldStatus,
+    pub doing: Doing,
+    /// Its latest attempt, and the mode of that.
+    pub attempt: AttemptId,
+    mode: Mode,
+    /// The id of its latest reservation.
+    entry: Option<HolderId>,
+    /// When it got the lock, or came back to it.
+    held_since: Moment,
+    /// Whether a failure has ended the connection of a hold without a reservation. That looks like a crash to the server.
+    pub is_severed: bool,
+}
+
+#[derive(Clone, Copy)]
+pub enum Doing {
+    Idle {
+        until: Moment,
+    },
+    Acquiring {
+        since: Moment,
+        closes_at: Moment,
+    },
+    /// It waits for the answer to its period before the job starts, as the command does.
+    Storing,
+    /// It has the lock, but will find at this time that its job cannot start.
+    Hesitating {
+        until: Moment,
+    },
+    Holding {
+        since: Moment,
+        until: Moment,
+    },
+    Releasing {
+        job: Job,
+        is_confirmed: bool,
+    },
+}
+
+impl Thread {
+    pub fn new(plan: &Plan, setting: Setting, until: Moment) -> Self {
+        let mut options = LockOptions::new();
+        options.fencing(setting.fences).reconnect(setting.reconnects).linger(setting.lingers);
+        options.unavailable_timeout(span(TIMEOUT / 2)).unwrap();
+        match setting.is_command {
+            true => options.expect_periods(),
+            false => options.hold_at_least(span(setting.period)).unwrap(),
+        };
+        let mut settings =
+            Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
+        (settings.terms, settings.mutant, settings.timing.channel_waiters) =
+            (setting.terms(), plan.mutant(), 2);
+        Self {
+            machine: Machine::new(settings),
+            status: HoldStatus::default(),
+            doing: Doing::Idle { until },
+            attempt: AttemptId::default(),
+            mode: Mode::Exclusive,
+            entry: None,
+            held_since: 0,
+            is_severed: false,
+        }
+    }
+}
+
+impl World {
+    pub fn thread(&mut self, actor: usize) -> &mut Thread {
+        &mut self.processes[actor / THREADS].threads[actor % THREADS]
+    }
+
+    fn hold_of(&mut self, actor: usize) -> u64 {
+        self.thread(actor).attempt.hold
+    }
+
+    /// Whether a thread does one of the things that are not in every run.
+    fn varies(&mut self, one_in: u64) -> bool {
+        self.plan.is_varied && self.dice.one_in(one_in)
+    }
+
+    /// The answer of `pl_lock_is_held`.
+    pub fn is_held(&mut self, actor: usize) -> bool {
+        let now = self.time(actor).uptime;
+        self.thread(actor).status.certainty(|| now).is_some_and(|hold| hold.left.is_some())
+    }
+
+    pub fn act(&mut self, actor: usize) {
+        if self.machine(actor).needs_upkeep() {
+            self.drive(actor, Job::Upkeep);
+        }
+        let (now, doing) = (self.now, self.thread(actor).doing);
+        let is_over = !self.machine(actor).is_held();
+        self.thread(actor).doing = match doing {
+            Doing::Idle { until } if (until..END).contains(&now) => self.begin(actor),
+            Doing::Acquiring { closes_at, .. } => {
+                if closes_at == now {
+                    self.change(actor, |machine, _| machine.close());
+                }
+                let hold = self.hold_of(actor);
+                match self.drive(actor, Job::Acquire(HoldId(hold))) {
+                    Progress::Pending(_) => return,
+                    Progress::Ended(Ok(())) => self.acquired(actor),
+                    Progress::Ended(Err(_)) => {
+                        self.judge.periods.is_unused(hold, now);
+                        Doing::Idle { until: now + PAUSE }
+                    }
+                }
+            }
+            Doing::Storing if is_over => return self.give_up(actor),
+            Doing::Storing if self.machine(actor).period_storage().is_some() => {
+                match self.is_held(actor) {
+                    true => self.start_job(actor),
+                    false => return self.give_up(actor),
+                }
+            }
+            Doing::Hesitating { until } if until <= now || is_over => return self.give_up(actor),
+            Doing::Holding { until, .. } if until <= now || is_over => {
+                let how = self.way_to_release();
+                return self.release(actor, how);
+            }
+            Doing::Releasing { job, is_confirmed } => {
+                let Progress::Ended(outcome) = self.drive(actor, job) else { return };
+                if is_confirmed && outcome.is_ok() {
+                    self.must_have_no_entry(actor);
+                }
+                Doing::Idle { until: now + self.dice.skewed(0, 300 * MS) }
+            }
+            _ => return,
+        };
+    }
+
+    fn begin(&mut self, actor: usize) -> Doing {
+        let setting = self.plan.hosts[actor / THREADS];
+        let mode = if self.dice.below(8) < setting.reads { Mode::Shared } else { Mode::Exclusive };
+        let wait = match self.dice.below(8) {
+            0 => Wait::Once,
+            1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),
+            _ => Wait::Forever,
+        };
+        self.latest += 1;
+        let (hold, arrival, random) = (self.latest, self.arrival(), self.dice.word());
+        self.change(actor, |machine, now| {
+            machine.acquire(HoldId(hold), mode, wait, arrival, random, now.instant)
+        })
+        .expect("the lock object is not in use");
+        let thread = self.thread(actor);
+        (thread.attempt, thread.mode) = (AttemptId { hold, number: 0 }, mode);
+        let closes_in =
+            if self.varies(8) { self.dice.skewed(1, 1_000) * MS } else { Moment::MAX / 2 };
+        Doing::Acquiring { since: self.now, closes_at: self.now + closes_in }
+    }
+
+    fn acquired(&mut self, actor: usize) -> Doing {
+        let Setting { period, is_command, .. } = self.plan.hosts[actor / THREADS];
+        if is_command {
+            let call =
+                self.change(actor, |machine, now| machine.begin_period(span(period), false, now));
+            self.perform(actor, call);
+        }
+        if self.varies(4) {
+            Doing::Hesitating { until: self.now + self.dice.skewed(0, 500 * MS) }
+        } else if is_command {
+            Doing::Storing
+        } else {
+            self.start_job(actor)
+        }
+    }
+
+    fn perform(&mut self, actor: usize, call: Option<Action<usize>>) {
+        if let Some(Action::Call(line, attempt, call)) = call {
+            self.call(actor, line, attempt, call);
+        }
+    }
+
+    fn start_job(&mut self, actor: usize) -> Doing {
+        let (now, hold) = (self.now, self.hold_of(actor));
+        if let Some(master) = self.master_of(actor) {
+            let kept = self.masters.all[master].kept();
+            self.trace(|| format!("actor {actor} starts the job of hold {hold}"));
+            if let Some(what) = self.judge.periods.starts(hold, &kept, now) {
+                self.judge.violates(what);
+            }
+        }
+        Doing::Holding { since: now, until: now + self.dice.skewed(MS, self.plan.longest_section) }
+    }
+
+    /// Ends a hold whose job has not started.
+    fn give_up(&mut self, actor: usize) {
+        let hold = self.hold_of(actor);
+        self.trace(|| format!("actor {actor} gives the period of hold {hold} back"));
+        self.judge.periods.is_unused(hold, self.now);
+        let removal = self.change(actor, |machine, now| machine.give_period_back(None, now));
+        self.perform(actor, removal.and_then(|(_, call)| call));
+        self.release(actor, Way::Abandon);
+    }
+
+    fn way_to_release(&mut self) -> Way {
+        if !self.varies(2) {
+            return Way::Plain;
+        }
+        let timed = Way::After(self.dice.skewed(MS, SECOND));
+        self.dice.pick(&[Way::Abandon, Way::Confirmed, Way::Confirmed, timed, Way::FreedClient])
+    }
+
+    fn release(&mut self, actor: usize, way: Way) {
+        let (now, hold, clock) = (self.now, self.hold_of(actor), self.time(actor).instant);
+        self.trace(|| format!("actor {actor} releases hold {hold}: {way:?}"));
+        let how = match way {
+            Way::Plain => Release::Plain,
+            Way::Abandon | Way::FreedClient => Release::Abandon,
+            Way::Confirmed => Release::Confirmed(clock + span(TIMEOUT)),
+            Way::After(time) => Release::At(clock + span(time)),
+        };
+        let outcome = self.change(actor, |machine, now| machine.release(None, how, now));
+        if way == Way::FreedClient {
+            self.change(actor, |machine, now| machine.stop_lingering(now.instant));
+        }
+        if self.is_held(actor) {
+            self.judge.violates(format!("{hold} is held after its release"));
+        }
+        if outcome.is_ok() {
+            self.judge.ended(hold);
+        }
+        if let (Ok(_), Way::After(time)) = (&outcome, way) {
+            let mode = self.thread(actor).mode;
+            self.judge.keeps(mode, now, time);
+        }
+        self.thread(actor).doing = match outcome {
+            Ok(Some(job)) => Doing::Releasing { job, is_confirmed: way == Way::Confirmed },
+            _ => Doing::Idle { until: now + PAUSE },
+        };
+        self.act(actor);
+    }
+
+    /// After a confirmed release the next holder need not wait.
+    fn must_have_no_entry(&mut self, actor: usize) {
+        let (hold, entry) = (self.hold_of(actor), self.thread(actor).entry);
+        let mut hashes = self.masters.all[0].node.reservations.hashes.values();
+        let is_there =
+            entry.is_some_and(|id| hashes.any(|hash| hash.fields.contains_key(&id.hex()[..])));
+        // Another reader on a shared connection can have the same id.
+        if is_there && self.masters.all.len() == 1 && !self.plan.hosts[actor / THREADS].shares {
+            self.judge
+                .violates(format!("the release of {hold} is confirmed, but its entry is there"));
+        }
+    }
+
+    /// Takes an event of a connection for a thread's latest acquire.
+    pub fn heard(&mut self, actor: usize, master: usize, event: &RequestEvent) {
+        let (hold, mode) = (self.hold_of(actor), self.thread(actor).mode);
+        let period = self.plan.hosts[actor / THREADS].period;
+        match *event {
+            RequestEvent::Granted { id, .. } => {
+                self.thread(actor).entry = Some(id);
+                if period > 0 {
+                    self.judge.periods.granted(hold, mode, id, period, self.now);
+                }
+                // Another thread closes the lock object at the worst moment.
+                if self.varies(10) {
+                    self.change(actor, |machine, _| machine.close());
+                }
+            }
+            RequestEvent::Back(id) => self.judge.periods.returned(hold, id),
+            RequestEvent::Period(Storage::Stored) => {
+                self.judge.periods.stored(hold, self.masters.all[master].data);
+            }
+            _ => {}
+        }
+    }
+
+    pub fn noticed(&mut self, actor: usize, notice: Notice) {
+        let (now, time, host) = (self.now, self.time(actor), actor / THREADS);
+        let thread = self.thread(actor);
+        thread.status.note(&notice, || time.uptime);
+        let (hold, mode, held_since, is_severed) =
+            (thread.attempt.hold, thread.mode, thread.held_since, thread.is_severed);
+        match notice {
+            Notice::Granted { .. } if !is_severed => {
+                thread.held_since = now;
+                self.judge.granted(hold, mode, now);
+                self.judge_token(actor, true);
+            }
+            Notice::Resumed(_) => {
+                thread.held_since = now;
+                self.judge.returns += 1;
+                self.judge_token(actor, false);
+            }
+            // The server has answered a command that was sent behind that for the period.
+            Notice::Renewed(at) if self.is_held(actor) => {
+                let is_later = self.processes[host].clock.true_span(at) > held_since + 2 * MS;
+                if let Some(master) = self.master_of(actor).filter(|_| is_later) {
+                    self.judge.periods.stored(hold, self.masters.all[master].data);
+                }
+            }
+            Notice::Lost(loss) if !is_severed => self.judge.lost(hold, loss.reason, now),
+            Notice::Orphaned(attempt, entry) => {
+                self.orphan(host, Orphan::Reservation(attempt, entry))
+            }
+            Notice::Unused(period) => {
+                period.senders.into_iter().for_each(|id| self.orphan(host, Orphan::Period(id)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the fencing token of a hold against those of the master that has just confirmed it.
+    fn judge_token(&mut self, actor: usize, is_new: bool) {
+        let (hold, master) =
+            (self.hold_of(actor), self.master_of(actor).expect("a holder has a connection"));
+        let fences = self.plan.hosts[actor / THREADS].fences;
+        match (self.machine(actor).token(), self.thread(actor).mode) {
+            (Some(token), _) => self.judge.token(master, token, is_new),
+            (None, Mode::Exclusive) if fences => {
+                self.judge.violates(format!("{hold} has no token"))
+            }
+            (None, _) => {}
+        }
+    }
+}
+
+/// How a program ends its hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    Plain,
+    Abandon,
+    Confirmed,
+    /// The lock is free after this time.
+    After(Moment),
+    /// It drops the lock and its client.
+    FreedClient,
+}
