@@ -13,6 +13,7 @@ mod cut_off;
 mod doctor;
 mod exclusion;
 mod partition;
+mod period;
 mod plain_url;
 mod recipes;
 mod reconnect;

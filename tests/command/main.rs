@@ -23,6 +23,7 @@ mod observers;
 mod orphans;
 mod pages;
 mod period;
+mod period_faults;
 mod process;
 mod pty;
 mod recipes;

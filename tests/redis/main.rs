@@ -42,6 +42,7 @@ mod paths;
 mod pattern_subscribers;
 mod pauses;
 mod period;
+mod period_costs;
 mod proxy;
 mod readers;
 mod reaping;

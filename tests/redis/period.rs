@@ -1,5 +1,6 @@
 //! The period of `hold_at_least` is on the server, and outlives its holder.
 
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, StoredEntry, Wait};
@@ -153,4 +154,86 @@ fn a_release_after_a_reset_frees_the_lock_at_the_end_of_the_period() {
         assert!(wait_until(LONG, || server.run::<Vec<String>>(&["HKEYS", &key]) == ["period"]));
         assert!(ms(server.run(&["PTTL", &key])) <= LONG, "{name}");
     }
+}
+
+#[test]
+fn an_acquire_that_a_period_refuses_names_it_and_its_end() {
+    let server = Server::start();
+    let own = client(&server.url());
+    let daily = at_least(Duration::from_secs(20 * 3_600)).linger(false).clone();
+    held(own.lock("report", daily).unwrap()).release_wait(LONG).unwrap();
+    for wait in [Wait::Once, Wait::For(ms(300))] {
+        let error = lock(&own, "report").acquire(wait).unwrap_err();
+        assert!(error.message().contains("a period that ends in 19h 59m"), "{error}");
+    }
+}
+
+#[test]
+fn a_job_that_has_not_started_gives_its_period_back() {
+    let server = settled();
+    let (own, shared) = (client(&server.url()), sharing_client(&server.url()));
+    let set = [("set-a", Mode::Exclusive), ("set-b", Mode::Exclusive)];
+    let long = || at_least(LONG * 10);
+    for is_lost in [false, true] {
+        let holders = [
+            own.lock("writer", long()),
+            own.lock("reserved", options().hold_at_least(LONG * 10).unwrap().clone()),
+            shared.lock("shared", long()),
+            own.lock_set(set, long()),
+            own.semaphore("permit", 2, long()),
+        ];
+        let holders = holders.map(|lock| held(lock.unwrap()));
+        if is_lost {
+            server.run::<u64>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+            assert!(wait_until(LONG, || holders.iter().filter(|it| it.is_held()).count() == 1));
+        }
+        let lost = holders.iter().filter(|holder| holder.release_unused().is_err()).count();
+        assert_eq!(lost, if is_lost { 4 } else { 0 });
+        assert!(wait_until(LONG, || server
+            .run::<Vec<String>>(&["KEYS", "*-lock-hold"])
+            .is_empty()));
+    }
+}
+
+#[test]
+fn the_period_of_a_job_that_has_run_is_not_given_back() {
+    let server = Server::start();
+    let own = client(&server.url());
+    for lock in
+        [own.lock("job", at_least(LONG * 10)), own.semaphore("permit", 1, at_least(LONG * 10))]
+    {
+        let lock = held(lock.unwrap());
+        lock.release().unwrap();
+        assert_eq!(status(lock.release_unused()), Status::NotHeld);
+        // Nor by a later acquire that is given up.
+        let mut future = Box::pin(lock.hold_async(Wait::Forever));
+        assert!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        drop(future);
+        assert_eq!(status(lock.acquire(Wait::For(ms(200)))), Status::Timeout);
+    }
+    assert_eq!(server.run::<Vec<String>>(&["KEYS", "*-lock-hold"]).len(), 2);
+}
+
+#[test]
+fn a_future_that_is_dropped_after_its_grant_leaves_no_period() {
+    let server = Server::start();
+    let own = client(&server.url());
+    let (first, next) = (held(lock(&own, "job")), own.lock("job", at_least(LONG * 10)).unwrap());
+    let mut future = Box::pin(next.hold_async(Wait::Forever));
+    assert!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    first.release().unwrap();
+    assert!(wait_until(LONG, || server.run(&["EXISTS", "job-lock-hold"])));
+    drop(future);
+    held(first);
+}
+
+#[test]
+fn a_holder_that_returns_sends_the_period_that_its_old_connection_has_lost() {
+    let server = settled();
+    let own = client(&server.url());
+    let holder =
+        held(own.lock("job", options().hold_at_least(LONG * 10).unwrap().clone()).unwrap());
+    assert!(server.run::<bool>(&["HDEL", "job-lock-hold", "period"]));
+    assert!(server.kill_client(&holder.client_name().unwrap()));
+    assert!(wait_until(LONG, || server.run(&["HEXISTS", "job-lock-hold", "period"])));
 }

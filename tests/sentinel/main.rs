@@ -14,6 +14,7 @@ mod cut_off;
 mod exclusion;
 mod failover;
 mod finding;
+mod period;
 mod plain_front;
 mod recipes;
 mod reconnect;

@@ -16,6 +16,7 @@ pub mod netns;
 pub mod network;
 pub mod overlap;
 pub mod peers;
+pub mod periods;
 pub mod process;
 pub mod program;
 pub mod recipes;

@@ -1,0 +1,90 @@
+//! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
+
+use crate::portalock;
+use crate::process::{LONG, Running};
+use crate::support::{Server, wait_until};
+
+/// Starts the line that `choosing.md` has for cron.
+fn cron(server: &Server, patience: &[&str]) -> Running {
+    let words = ["-E", "0", "--hold-at-least", "20h", "--no-linger", "report", "-c", "echo ran"];
+    portalock(server).arg("run").args(patience).args(&words).start()
+}
+
+fn has_run(server: &Server) -> bool {
+    let ended = cron(server, &["-n"]).wait();
+    assert_eq!(ended.code(), 0, "{ended:?}");
+    ended.out.contains("ran")
+}
+
+#[test]
+fn no_job_runs_again_while_the_server_loads_its_period() {
+    let server = Server::with_debug();
+    assert!(has_run(&server));
+    // These stretch the loading, as millions of keys would.
+    server.run::<()>(&["DEBUG", "POPULATE", "3000"]);
+    server.run::<()>(&["CONFIG", "SET", "key-load-delay", "1000"]);
+    server.run::<()>(&["CONFIG", "SET", "loading-process-events-interval-bytes", "1024"]);
+    let mut waiting = std::thread::scope(|scope| {
+        scope.spawn(|| server.run::<()>(&["DEBUG", "RELOAD"]));
+        let is_loading = || server.run::<String>(&["INFO", "persistence"]).contains("\nloading:1");
+        assert!(wait_until(LONG, is_loading));
+        let (waiting, ended) = (cron(&server, &[]), cron(&server, &["-n"]).wait());
+        let is_told = ended.code() == 69 && ended.err.contains("whether a period runs");
+        assert!(ended.out.is_empty() && (is_told || !is_loading()), "{ended:?}");
+        waiting
+    });
+    assert!(wait_until(LONG, || server.members("report") == 1) && !waiting.is_over());
+    waiting.signal(libc::SIGTERM);
+    assert_eq!(waiting.wait().out, "");
+    assert!(!has_run(&server));
+}
+
+/// Starts a run, and returns when the server has its command for the period, but has not executed it.
+fn storing(server: &Server) -> Running {
+    server.run::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    let run = cron(server, &["-n"]);
+    assert!(wait_until(LONG, || server.clients().iter().any(|line| line.contains("cmd=eval"))));
+    run
+}
+
+#[test]
+fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
+    let server = Server::start();
+    let first = storing(&server);
+    first.signal(libc::SIGSTOP);
+    server.run::<()>(&["CLIENT", "UNPAUSE"]);
+    assert!(wait_until(LONG, || server.run(&["EXISTS", "report-lock-hold"])));
+    assert!(server.kill_client(&server.member("report").unwrap()));
+    first.signal(libc::SIGCONT);
+    let ended = first.wait();
+    assert!(ended.code() == 75 && ended.out.is_empty(), "{ended:?}");
+    assert_eq!([has_run(&server), has_run(&server)], [true, false]);
+}
+
+#[test]
+fn a_signal_while_the_period_is_stored_leaves_the_job_to_another_host() {
+    let server = Server::start();
+    let first = storing(&server);
+    first.signal(libc::SIGTERM);
+    // The second one is the removal.
+    let waiting = || server.clients().iter().filter(|line| line.contains("cmd=eval")).count();
+    assert!(wait_until(LONG, || waiting() > 1));
+    server.run::<()>(&["CLIENT", "UNPAUSE"]);
+    let ended = first.wait();
+    assert!(ended.code() == 128 + libc::SIGTERM && ended.out.is_empty(), "{ended:?}");
+    assert_eq!([has_run(&server), has_run(&server)], [true, false]);
+}
+
+#[test]
+fn a_run_warns_once_of_a_server_that_evicts_keys() {
+    for (limit, policy, warnings) in
+        [("64mb", "volatile-lru", 1), ("64mb", "noeviction", 0), ("0", "allkeys-lru", 0)]
+    {
+        let server = Server::with(&[("maxmemory", limit), ("maxmemory-policy", policy)]);
+        server.run::<()>(&["ACL", "SETUSER", "default", "-config"]);
+        let words = ["run", "--hold-at-least", "1h", "--no-linger", "--with", "b", "a", "true"];
+        let ended = portalock(&server).args(&words).run();
+        assert_eq!(ended.code(), 0, "{ended:?}");
+        assert_eq!(ended.err.matches("maxmemory-policy").count(), warnings, "{ended:?}");
+    }
+}
