@@ -277,7 +277,7 @@ impl ChannelState {
             Phase::Held => Stopped::Held,
             Phase::Leaving | Phase::Gone => return Stopped::Ended,
         };
-        let successor = self.take_successor(stream.timeline.time(now));
+        let successor = self.take_successor();
         let membership = &mut self.memberships[at];
         match successor {
             Some(next) => {
@@ -356,7 +356,7 @@ impl ChannelState {
     /// Removes and returns the request that can take over from a holder that leaves, without a message to other
     /// members: another reader that holds by the same membership, or the next request, if no member of another process
     /// comes first.
-    fn take_successor(&mut self, now: Time) -> Option<Request> {
+    fn take_successor(&mut self) -> Option<Request> {
         let holder = self.memberships.back()?;
         if holder.phase() != Phase::Held {
             return None;
@@ -365,7 +365,7 @@ impl ChannelState {
             return Some(reader);
         }
         let next = self.waiting.front().filter(|next| holder.lets_in(next))?;
-        if !holder.request.hold.can_pass_to(&next.request.hold, now) {
+        if !holder.request.hold.can_pass_to(&next.request.hold) {
             return None;
         }
         self.waiting.pop_front().map(|next| next.into_request())

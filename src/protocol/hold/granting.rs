@@ -163,7 +163,7 @@ impl Hold {
     pub(super) fn begin_period(&mut self, span: Time, now: Time) {
         if self.is_held() && matches!(self.period, Period::Unsent | Period::Inherited) {
             self.period = Period::Sent;
-            self.period_ends = self.period_ends.max(now + span);
+            self.period_ends = self.period_ends.max(Some(now + span));
             self.emit(Output::StorePeriod(span));
         }
     }

@@ -51,7 +51,7 @@ impl Hold {
             Input::PeriodStored(is_stored) => self.period_answered(is_stored),
             Input::CaughtUp(evidence) => self.report(evidence, now),
             Input::BeginPeriod(span) => self.begin_period(span, now),
-            Input::PeriodUnused => self.period_ends = Time::ZERO,
+            Input::PeriodUnused => self.period_ends = Some(now),
             Input::Verify => self.verify(now),
             Input::Timer(timer) if self.due(timer).is_none() => {}
             Input::Timer(Timer::Deadline) => self.fail(Failure::Deadline),

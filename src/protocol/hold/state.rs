@@ -19,8 +19,8 @@ pub struct Hold {
     /// Since when its grant has waited for an entry.
     pub(super) blocked_since: Option<Time>,
     pub(super) period: Period,
-    /// The end of the latest period of any hold by the same contender.
-    pub(super) period_ends: Time,
+    /// The end of the latest period of any hold by the same contender. `None` if none has had one.
+    pub(super) period_ends: Option<Time>,
     pub(super) mutation: Mutation,
     pub(super) outputs: VecDeque<Output>,
 }
@@ -106,7 +106,7 @@ impl Hold {
             guard,
             blocked_since: None,
             period: Period::Unsent,
-            period_ends: Time::ZERO,
+            period_ends: None,
             mutation,
             outputs: VecDeque::new(),
         }
@@ -215,7 +215,7 @@ impl Hold {
     /// it, and so to ping and to look again.
     pub fn is_silent(&self, now: Time) -> bool {
         let leaves_reservation = self.rules.reserves && self.has_ended();
-        let leaves_period = self.phase != Phase::Held && now < self.period_ends;
+        let leaves_period = self.phase != Phase::Held && Some(now) < self.period_ends;
         (leaves_reservation || leaves_period) && !self.mutation.is(Mutant::LeaveAloud)
     }
 
@@ -226,9 +226,10 @@ impl Hold {
     }
 
     /// Tells whether this other hold can follow without a join. It would not see a period that has begun since the last look.
-    pub fn can_pass_to(&self, other: &Self, now: Time) -> bool {
+    /// And its own period would name the same member, so a late removal of the earlier one could hit it.
+    pub fn can_pass_to(&self, other: &Self) -> bool {
         self.vouches_for(other)
-            && (self.period_ends <= now || self.mutation.is(Mutant::PassInPeriod))
+            && (self.period_ends.is_none() || self.mutation.is(Mutant::PassInPeriod))
     }
 
     /// Tells whether this answer lets a grant count. A lock without periods needs no keys, and has to work while the server

@@ -26,7 +26,7 @@ const SEEDS: u64 = 200;
 
 /// Few seeds show these faults. So the search begins with one that has.
 const RARE: [(Slip, u64); 2] =
-    [(Slip::Client(Mutant::RenewAtArrival), 418), (Slip::Client(Mutant::KeepEarlyEntry), 56)];
+    [(Slip::Client(Mutant::RenewAtArrival), 510), (Slip::Client(Mutant::KeepEarlyEntry), 56)];
 
 /// [`Plan::draw`] or [`Plan::varied`].
 type Draw = fn(u64, Option<&[Fault]>, Option<Slip>) -> Plan;
@@ -91,9 +91,8 @@ fn are_found(draw: Draw, slips: &[(Slip, &[Fault])]) {
     let is_missed = |(slip, faults): &&(Slip, &[Fault])| {
         let violation = |seed, slip| World::run(draw(seed, Some(faults), slip)).judge.violation;
         let known = RARE.iter().filter(|(rare, _)| rare == slip).map(|(_, seed)| *seed);
-        let found = known
-            .chain(1..setting("PORTALOCK_SIM_TRIES").unwrap_or(500))
-            .find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
+        let found =
+            known.chain(1..500).find_map(|seed| Some((seed, violation(seed, Some(*slip))?)));
         let Some((seed, what)) = found else { return true };
         println!("{slip:?}: seed {seed}: {what}");
         assert_eq!(violation(seed, None), None, "{faults:?}, seed {seed}");
