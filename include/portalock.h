@@ -304,13 +304,23 @@ typedef struct pl_holder {
   int64_t reap_after_ms;
   /**
    * Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
-   * until it returns, or until the reservation expires.
+   * until it returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set it with
+   * `period_only`.
    */
   bool away;
   /**
    * The slot whose permit it holds, in the list of `pl_probe_permits`; else -1.
    */
   int32_t slot;
+  /**
+   * The end of the period of `hold_at_least` that it has begun, in milliseconds since the Unix epoch by the server's
+   * clock; -1 if it has none.
+   */
+  int64_t period_ends_ms;
+  /**
+   * Whether only its period keeps the lock: it does not answer, and has no reservation to return by.
+   */
+  bool period_only;
 } pl_holder;
 
 /**
@@ -1194,6 +1204,13 @@ pl_status pl_hold_fencing_token(const struct pl_lock *lock,
 pl_status pl_hold_release(struct pl_lock *lock, pl_hold hold, struct pl_error **error);
 
 /**
+ * Like `pl_lock_release_unused`, for this hold only. The period of a lost hold stays if the object was acquired again.
+ */
+pl_status pl_hold_release_unused(struct pl_lock *lock,
+                                 pl_hold hold,
+                                 struct pl_error **error);
+
+/**
  * Like `pl_lock_release_wait`, for this hold only.
  */
 pl_status pl_hold_release_wait(struct pl_lock *lock,
@@ -1393,6 +1410,18 @@ pl_status pl_lock_acquire_mode(struct pl_lock *lock,
  */
 pl_status pl_lock_release(struct pl_lock *lock,
                           struct pl_error **error);
+
+/**
+ * Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
+ * run the job. It does that also after a loss, and does not block. The period of a shared hold stays: it may be another
+ * reader's too.
+ *
+ * @param lock   the lock
+ * @param error  receives the error; may be `NULL`
+ * @return as `pl_lock_release`
+ */
+pl_status pl_lock_release_unused(struct pl_lock *lock,
+                                 struct pl_error **error);
 
 /**
  * Releases the lock, and always waits until the server has confirmed the release. The confirmation comes
@@ -1975,6 +2004,20 @@ pl_status pl_lock_options_set_grace(struct pl_lock_options *options,
 pl_status pl_lock_options_set_hold_at_least(struct pl_lock_options *options,
                                             int64_t ms,
                                             struct pl_error **error);
+
+/**
+ * Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
+ * portalocker and portalock 0.2 know no periods, and only this keeps them out. It ends when the client and its locks
+ * are freed. Without it, a lock stays only if the server does not keep its period.
+ *
+ * @param options  the options
+ * @param linger   the default is true
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_linger(struct pl_lock_options *options,
+                                     bool linger,
+                                     struct pl_error **error);
 
 /**
  * Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the

@@ -687,6 +687,14 @@ public:
         return *this;
     }
 
+    /// Sets whether a lock that is released within its period stays subscribed until that ends, which keeps out
+    /// clients that know no periods. The default is yes. It ends when the client and its locks are destroyed.
+    lock_options &linger(bool yes) noexcept
+    {
+        set(pl_lock_options_set_linger, yes);
+        return *this;
+    }
+
     /// Sets whether every exclusive grant gets a fencing token. The default is no.
     lock_options &fencing(bool yes = true) noexcept
     {
@@ -805,7 +813,7 @@ public:
         return enter(mine, guard);
     }
 
-    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only) noexcept
+    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, bool unused) noexcept
     {
         if (is_inherited())
             return ask(pl_lock_release, handle());
@@ -826,7 +834,7 @@ public:
         if (counted)
             phase_ = phase::changing;
         guard.unlock();
-        outcome left = confirm_ms < 0 ? ask(pl_hold_release, handle(), hold)
+        outcome left = confirm_ms < 0 ? ask(unused ? pl_hold_release_unused : pl_hold_release, handle(), hold)
                                       : ask(pl_hold_release_wait, handle(), hold, confirm_ms);
         guard.lock();
         if (counted)
@@ -1211,6 +1219,12 @@ public:
     /// Like release(), but sets `ec` in place of throwing.
     void release(std::error_code &ec) noexcept { leave().store(ec); }
 
+    /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, also after a loss.
+    /// The period of a shared hold stays. Throws as release(), but does not wait for the server's confirmation.
+    void release_unused() { leave(-1, {}, true).check(); }
+    /// Like release_unused(), but sets `ec` in place of throwing.
+    void release_unused(std::error_code &ec) noexcept { leave(-1, {}, true).store(ec); }
+
     /// Like acquire(), and returns the number of the grant. A function that takes this number neither sees nor
     /// ends a later hold of this object.
     [[nodiscard]] hold acquire_hold(mode wanted = mode::none, timeout limit = by_options)
@@ -1240,6 +1254,14 @@ public:
     void release_hold(hold own) { leave(-1, static_cast<pl_hold>(own)).check(); }
     /// The same, with an error code.
     void release_hold(hold own, std::error_code &ec) noexcept { leave(-1, static_cast<pl_hold>(own)).store(ec); }
+
+    /// Like release_unused(), for this hold only. It takes the place of release_hold().
+    void release_hold_unused(hold own) { leave(-1, static_cast<pl_hold>(own), true).check(); }
+    /// The same, with an error code.
+    void release_hold_unused(hold own, std::error_code &ec) noexcept
+    {
+        leave(-1, static_cast<pl_hold>(own), true).store(ec);
+    }
 
     /// Releases the lock, and always waits until the server has confirmed that it was held until then. Also
     /// throws errc::timeout if there was no confirmation in time. The release then continues.
@@ -1479,9 +1501,9 @@ private:
         return true;
     }
 
-    detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {}) noexcept
+    detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {}, bool unused = false) noexcept
     {
-        return turns_ ? turns_->release(confirm_ms, only) : detail::outcome(PL_INVALID);
+        return turns_ ? turns_->release(confirm_ms, only, unused) : detail::outcome(PL_INVALID);
     }
 
     /// The C interface needs a limit here. So a wait without a limit becomes the longest possible one.
@@ -1589,7 +1611,8 @@ public:
     {
         return detail::span_if_any(raw_->reap_after_ms);
     }
-    /// Returns whether it is a holder with the option `reconnect` that does not answer, and may return.
+    /// Returns whether it is a holder with the option `reconnect` that does not answer, and may return. In
+    /// the results of the probes it is also true with period_only().
     bool away() const noexcept
     {
         return raw_->away;
@@ -1599,6 +1622,15 @@ public:
     {
         return raw_->slot < 0 ? std::nullopt : std::optional<std::int32_t>(raw_->slot);
     }
+    /// Returns the end of the period of `hold_at_least` that it has begun, by the server's clock.
+    std::optional<std::chrono::system_clock::time_point> period_ends() const noexcept
+    {
+        if (raw_->period_ends_ms < 0)
+            return std::nullopt;
+        return std::chrono::system_clock::time_point(std::chrono::milliseconds(raw_->period_ends_ms));
+    }
+    /// Returns whether only its period keeps the lock: it does not answer, and has no reservation to return by.
+    bool period_only() const noexcept { return raw_->period_only; }
 
 private:
     const pl_holder *raw_;

@@ -124,5 +124,5 @@ func (c *mutexCore) ending() <-chan struct{} {
 	if c.attempt != nil && c.attempt.abandoned {
 		return c.attempt.done
 	}
-	return c.leaving
+	return nil
 }

@@ -128,10 +128,15 @@ type Holder struct {
 	// zero if the member announces no time.
 	ReapAfter time.Duration
 	// Away is true for a holder with [WithReconnect] that does not answer. Its reservation keeps the lock until it
-	// returns, or until the reservation expires.
+	// returns, or until the reservation expires. Holders and Permits also set it with PeriodOnly.
 	Away bool
 	// Slot is the slot of a holder in [Permits], and -1 everywhere else.
 	Slot int
+	// PeriodEnds is the end of the period of [WithHoldAtLeast] that it has begun, by the server's clock; zero if it
+	// has none.
+	PeriodEnds time.Time
+	// PeriodOnly is true if only its period keeps the lock: it does not answer, and has no reservation to return by.
+	PeriodOnly bool
 }
 
 // askAbout is ask for a function of the client that takes a text and a timeout.
@@ -193,5 +198,8 @@ func holderOf(raw *C.pl_holder) Holder {
 	}
 	holder.ReapAfter, _ = duration(raw.reap_after_ms)
 	holder.Away, holder.Slot = bool(raw.away), int(raw.slot)
+	if raw.period_ends_ms >= 0 {
+		holder.PeriodEnds, holder.PeriodOnly = time.UnixMilli(int64(raw.period_ends_ms)), bool(raw.period_only)
+	}
 	return holder
 }

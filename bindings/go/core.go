@@ -19,10 +19,10 @@ package portalock
 //     return result;
 // }
 //
-// static outcome release(pl_lock *lock, pl_hold hold)
+// static outcome release(pl_lock *lock, pl_hold hold, bool unused)
 // {
 //     outcome result = {PL_OK, false, NULL};
-//     result.status = pl_hold_release(lock, hold, &result.error);
+//     result.status = (unused ? pl_hold_release_unused : pl_hold_release)(lock, hold, &result.error);
 //     return result;
 // }
 import "C"
@@ -51,8 +51,6 @@ type mutexCore struct {
 	handle  *C.pl_lock
 	attempt *attempt
 	held    *holding
-	// Closed when the grant of a cancelled attempt is released; nil if there is none.
-	leaving chan struct{}
 }
 
 type attempt struct {
@@ -176,8 +174,8 @@ func (c *mutexCore) wasLost(held *holding) bool {
 func (c *mutexCore) grant(a *attempt) {
 	c.attempt = nil
 	if a.abandoned {
-		c.leaving = make(chan struct{})
-		go c.leave(c.handle)
+		c.giveBack()
+		<-c.gate
 	} else {
 		a.holding = c.hold(a.scoped)
 	}
@@ -190,15 +188,10 @@ func (c *mutexCore) hold(scoped bool) *holding {
 	return c.held
 }
 
-// leave releases the grant of a cancelled attempt. It runs in a goroutine of its own, because the release may
-// wait for the server.
-func (c *mutexCore) leave(handle *C.pl_lock) {
-	C.pl_lock_release(handle, nil)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	<-c.gate
-	close(c.leaving)
-	c.leaving = nil
+// giveBack releases the grant of the latest attempt, which no caller has seen, together with its period. It does not
+// block. The caller holds mu.
+func (c *mutexCore) giveBack() {
+	C.pl_hold_release_unused(c.handle, C.pl_lock_latest_hold(c.handle), nil)
 }
 
 func (c *mutexCore) fail(a *attempt, err error) {
@@ -248,13 +241,13 @@ func (h *holding) ended() <-chan struct{} {
 }
 
 // unlock does not hold mu during the release, because the release may wait for the server. own is the
-// holding of a WithLock that ends, or nil.
-func (c *mutexCore) unlock(own *holding) error {
+// holding of a WithLock that ends, or nil. With unused, the period is given back.
+func (c *mutexCore) unlock(own *holding, unused bool) error {
 	handle, held, err := c.letGo(own)
 	if err != nil {
 		return err
 	}
-	result := C.release(handle, held.id)
+	result := C.release(handle, held.id, C.bool(unused))
 	if err = failure(result.status, result.error); err != nil {
 		err = c.notHeldUntilNow(held, err)
 	}
@@ -304,6 +297,9 @@ func (c *mutexCore) close() (first, held bool) {
 		c.held.end(c.closedError())
 	}
 	if a := c.attempt; a != nil {
+		// The event of a grant may be on its way.
+		C.pl_lock_cancel(c.handle)
+		c.giveBack()
 		a.err = c.closedError()
 		close(a.done)
 	}

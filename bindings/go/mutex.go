@@ -79,7 +79,15 @@ func (m *Mutex) try(ctx context.Context, mode C.pl_mode) (bool, error) {
 // waits for the longest of these two timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
 func (m *Mutex) Unlock() error {
 	defer runtime.KeepAlive(m)
-	return m.core.unlock(nil)
+	return m.core.unlock(nil, false)
+}
+
+// UnlockUnused releases a lock whose job has not started, and gives its period of [WithHoldAtLeast] back, so that
+// another client can run the job. It does that also after a loss, and does not block. The period of a reader stays: it
+// may be another reader's too. The errors are those of [Mutex.Unlock].
+func (m *Mutex) UnlockUnused() error {
+	defer runtime.KeepAlive(m)
+	return m.core.unlock(nil, true)
 }
 
 // Lost returns a channel that is closed when the held lock is lost, or when the Mutex is closed. Unlock does

@@ -77,6 +77,7 @@ func (s *Semaphore) permit(lock func(*Mutex) (bool, error)) (*Permit, error) {
 		if slot, err = mutex.slot(); err == nil {
 			return &Permit{slot, mutex}, nil
 		}
+		_ = mutex.UnlockUnused()
 	}
 	mutex.Close()
 	return nil, err
@@ -92,6 +93,7 @@ func (s *Semaphore) WithPermit(ctx context.Context, f func(ctx context.Context, 
 	return mutex.WithLock(ctx, func(ctx context.Context) error {
 		slot, err := mutex.slot()
 		if err != nil {
+			_ = mutex.UnlockUnused()
 			return err
 		}
 		return f(ctx, slot)
@@ -146,6 +148,12 @@ func (m *Mutex) slot() (int, error) {
 func (p *Permit) Release() error {
 	defer p.mutex.Close()
 	return p.mutex.Unlock()
+}
+
+// ReleaseUnused gives the permit and its period back, as [Mutex.UnlockUnused] does.
+func (p *Permit) ReleaseUnused() error {
+	defer p.mutex.Close()
+	return p.mutex.UnlockUnused()
 }
 
 // Lost is [Mutex.Lost] for the permit.

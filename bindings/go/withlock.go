@@ -62,7 +62,7 @@ func (m *Mutex) with(ctx context.Context, mode C.pl_mode, f func(context.Context
 	defer func() {
 		close(left)
 		cancel(nil)
-		err = joined(m.core.unlock(held), err)
+		err = joined(m.core.unlock(held, false), err)
 	}()
 	return held, f(inner)
 }

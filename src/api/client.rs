@@ -105,12 +105,13 @@ impl Client {
     ///
     /// # Errors
     /// * `Unclear`: some members do not answer within `timeout`, so the lock may be held.
+    /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as while it loads its data.
     /// * Any other status says why the server cannot be used.
     pub fn holders(&self, name: &str, timeout: Duration) -> Result<Vec<Holder>> {
         Ok(self.members(name, timeout)?.into_iter().map(|member| member.holder).collect())
     }
 
-    /// Like [`holders`](Self::holders), with the database of each.
+    /// Like [`holders`](Self::holders), with the database and the period of each.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::lock::Lock;
 use crate::acquire::start_async;
-use crate::base::error::Result;
+use crate::base::error::{Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::machine::{HoldId, Release};
 use crate::protocol::Mode;
@@ -108,6 +108,16 @@ impl<'a> Hold<'a> {
     pub fn release(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
         hold.lock.end(Some(hold.id), Release::Plain)
+    }
+
+    /// Like [`Lock::release_unused`], for this hold. The period of a lost hold stays if the object was acquired again.
+    pub fn release_unused(self) -> Result<()> {
+        let hold = ManuallyDrop::new(self);
+        // In C a number outlives its release. The job of such a hold may have run.
+        match hold.verify(Duration::ZERO) {
+            Err(error) if error.status() == Status::NotHeld => Err(error),
+            _ => hold.lock.end_unused(Some(hold.id)),
+        }
     }
 
     /// Like [`Lock::release_wait`], for this hold.

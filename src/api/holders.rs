@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use super::period::Period;
 use crate::base::error::{Error, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::wire::{Bystander, MemberList};
@@ -11,7 +12,7 @@ use crate::protocol::{
     Asker, Audience, Count, ForeignStanding, HolderId, KnownBy, MemberId, Mode, Names, Ping,
     ReplyTo, SharedConnectionId, Standing, State, Suspect, Ticket, announced_in, wire,
 };
-use crate::resp::{Answer, Commands, Dialogue, Frame, rule};
+use crate::resp::{Answer, Commands, Dialogue, Frame, ListedEntry, rule};
 
 /// How long to wait for an answer before the second ping. The time doubles with each ping, because the
 /// answers of many members, or over a long distance, take time. A new ping discards the answers to the one
@@ -72,15 +73,17 @@ pub struct Member {
     /// lock, but their fencing tokens cannot be compared.
     pub database: Option<i64>,
     /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
-    /// until it returns, or until the reservation expires.
+    /// until it returns, or until the reservation expires. It is also true if only its [`period`](Self::period) is left.
     pub away: bool,
     /// The slot whose permit it holds, in the result of [`permits`](crate::Client::permits).
     pub slot: Option<u32>,
+    /// The period that it has begun as a holder.
+    pub period: Option<Period>,
 }
 
 impl From<Holder> for Member {
     fn from(holder: Holder) -> Self {
-        Self { holder, database: None, away: false, slot: None }
+        Self { holder, database: None, away: false, slot: None, period: None }
     }
 }
 
@@ -102,6 +105,9 @@ pub(crate) fn members(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Memb
         }
         patience *= 2;
     }
+    if let Some(error) = probe.unlisted.take().filter(|_| probe.pongs.iter().all(waits)) {
+        return Err(error);
+    }
     let away = probe.away();
     let (mut line, mut members): (Vec<_>, Vec<_>) =
         probe.pongs.into_iter().partition(|pong| pong.in_line);
@@ -111,6 +117,7 @@ pub(crate) fn members(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Memb
     line.sort_by_key(|waiter| waiter.record.ticket);
     let member = |away, pong: wire::Pong| Member {
         database: pong.holder_info.db,
+        period: Period::of(&pong.record.id, away, &probe.entries).filter(|_| !waits(&pong)),
         holder: pong.into(),
         away,
         slot: None,
@@ -128,6 +135,28 @@ pub(crate) fn read_as_observer(payload: &[u8], number: u32) -> wire::Pong {
         (*state, pong.holds) = (State::Waiting, None);
     }
     pong
+}
+
+/// Picks the entries of holders that have not answered. Readers on a shared connection count once.
+pub(crate) fn absent<'a, 'b>(
+    entries: &'a [ListedEntry],
+    answers: impl Iterator<Item = &'b wire::Pong>,
+) -> Vec<(&'a [u8], wire::Pong)> {
+    let (mut present, mut awaiting) = (BTreeSet::new(), BTreeSet::new());
+    for pong in answers {
+        let is_waiting = state_of(&pong.record.standing) == State::Waiting;
+        if is_waiting { &mut awaiting } else { &mut present }.insert(&pong.record.id);
+    }
+    let mut by_id = BTreeMap::new();
+    for payload in entries.iter().map(|entry| entry.pong.as_bytes()) {
+        let pong = wire::read_pong(payload, 0);
+        let id = pong.record.id.clone();
+        // A waiter on a shared connection can have the id of the period that it waits for.
+        if !present.contains(&id) && (wire::is_period(payload) || !awaiting.contains(&id)) {
+            by_id.entry(id).or_insert((payload, pong));
+        }
+    }
+    by_id.into_values().collect()
 }
 
 fn waits(pong: &wire::Pong) -> bool {
@@ -326,9 +355,11 @@ struct Probe<'a> {
     /// How many waiters are in the line.
     in_line: Option<u64>,
     pongs: Vec<wire::Pong>,
-    /// The reservations behind the latest ping, and how many lists of them are still to come.
-    reserved: Vec<wire::Pong>,
+    /// The reservations and periods behind the latest ping, and how many lists of them are still to come.
+    entries: Vec<ListedEntry>,
     lists_owed: usize,
+    /// Why the server could not list them.
+    unlisted: Option<Error>,
     /// The latest list of connections.
     list: String,
     /// A time after the server delivered the latest ping.
@@ -348,7 +379,8 @@ impl<'a> Probe<'a> {
             expected: None,
             in_line: None,
             pongs: Vec::new(),
-            reserved: Vec::new(),
+            entries: Vec::new(),
+            unlisted: None,
             lists_owed: 0,
             list: String::new(),
             delivered: None,
@@ -411,7 +443,7 @@ impl<'a> Probe<'a> {
         self.count_watched(&mut commands);
         commands.list_reservations(self.names);
         self.lists_owed += 2;
-        self.reserved.clear();
+        (self.entries, self.unlisted) = (Vec::new(), None);
         commands.ask_line(self.number, self.names.line(), &line_payload);
         old.iter().flatten().for_each(|response| commands.drop_response(response.into()));
         dialogue.send(commands);
@@ -448,9 +480,11 @@ impl<'a> Probe<'a> {
             }
             Frame::Answer(Answer::Entries(entries)) => {
                 self.lists_owed -= 1;
-                let is_latest = self.lists_owed < 2;
-                let pongs = entries.iter().flatten().filter(|_| is_latest).map(|entry| &entry.pong);
-                self.reserved.extend(pongs.map(|pong| wire::read_pong(pong.as_bytes(), 0)));
+                match entries {
+                    _ if self.lists_owed >= 2 => {}
+                    Ok(entries) => self.entries.extend(entries),
+                    Err(error) => self.unlisted = Some(*error),
+                }
             }
             Frame::Answer(Answer::Pinged(number, count)) if number == self.number => {
                 self.delivered = Some(Instant::now());
@@ -490,12 +524,9 @@ impl<'a> Probe<'a> {
         }
     }
 
-    /// The holders that have a reservation, and have not answered. Readers on a shared connection count once.
+    /// The holders that have a reservation or a period, and have not answered.
     fn away(&self) -> Vec<wire::Pong> {
-        let present: BTreeSet<_> = self.pongs.iter().map(|pong| &pong.record.id).collect();
-        let away = self.reserved.iter().filter(|one| !present.contains(&one.record.id));
-        let by_id: BTreeMap<_, _> = away.map(|one| (&one.record.id, one)).collect();
-        by_id.into_values().cloned().collect()
+        absent(&self.entries, self.pongs.iter()).into_iter().map(|(_, pong)| pong).collect()
     }
 
     /// Whether the silent members may all be the old connections of holders that are away.

@@ -58,7 +58,6 @@ impl Lock {
         self.core.handle()
     }
 
-    /// Ends the hold, if it is `only` or that is `None`.
     /// Ends a hold whose job has not started.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
@@ -66,6 +65,7 @@ impl Lock {
         self.end(only, Release::Abandon)
     }
 
+    /// Ends the hold, if it is `only` or that is `None`.
     pub(super) fn end(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         self.check_process()?;
         match (self.core.release(only, how), only) {

@@ -10,12 +10,14 @@ mod hold;
 pub(crate) mod holders;
 pub(crate) mod lock;
 pub(crate) mod log_line;
+mod period;
 
 pub use client::Client;
 pub use hold::Hold;
 pub use holders::{Candidate, Holder, Member, Reaped, UnknownSubscribers};
 pub use lock::Lock;
 pub use log_line::log_line;
+pub use period::Period;
 
 pub use crate::acquire::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
 pub use crate::base::error::{Error, Result, Status};

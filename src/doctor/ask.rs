@@ -34,6 +34,7 @@ const NO_CLIENT: &str = "9223372036854775807";
 /// The connection is lost, or the server does not answer.
 pub(crate) fn ask(dialogue: &mut Dialogue, user: &str, names: &Names) -> Result<ServerInfo> {
     let mut seen = ServerInfo::new(hello(dialogue)?, info(dialogue)?, config(dialogue)?);
+    seen.memory = memory(dialogue)?;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
         // A refusal is an answer too, and takes as long.
@@ -130,6 +131,11 @@ fn info(dialogue: &mut Dialogue) -> Result<Reading> {
         }
     }
     Ok(Ok(all))
+}
+
+/// Asks apart from the other sections, because a refusal of this one must not hide them.
+pub(super) fn memory(dialogue: &mut Dialogue) -> Result<Map> {
+    Ok(info_fields(&question(dialogue, &["INFO", "memory"])?.text().unwrap_or_default()))
 }
 
 pub(super) fn info_fields(text: &str) -> Map {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::eviction::Policy;
 use super::finding::Finding;
 use super::rights::{Permission, Right};
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
@@ -48,6 +49,7 @@ fn common(seen: &ServerInfo) -> Vec<Finding> {
         Ok(config) => found.extend(settings(seen, config)),
         Err(words) => found.push(no_settings(words)),
     }
+    found.extend(Policy::of(&seen.config, &seen.memory).map(Policy::judge));
     found
 }
 
@@ -332,6 +334,7 @@ mod tests {
             hello: map(&HELLO),
             info: Ok(info_fields(INFO)),
             config: Ok(map(&CONFIG)),
+            memory: Map::new(),
             trips: vec![Duration::from_micros(90); 15],
             no_writes: None,
             is_only_node: false,

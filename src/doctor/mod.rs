@@ -6,6 +6,7 @@
 mod ask;
 mod certificate;
 mod cluster;
+mod eviction;
 mod examine;
 mod failover;
 mod finding;

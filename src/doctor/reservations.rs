@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::ask::{config, info_fields, questions};
+use super::ask::{config, info_fields, memory, questions};
+use super::eviction::{FIX, Policy};
 use super::finding::Finding;
 use super::rights::Permission;
 use super::seen::{Reading, number};
@@ -67,9 +68,10 @@ impl Client {
             self.converse(names.slot(), timeout, |dialogue| {
                 let missing =
                     missing_rules(dialogue, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
-                let config = config(dialogue)?;
+                let (config, memory) = (config(dialogue)?, memory(dialogue)?);
+                let policy = Policy::of(&config, &memory);
                 let mut findings =
-                    vec![of_rights(&missing), of_settings(&config, names.slot().is_some())];
+                    vec![of_rights(&missing), of_settings(&config, policy, names.slot().is_some())];
                 findings.extend(of_replicas(dialogue, &config)?);
                 let holders = failover::times_of_holders(dialogue, &names)?;
                 let sentinels = failover::hidden_sentinels(dialogue, target)?;
@@ -155,32 +157,21 @@ fn of_rights(missing: &str) -> Finding {
     )
 }
 
-fn of_settings(config: &Reading, in_cluster: bool) -> Finding {
+fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Finding {
     const NAME: &str = "reservations";
     let why = "a server that evicts a reservation ends its hold; if the holder is away, two clients hold the lock";
-    let fix = "CONFIG SET maxmemory-policy noeviction";
-    let config = match config {
-        Ok(config) => config,
-        Err(words) if in_cluster => {
+    let unread = |words| format!("cannot read the settings: {words}");
+    match (policy, config) {
+        (Some(policy), _) if policy.evicts() => {
+            Finding::danger(NAME, format!("maxmemory-policy is {}", policy.name), why, FIX)
+        }
+        (_, Err(words)) if in_cluster => {
             let why = format!(
                 "{why}; so they can after a failover, if cluster-node-timeout is above 15 s"
             );
-            return Finding::unclear(
-                NAME,
-                format!("cannot read the settings: {words}"),
-                &why,
-                "allow +config|get",
-            );
+            Finding::unclear(NAME, unread(words), &why, "allow +config|get")
         }
-        Err(words) => {
-            return Finding::unclear(NAME, format!("cannot read the settings: {words}"), why, fix);
-        }
-    };
-    match (number(config, "maxmemory"), config.get("maxmemory-policy")) {
-        // Reservations expire, so the `volatile` policies take them, too.
-        (Some(1..), Some(policy)) if policy != "noeviction" => {
-            Finding::danger(NAME, format!("maxmemory-policy is {policy}"), why, fix)
-        }
+        (None, Err(words)) => Finding::unclear(NAME, unread(words), why, FIX),
         _ => Finding::fine(NAME, "the server evicts none"),
     }
 }

@@ -13,6 +13,8 @@ pub(super) struct ServerInfo {
     pub(super) info: Reading,
     /// The settings by name, as far as the server tells them.
     pub(super) config: Reading,
+    /// The answer to `INFO memory`; empty if the server refuses it.
+    pub(super) memory: Map,
     /// The times of some round trips.
     pub(super) trips: Vec<Duration>,
     /// Why the server refuses writes now. `None` if it does not, or if that is not known.
@@ -31,6 +33,7 @@ impl ServerInfo {
             hello,
             info,
             config,
+            memory: Map::new(),
             trips: Vec::new(),
             no_writes: None,
             is_only_node: false,

@@ -15,7 +15,6 @@ pub(super) fn settings(seen: &ServerInfo, config: &Map) -> Vec<Finding> {
         memory(config),
         keepalive(config),
         scripts(config),
-        keys(config),
         idle(config, speaks_resp2(seen)),
         copies(config, seen.info.as_ref().ok()),
     ];
@@ -146,22 +145,5 @@ fn copies(config: &Map, info: Option<&Map>) -> Option<Finding> {
             "start the replicas, or CONFIG SET min-replicas-to-write 0 if you need none",
         ),
         _ => Finding::fine(NAME, least.to_string()),
-    })
-}
-
-fn keys(config: &Map) -> Option<Finding> {
-    const NAME: &str = "maxmemory-policy";
-    let (limit, policy) = (number(config, "maxmemory")?, config.get(NAME)?);
-    Some(match policy.starts_with("allkeys-") && limit > 0 {
-        true => Finding::warning(
-            NAME,
-            policy,
-            "the server may evict a fencing counter, which then starts again at 1",
-            "CONFIG SET maxmemory-policy noeviction",
-        ),
-        false if policy != "noeviction" && limit > 0 => {
-            Finding::fine(NAME, format!("{policy}; locks with reconnect need noeviction"))
-        }
-        false => Finding::fine(NAME, policy),
     })
 }

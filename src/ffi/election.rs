@@ -179,7 +179,7 @@ pub extern "C" fn pl_leader_watch_next(
     guard(error, || {
         check_place("leader", leader)?;
         let limit = (timeout_ms != PL_WAIT_FOREVER).then(|| span("the timeout", timeout_ms));
-        let found = get(watch.cast_const())?.next(limit.transpose()?)?;
+        let found = get(watch.cast_const())?.next_member(limit.transpose()?)?;
         put("leader", leader, make(HolderList::new(found)))
     })
 }

@@ -113,6 +113,18 @@ pub extern "C" fn pl_hold_release(
     guard(error, || ManuallyDrop::into_inner(Hold::from_raw(&ours(lock)?.lock, hold)).release())
 }
 
+/// Like `pl_lock_release_unused`, for this hold only. The period of a lost hold stays if the object was acquired again.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_hold_release_unused(
+    lock: *mut pl_lock,
+    hold: pl_hold,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        ManuallyDrop::into_inner(Hold::from_raw(&ours(lock)?.lock, hold)).release_unused()
+    })
+}
+
 /// Like `pl_lock_release_wait`, for this hold only.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_release_wait(

@@ -49,10 +49,16 @@ pub struct pl_holder {
     /// -1 if it announces no time.
     pub reap_after_ms: i64,
     /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
-    /// until it returns, or until the reservation expires.
+    /// until it returns, or until the reservation expires. `pl_probe_holders` and `pl_probe_permits` also set it with
+    /// `period_only`.
     pub away: bool,
     /// The slot whose permit it holds, in the list of `pl_probe_permits`; else -1.
     pub slot: i32,
+    /// The end of the period of `hold_at_least` that it has begun, in milliseconds since the Unix epoch by the server's
+    /// clock; -1 if it has none.
+    pub period_ends_ms: i64,
+    /// Whether only its period keeps the lock: it does not answer, and has no reservation to return by.
+    pub period_only: bool,
 }
 
 /// A list, and the strings that it points to.
@@ -77,7 +83,10 @@ impl HolderList {
     }
 }
 
-fn entry(Member { holder, away, slot, .. }: Member, strings: &mut Vec<CString>) -> pl_holder {
+fn entry(
+    Member { holder, away, slot, period, .. }: Member,
+    strings: &mut Vec<CString>,
+) -> pl_holder {
     let mut keep = |text: Option<&str>| {
         let Some(text) = text else {
             return std::ptr::null();
@@ -108,6 +117,8 @@ fn entry(Member { holder, away, slot, .. }: Member, strings: &mut Vec<CString>) 
         ),
         away,
         slot: slot.and_then(|slot| slot.try_into().ok()).unwrap_or(-1),
+        period_ends_ms: number(period.map(|period| period.ends_ms)),
+        period_only: period.is_some_and(|period| period.is_alone),
     }
 }
 

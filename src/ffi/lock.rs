@@ -189,6 +189,21 @@ pub extern "C" fn pl_lock_release(lock: *mut pl_lock, error: *mut *mut pl_error)
     guard(error, || get(lock.cast_const())?.lock.release())
 }
 
+/// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
+/// run the job. It does that also after a loss, and does not block. The period of a shared hold stays: it may be another
+/// reader's too.
+///
+/// @param lock   the lock
+/// @param error  receives the error; may be `NULL`
+/// @return as `pl_lock_release`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_release_unused(
+    lock: *mut pl_lock,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || get(lock.cast_const())?.lock.release_unused())
+}
+
 /// Releases the lock, and always waits until the server has confirmed the release. The confirmation comes
 /// over the connection on which the lock was held, so it proves that the lock was held until then.
 ///

@@ -423,6 +423,26 @@ pub extern "C" fn pl_lock_options_set_hold_at_least(
     set_lock(options, error, |options| options.hold_at_least(span("hold_at_least", ms)?).map(drop))
 }
 
+/// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
+/// portalocker and portalock 0.2 know no periods, and only this keeps them out. It ends when the client and its locks
+/// are freed. Without it, a lock stays only if the server does not keep its period.
+///
+/// @param options  the options
+/// @param linger   the default is true
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_linger(
+    options: *mut pl_lock_options,
+    linger: bool,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| {
+        options.linger(linger);
+        Ok(())
+    })
+}
+
 /// Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
 /// connection of a member. A member that announces a longer time gets that.
 ///

@@ -141,6 +141,8 @@ impl Candidate {
                     if self.lock.holder_id().is_some() {
                         standing = Standing::Leads;
                         tell(&Term::Began { token });
+                    } else {
+                        self.lock.give_period_back();
                     }
                     self.next()
                 }
@@ -168,6 +170,10 @@ impl Candidate {
         if standing == Standing::Leads {
             tell(&Term::Resigned);
             let _ = self.lock.release_wait(RELEASE);
+        } else {
+            // A grant may have crossed the resignation.
+            self.lock.cancel();
+            let _ = self.lock.release_unused();
         }
     }
 

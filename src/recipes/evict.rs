@@ -72,6 +72,7 @@ impl Client {
         };
         let slots = semaphore.slots(size)?;
         let all = ping_all(dialogue, &Vec::from_iter(&slots), Duration::ZERO)?;
+        all.iter().try_for_each(Answers::check_entries)?;
         let has_period = |one: &Answers| one.reserved().any(|(pong, ..)| wire::is_period(pong));
         Ok(slots
             .into_iter()
@@ -147,6 +148,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
 
     fn run(mut self, reap: impl FnOnce() -> Result<Reaped>) -> Result<Evicted> {
         self.listen(self.first, PATIENCE.min(self.timeout / 4))?;
+        self.before().check_entries()?;
         let periods = self.end_periods()?;
         self.tell_holders()?;
         if !self.before().is_complete() && !self.has_ended_a_writer() {
@@ -215,6 +217,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         // Only a ping after that time shows all that have returned. They may be away again.
         let Some(ping) = self.hear_everybody()? else { return Ok(true) };
         let latest = self.survey.answers(ping);
+        latest.check_entries()?;
         Ok(latest.holders().chain(latest.away()).any(|(.., one)| {
             !self.is_told(&one) && away.iter().any(|away| may_be_same(&one, away))
         }))

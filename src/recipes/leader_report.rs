@@ -2,13 +2,15 @@
 
 use serde_json::Value;
 
-use crate::api::Holder;
+use crate::api::{Holder, Period};
 use crate::protocol::{HolderId, MemberId, wire};
 
 const NOBODY: &str = "nobody";
 const SILENCE: &str = "silence";
-/// The field that a report adds to the leader's pong.
+/// The fields that a report adds to the leader's pong.
 const RESERVATION: &str = "reservation";
+const PERIOD_ENDS: &str = "period_ends_ms";
+const PERIOD_ONLY: &str = "period_only";
 
 pub(super) enum Report {
     /// This member holds the lock, or has its reservation.
@@ -21,6 +23,7 @@ pub(super) enum Report {
 
 pub(super) struct Leader {
     pub(super) holder: Holder,
+    pub(super) period: Option<Period>,
     /// The id in the name of its connection. `None` for a foreign member, which has no presence channel.
     pub(super) connection: Option<u128>,
     /// The id of its reservation. Unlike its own id, this stays when it returns.
@@ -37,11 +40,17 @@ impl Report {
     }
 
     /// The report of the leader with this pong.
-    pub(super) fn of(pong: &[u8], reservation: Option<HolderId>) -> String {
-        if let (Some(id), Ok(Value::Object(mut fields))) =
-            (reservation, serde_json::from_slice(pong))
+    pub(super) fn of(pong: &[u8], reservation: Option<HolderId>, period: Option<Period>) -> String {
+        if (reservation.is_some() || period.is_some())
+            && let Ok(Value::Object(mut fields)) = serde_json::from_slice(pong)
         {
-            fields.insert(RESERVATION.to_owned(), id.to_string().into());
+            if let Some(id) = reservation {
+                fields.insert(RESERVATION.to_owned(), id.to_string().into());
+            }
+            if let Some(Period { ends_ms, is_alone }) = period {
+                fields.insert(PERIOD_ENDS.to_owned(), ends_ms.into());
+                fields.insert(PERIOD_ONLY.to_owned(), is_alone.into());
+            }
             return Value::Object(fields).to_string();
         }
         String::from_utf8_lossy(pong).into_owned()
@@ -66,8 +75,10 @@ impl Leader {
         };
         let fields = serde_json::from_str::<Value>(text).unwrap_or_default();
         let reservation = fields[RESERVATION].as_str().map(str::to_owned);
+        let is_alone = fields[PERIOD_ONLY] == true;
+        let period = fields[PERIOD_ENDS].as_u64().map(|ends_ms| Period { ends_ms, is_alone });
         let holder = Holder::from(pong);
-        Self { connection: connection.filter(|_| !holder.foreign), holder, reservation }
+        Self { connection: connection.filter(|_| !holder.foreign), holder, period, reservation }
     }
 
     /// Whether both are reports of one term. Locks on a shared connection pass their id on to each other.

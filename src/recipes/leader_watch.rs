@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::leader_report::{Leader, Report};
 use super::watcher::{EVERY, News, SERVER_LIMIT, Watcher, WatcherId};
-use crate::api::{Client, Holder};
+use crate::api::{Client, Holder, Member};
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
@@ -39,7 +39,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct View {
     /// `None` until something is known.
-    latest: Option<Result<Option<Holder>>>,
+    latest: Option<Result<Option<Member>>>,
     is_new: bool,
     is_closed: bool,
 }
@@ -73,11 +73,20 @@ impl LeaderWatch {
     /// # Errors
     /// * `Timeout`: there was no change in time.
     /// * `Cancelled`: the watch is closed.
-    /// * `Unclear`: members do not answer, and one of them may lead.
+    /// * `Unclear`: members do not answer, and one of them may lead. Or the server cannot show periods and reservations.
     /// * Any other status says why the server cannot be used.
     ///
     /// A retryable error, such as `Unclear`, is returned once, and the watch goes on.
     pub fn next(&self, timeout: Option<Duration>) -> Result<Option<Holder>> {
+        Ok(self.next_member(timeout)?.map(|leader| leader.holder))
+    }
+
+    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) as it is known at the time of the return. A
+    /// period that begins or changes during a term is no change of the leader. The other fields of [`Member`] are not set.
+    ///
+    /// # Errors
+    /// As [`next`](Self::next).
+    pub fn next_member(&self, timeout: Option<Duration>) -> Result<Option<Member>> {
         self.generation.check()?;
         let limit = timeout.map_or(Duration::MAX, |timeout| timeout.min(MAX_SPAN));
         let is_old = |view: &mut View| !view.is_new && !view.is_closed;
@@ -185,7 +194,12 @@ impl Observer {
             Report::Leader(leader) => {
                 belief.until = Some(now + leader.holder.reap_after().unwrap_or(PATIENCE));
                 if !belief.leader.as_ref().is_some_and(|shown| shown.is_same_term(&leader)) {
-                    self.show(Ok(Some(leader.holder.clone())));
+                    self.show(Ok(Some(Member {
+                        period: leader.period,
+                        ..leader.holder.clone().into()
+                    })));
+                } else if let Some(Ok(Some(shown))) = &mut lock(&self.shared.view).latest {
+                    shown.period = leader.period;
                 }
                 belief.leader = Some(*leader);
             }
@@ -200,7 +214,7 @@ impl Observer {
             }
             Report::Silence => {
                 drop(belief);
-                let text = "it is unclear who leads: a member of the lock does not answer";
+                let text = "it is unclear who leads: a member of the lock does not answer, or the server cannot show its keys";
                 self.fail(Error::new(Status::Unclear, text));
             }
         }
@@ -212,7 +226,7 @@ impl Observer {
         self.show(Err(error));
     }
 
-    fn show(&self, latest: Result<Option<Holder>>) {
+    fn show(&self, latest: Result<Option<Member>>) {
         let mut view = lock(&self.shared.view);
         if view.latest.as_ref() != Some(&latest) {
             (view.latest, view.is_new) = (Some(latest), true);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::question::{accepted, connections, send};
 use super::semaphore_names::{LOBBY, SemaphoreNames};
 use super::survey::{AT_ONCE, Answers, ping_all};
-use crate::api::{Client, Holder};
+use crate::api::{Client, Holder, Period};
 use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
 use crate::base::options::MAX_SPAN;
@@ -31,6 +31,8 @@ pub struct LockInUse {
     pub name: String,
     /// Its holders, the one that has held it longest first.
     pub holders: Vec<Holder>,
+    /// For each of the holders, the period that it has begun.
+    pub periods: Vec<Option<Period>>,
     /// How many clients wait for it.
     pub waiters: u64,
     /// How many members do not answer. Each of them may hold the lock.
@@ -73,6 +75,7 @@ impl Client {
     /// # Errors
     /// * `Invalid`: the pattern is empty.
     /// * `Denied`: the user may not list channels.
+    /// * `Server`: a server cannot show periods and reservations now, as while it loads its data.
     /// * Any other status says why a server cannot be used.
     pub fn list(&self, pattern: &str, timeout: Duration) -> Result<Vec<LockInUse>> {
         self.check_process()?;
@@ -132,6 +135,7 @@ impl Client {
             dialogue.set_deadline(Instant::now() + timeout);
             let all = ping_all(dialogue, &names, patience.min(timeout / 2))?;
             for ((names, in_line), answers) in std::mem::take(&mut open).into_iter().zip(all) {
+                answers.check_holders()?;
                 if answers.silent() > 0 && patience == PATIENCE[0] {
                     open.push((names, in_line));
                 } else if let Some(lock) = self.describe(names, in_line, &answers) {
@@ -158,11 +162,12 @@ impl Client {
         }
         locks.get(size).filter(|_| *fits)?;
         let (slots, queue) = (slots.iter().filter_map(|slot| locks.get(slot)), locks.get(gate));
-        let mut holders: Vec<_> = slots.clone().flat_map(|slot| slot.holders.clone()).collect();
-        longest_first(&mut holders);
+        let of_slot = |slot: &LockInUse| slot.holders.clone().into_iter().zip(slot.periods.clone());
+        let (holders, periods) = longest_first(slots.clone().flat_map(of_slot));
         let whole = LockInUse {
             name,
             holders,
+            periods,
             // The holder of the gate is the first waiter.
             waiters: queue.map_or(0, |queue| queue.waiters + queue.holders.len() as u64),
             silent: slots
@@ -223,16 +228,19 @@ impl Client {
 
     /// `None` if the lock is not in use any more.
     fn describe(&self, names: &Names, in_line: u64, answers: &Answers) -> Option<LockInUse> {
-        let members = answers.members().chain(answers.away()).map(|(.., member)| member);
-        let (mut holders, others): (Vec<_>, _) = members.partition(|one| one.state == State::Held);
-        longest_first(&mut holders);
+        let (held, others): (Vec<_>, _) =
+            answers.members().partition(|(.., one)| one.state == State::Held);
+        let present = held.into_iter().map(|seen| answers.describe(seen, false));
+        let all = present.chain(answers.away().map(|seen| answers.describe(seen, true)));
+        let (holders, periods) = longest_first(all.map(|member| (member.holder, member.period)));
         let waiters =
-            in_line + others.iter().filter(|one| one.state == State::Waiting).count() as u64;
+            in_line + others.iter().filter(|(.., one)| one.state == State::Waiting).count() as u64;
         let name = self.pool.name_in(names.channel()).to_owned();
         let silent = answers.unknown();
         (!holders.is_empty() || waiters + silent > 0).then_some(LockInUse {
             name,
             holders,
+            periods,
             waiters,
             silent,
             permits: None,
@@ -241,8 +249,12 @@ impl Client {
     }
 }
 
-fn longest_first(holders: &mut [Holder]) {
-    holders.sort_by_key(|holder| holder.since_ms.unwrap_or(u64::MAX));
+fn longest_first(
+    holders: impl Iterator<Item = (Holder, Option<Period>)>,
+) -> (Vec<Holder>, Vec<Option<Period>>) {
+    let mut holders: Vec<_> = holders.collect();
+    holders.sort_by_key(|(holder, _)| holder.since_ms.unwrap_or(u64::MAX));
+    holders.into_iter().unzip()
 }
 
 /// Counts the line of each lock, and leaves out those whose channels the user may not use.
@@ -279,7 +291,11 @@ fn reserved_channels(dialogue: &mut Dialogue) -> Result<BTreeSet<String>> {
             dialogue,
             &["SCAN", &cursor, "MATCH", "*lock-hold*", "COUNT", "10000", "TYPE", "hash"],
         );
-        let Said::Items(items) = dialogue.answer()? else { break };
+        let said = match dialogue.answer()? {
+            Said::Refused { code, .. } if code != "LOADING" => break,
+            said => accepted(said, "+scan")?,
+        };
+        let Said::Items(items) = said else { break };
         let Ok([next, keys]) = <[Said; 2]>::try_from(items) else { break };
         channels.extend(texts(keys).into_iter().filter_map(channel_of));
         let Some(next) = next.text().filter(|next| next != "0") else { break };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::question::{accepted, followed, send};
 use super::semaphore_names::{MAX_PERMITS, SemaphoreNames};
-use super::survey::{Answers, Seen, ping_all};
+use super::survey::{Answers, ping_all};
 use crate::api::{Client, Holder, Member, holders};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Mode, Names, State};
@@ -70,6 +70,7 @@ pub(super) fn in_use(dialogue: &mut Dialogue, semaphore: &SemaphoreNames) -> Res
     if size.is_none() && is_reserved(dialogue, &sizes, &slots)? {
         let mut last_reserved = |locks: &[Names]| -> Result<_> {
             let all = ping_all(dialogue, &Vec::from_iter(locks), Duration::ZERO)?;
+            all.iter().try_for_each(Answers::check_entries)?;
             Ok(all.iter().rposition(|answers| answers.reserved().next().is_some()))
         };
         size = last_reserved(&sizes)?;
@@ -99,6 +100,7 @@ fn holders_of(dialogue: &mut Dialogue, slots: &[Names]) -> Result<Vec<Member>> {
     let mut patience = PATIENCE;
     loop {
         let all = ping_all(dialogue, &Vec::from_iter(slots), patience)?;
+        all.iter().try_for_each(Answers::check_holders)?;
         let is_unclear = |one: &Answers| one.unknown() > 0 && one.holders().next().is_none();
         let Some(slot) = all.iter().position(is_unclear) else {
             return Ok((0..).zip(&all).filter_map(|(slot, one)| holder_of(slot, one)).collect());
@@ -112,12 +114,7 @@ fn holders_of(dialogue: &mut Dialogue, slots: &[Names]) -> Result<Vec<Member>> {
 }
 
 fn holder_of(slot: u32, answers: &Answers) -> Option<Member> {
-    let member = |(_, pong, holder): Seen, away| Member {
-        database: pong.holder_info.db,
-        away,
-        slot: Some(slot),
-        ..holder.into()
-    };
+    let member = |seen, away| Member { slot: Some(slot), ..answers.describe(seen, away) };
     let present = answers.holders().next().map(|seen| member(seen, false));
     present.or_else(|| answers.away().next().map(|seen| member(seen, true)))
 }

@@ -1,14 +1,14 @@
 //! Pings of an observer, many at a time, and their answers.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::api::Holder;
-use crate::api::holders::read_as_observer;
-use crate::base::error::Result;
+use crate::api::holders::{absent, read_as_observer};
+use crate::api::{Holder, Member, Period};
+use crate::base::error::{Error, Result};
 use crate::base::random::unique_id;
 use crate::protocol::{Asker, Audience, Count, Names, Ping, ReplyTo, State, wire};
-use crate::resp::{Answer, Commands, Dialogue, Frame};
+use crate::resp::{Answer, Commands, Dialogue, Frame, ListedEntry};
 
 /// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends.
 pub(super) const AT_ONCE: usize = 250;
@@ -20,8 +20,10 @@ const UNANSWERED: usize = 1_000;
 pub(super) struct Answers {
     /// The pongs as they came.
     pongs: Vec<Vec<u8>>,
-    /// The pongs in the reservations.
-    reserved: Vec<Vec<u8>>,
+    /// The reservations and periods.
+    entries: Vec<ListedEntry>,
+    /// Why the server could not list them.
+    unlisted: Option<Error>,
     /// How many of the two lists of reservations have come. They come behind the count.
     lists: u8,
     /// How many members got the ping. `None` until the server has said it.
@@ -42,6 +44,16 @@ impl Answers {
         self.is_delivered() && self.silent() == 0
     }
 
+    /// Fails if the server could not list the reservations and periods.
+    pub(super) fn check_entries(&self) -> Result<()> {
+        self.unlisted.clone().map_or(Ok(()), Err)
+    }
+
+    /// Fails if no holder has answered, and the server could not say whether one is away.
+    pub(super) fn check_holders(&self) -> Result<()> {
+        self.check_entries().or_else(|error| self.holders().next().map(drop).ok_or(error))
+    }
+
     /// How many members have not answered.
     pub(super) fn silent(&self) -> u64 {
         self.members.map_or(1, |members| members.saturating_sub(self.pongs.len() as u64))
@@ -54,7 +66,7 @@ impl Answers {
 
     /// The members that have answered.
     pub(super) fn members(&self) -> impl Iterator<Item = Seen<'_>> {
-        read(&self.pongs)
+        read(self.pongs.iter().map(Vec::as_slice))
     }
 
     /// The holders that have answered.
@@ -64,21 +76,28 @@ impl Answers {
 
     /// The holders that have a reservation.
     pub(super) fn reserved(&self) -> impl Iterator<Item = Seen<'_>> {
-        read(&self.reserved)
+        read(self.entries.iter().map(|entry| entry.pong.as_bytes()))
     }
 
     /// The holders that have a reservation, and have not answered. Readers on a shared connection count once.
     pub(super) fn away(&self) -> impl Iterator<Item = Seen<'_>> {
-        let rivals = if self.reserved.is_empty() { &[] } else { &self.pongs[..] };
-        let mut known: BTreeSet<_> = read(rivals).map(|(_, pong, _)| pong.record.id).collect();
-        self.reserved().filter(move |(_, pong, _)| known.insert(pong.record.id.clone()))
+        let rivals = if self.entries.is_empty() { 0 } else { self.pongs.len() };
+        let rivals: Vec<_> = self.members().take(rivals).map(|(_, pong, _)| pong).collect();
+        let away = absent(&self.entries, rivals.iter()).into_iter();
+        away.map(|(payload, pong)| (payload, pong.clone(), pong.into()))
+    }
+
+    /// All that is known of a holder.
+    pub(super) fn describe(&self, (_, pong, holder): Seen<'_>, away: bool) -> Member {
+        let period = Period::of(&pong.record.id, away, &self.entries);
+        Member { database: pong.holder_info.db, away, period, ..holder.into() }
     }
 }
 
-fn read(pongs: &[Vec<u8>]) -> impl Iterator<Item = Seen<'_>> {
+fn read<'a>(pongs: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = Seen<'a>> {
     (0..).zip(pongs).map(|(number, payload)| {
         let pong = read_as_observer(payload, number);
-        (&payload[..], pong.clone(), pong.into())
+        (payload, pong.clone(), pong.into())
     })
 }
 
@@ -103,7 +122,7 @@ impl<'a> Survey<'a> {
     /// Forgets the reservations in the answers to a ping that have been removed since.
     pub(super) fn retain_reserved(&mut self, ping: u32, is_left: impl Fn(Seen<'_>) -> bool) {
         let Some(OpenPing { answers, .. }) = self.open.get_mut(&ping) else { return };
-        answers.reserved.retain(|pong| read(std::slice::from_ref(pong)).all(&is_left));
+        answers.entries.retain(|entry| read(std::iter::once(entry.pong.as_bytes())).all(&is_left));
     }
 
     /// Pings a lock, and returns the number of the ping.
@@ -140,9 +159,10 @@ impl<'a> Survey<'a> {
                 answers.members = Some(*receivers.min(members));
             }
             Frame::Answer(Answer::Entries(entries)) => {
-                answers
-                    .reserved
-                    .extend(entries.iter().flatten().map(|entry| entry.pong.clone().into_bytes()));
+                match entries {
+                    Ok(entries) => answers.entries.extend_from_slice(entries),
+                    Err(error) => answers.unlisted = Some(Error::clone(error)),
+                }
                 answers.lists += 1;
             }
             _ => {}
@@ -152,8 +172,13 @@ impl<'a> Survey<'a> {
 
     /// The answers to an open ping.
     pub(super) fn answers(&self, number: u32) -> &Answers {
-        static NONE: Answers =
-            Answers { pongs: Vec::new(), reserved: Vec::new(), lists: 0, members: None };
+        static NONE: Answers = Answers {
+            pongs: Vec::new(),
+            entries: Vec::new(),
+            unlisted: None,
+            lists: 0,
+            members: None,
+        };
         self.open.get(&number).map_or(&NONE, |ping| &ping.answers)
     }
 

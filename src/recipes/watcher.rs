@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use super::leader_report::Report;
-use super::survey::Survey;
+use super::survey::{Answers, Survey};
 use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::protocol::{HolderId, Mode, Names};
@@ -141,8 +141,7 @@ impl<'a, 'b> Watcher<'a, 'b> {
         let open = self.survey.open().map(|ping| self.survey.answers(ping));
         let latest = open.rev().find(|answers| answers.is_delivered());
         if let Some(answers) = latest {
-            let away = answers.away().next().map(|(pong, ..)| pong);
-            self.publish(&away.map_or_else(Report::silence, |it| Report::of(it, self.reservation)));
+            self.publish(&self.report_of(answers, true).unwrap_or_else(Report::silence));
         }
         (self.asks_at, self.is_reporter) = (Instant::now() + EVERY, true);
         let mut commands = Commands::of(self.names);
@@ -156,18 +155,28 @@ impl<'a, 'b> Watcher<'a, 'b> {
         Ok(())
     }
 
-    /// Reports as soon as a holder has answered this ping, or all members have.
+    /// Reports as soon as a holder has answered this ping, or all members have. If the server cannot list the periods and
+    /// reservations, that proves nothing, and counts as silence.
     fn conclude(&mut self, ping: u32) {
         let answers = self.survey.answers(ping);
-        let away = || answers.away().next().filter(|_| answers.is_complete());
-        let report = match answers.holders().next().or_else(away) {
-            Some((pong, ..)) => Report::of(pong, self.reservation),
-            None if answers.is_complete() => Report::nobody(),
+        let report = match self.report_of(answers, answers.is_complete()) {
+            // The holder's period is in the lists.
+            _ if !answers.is_delivered() => return,
+            Some(report) => report,
+            None if answers.is_complete() && answers.check_entries().is_ok() => Report::nobody(),
             None => return,
         };
         self.publish(&report);
         // What earlier pings can still prove is out of date.
         self.close_through(ping);
+    }
+
+    /// The report of a holder that has answered, or else of one that `may_be_away`.
+    fn report_of(&self, answers: &Answers, may_be_away: bool) -> Option<String> {
+        let present = answers.holders().next().map(|seen| (seen, false));
+        let away = || answers.away().next().filter(|_| may_be_away).map(|seen| (seen, true));
+        let (seen, is_away) = present.or_else(away)?;
+        Some(Report::of(seen.0, self.reservation, answers.describe(seen, is_away).period))
     }
 
     fn close_through(&mut self, last: u32) {

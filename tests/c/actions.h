@@ -143,6 +143,15 @@ static void release(uint64_t *dice)
     ONE_OF(RELEASE, pl_lock_release(any_lock(dice), &error));
 }
 
+static void release_unused(uint64_t *dice)
+{
+    pl_lock *lock = any_lock(dice);
+    if (below(dice, 2))
+        ONE_OF(RELEASE, pl_lock_release_unused(lock, &error));
+    else
+        ONE_OF(RELEASE, pl_hold_release_unused(lock, pl_lock_latest_hold(lock), &error));
+}
+
 static void release_wait(uint64_t *dice)
 {
     unsigned set = RELEASE | NETWORK | MAY(PL_TIMEOUT);
@@ -287,6 +296,7 @@ static pl_lock *new_lock(uint64_t *dice)
         ANSWERS(PL_OK, pl_lock_options_set_reconnect(options, below(dice, 4) == 0, &error));
     }
     ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, below(dice, 8) ? 0 : 20, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_linger(options, below(dice, 2), &error));
     /* Another thread may free the client at any moment. Then the next one is tried. */
     while (!lock) {
         const pl_client *client = any_client(dice);
@@ -464,6 +474,7 @@ static const struct action {
     {5, "try to acquire shared", try_acquire_shared},
     {8, "cancel", cancel},
     {12, "release", release},
+    {4, "release unused", release_unused},
     {8, "release and wait", release_wait},
     {8, "set a callback", watch},
     {4, "take a callback back", unwatch},

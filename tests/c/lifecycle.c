@@ -312,6 +312,55 @@ static void numbers(void)
     pl_client_free(client);
 }
 
+static void periods(void)
+{
+    pl_client *client = check_client(url);
+    pl_lock_options *options;
+    pl_lock *lock;
+    pl_hold hold;
+    ANSWERS(PL_OK, pl_lock_options_new(&options, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, 3600000, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_linger(options, false, &error));
+    ANSWERS(PL_INVALID, pl_lock_options_set_linger(NULL, false, &error));
+    ANSWERS(PL_OK, pl_lock_new(client, "period", options, &lock, &error));
+    pl_lock_options_free(options);
+
+    /* Each acquire would wait for an hour if the period before it had stayed. */
+    ANSWERS(PL_NOT_HELD, pl_lock_release_unused(lock, &error));
+    ANSWERS(PL_OK, pl_lock_acquire(lock, 20000, &error));
+    ANSWERS(PL_OK, pl_lock_release_unused(lock, &error));
+    ANSWERS(PL_OK, pl_hold_acquire(lock, PL_MODE_NONE, 20000, &hold, &error));
+    ANSWERS(PL_OK, pl_hold_verify(lock, hold, 20000, &error));
+    lose(lock);
+    ANSWERS(PL_LOST, pl_hold_verify(lock, hold, 20000, &error));
+    ANSWERS(PL_LOST, pl_hold_release_unused(lock, hold, &error));
+    ANSWERS(PL_OK, pl_hold_acquire(lock, PL_MODE_NONE, 20000, &hold, &error));
+    ANSWERS(PL_OK, pl_hold_verify(lock, hold, 20000, &error));
+
+    pl_holders *found;
+    ANSWERS(PL_OK, pl_probe_holders(client, "period", 20000, &found, &error));
+    int64_t ends = pl_holders_at(found, 0)->period_ends_ms;
+    CHECK(ends > pl_holders_at(found, 0)->since_ms + 1800000 && !pl_holders_at(found, 0)->period_only);
+    pl_holders_free(found);
+
+    ANSWERS(PL_OK, pl_hold_release_wait(lock, hold, 20000, &error));
+    ANSWERS(PL_NOT_HELD, pl_hold_release_unused(lock, hold, &error));
+    ANSWERS(PL_LOCKED, pl_lock_acquire(lock, 0, &error));
+    pl_locks *list;
+    ANSWERS(PL_OK, pl_list_locks(client, "period", 20000, &list, &error));
+    CHECK(pl_locks_count(list) == 1 && pl_locks_at(list, 0)->holder->period_ends_ms == ends);
+    CHECK(pl_locks_at(list, 0)->holder->period_only);
+    pl_locks_free(list);
+    pl_leader_watch *watch;
+    ANSWERS(PL_OK, pl_leader_watch_new(client, "period", &watch, &error));
+    ANSWERS(PL_OK, pl_leader_watch_next(watch, 20000, &found, &error));
+    CHECK(pl_holders_at(found, 0)->period_ends_ms == ends && pl_holders_at(found, 0)->period_only);
+    pl_holders_free(found);
+    pl_leader_watch_free(watch);
+    pl_lock_free(lock);
+    pl_client_free(client);
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 2);
@@ -323,5 +372,6 @@ int main(int argc, char **argv)
     a_lost_hold_does_not_end_the_next();
     holders();
     numbers();
+    periods();
     return 0;
 }

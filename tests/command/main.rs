@@ -24,6 +24,7 @@ mod orphans;
 mod pages;
 mod period;
 mod period_faults;
+mod period_views;
 mod process;
 mod pty;
 mod recipes;

@@ -13,7 +13,7 @@ use crate::support::{Server, is_alive, signal, stop, wait_until};
 const ERASED: &str = "\r\x1b[K";
 
 /// The command on a terminal.
-fn on_terminal(server: &Server, columns: u16, words: &[&str]) -> Pty {
+pub fn on_terminal(server: &Server, columns: u16, words: &[&str]) -> Pty {
     let mut command = Command::new(env!("CARGO_BIN_EXE_portalock"));
     command.args(words).env("PORTALOCK_URL", server.url()).env("TERM", "xterm");
     Pty::start(command, columns)

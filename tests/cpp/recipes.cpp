@@ -54,6 +54,26 @@ static void check_set(const portalock::client &client)
     CHECK(!portalock::lock(client, "cron").try_lock());
 }
 
+static void check_period(const portalock::client &client)
+{
+    portalock::lock_options options;
+    options.hold_at_least(1h).linger(false);
+    portalock::lock job(client, "period", options);
+    job.lock();
+    job.release_unused();
+    THROWS(not_held, job.release_unused());
+    job.release_hold_unused(job.acquire_hold(portalock::mode::none, 20s));
+    const portalock::hold used = job.acquire_hold(portalock::mode::none, 20s);
+    job.release_hold(used);
+    THROWS(not_held, job.release_hold_unused(used));
+    const auto is_left = [&] {
+        const portalock::holders found = client.probe_holders("period", 10s);
+        return found.size() == 1 && found[0].period_only() &&
+               found[0].period_ends() > std::chrono::system_clock::now() + 30min;
+    };
+    AWAIT(is_left());
+}
+
 static void check_election(const portalock::client &client)
 {
     std::atomic<int> began{0};
@@ -82,6 +102,7 @@ try {
     const portalock::client client(argv[1]);
     check_semaphore(client);
     check_set(client);
+    check_period(client);
     check_election(client);
 } catch (const std::exception &problem) {
     (void)std::fputs(problem.what(), stderr);

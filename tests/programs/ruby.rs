@@ -49,6 +49,11 @@ fn semaphores_sets_and_elections_keep_exclusion() {
 }
 
 #[test]
+fn a_period_is_shown_and_stays_only_if_its_job_may_have_started() {
+    passes("test_period.rb");
+}
+
+#[test]
 fn a_hold_outlives_its_connection() {
     passes("test_reconnect.rb");
 }

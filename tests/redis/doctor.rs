@@ -80,8 +80,10 @@ fn each_wrong_setting_is_found_alone() {
             "{setting} {value}"
         );
     }
-    let server = Server::with(&[("maxmemory", "100mb"), ("maxmemory-policy", "allkeys-lru")]);
-    assert_eq!(problems(&server.url(), None), one_problem("maxmemory-policy", Warning));
+    for policy in ["allkeys-lru", "volatile-lru"] {
+        let server = Server::with(&[("maxmemory", "100mb"), ("maxmemory-policy", policy)]);
+        assert_eq!(problems(&server.url(), None), one_problem("maxmemory-policy", Warning));
+    }
 }
 
 #[test]

@@ -36,6 +36,7 @@ mod loss;
 mod managed;
 mod memory;
 mod names;
+mod observed_periods;
 mod other_servers;
 mod partition;
 mod paths;

@@ -180,8 +180,8 @@ fn unknown_as_json(unknown_subscribers: &UnknownSubscribers) -> Value {
     json!({"count": unknown_subscribers.count, "candidates": candidates})
 }
 
-fn member_as_json(Member { holder, database, away, slot, .. }: &Member) -> Value {
-    let mut fields = member::as_json(holder);
+fn member_as_json(Member { holder, database, away, slot, period, .. }: &Member) -> Value {
+    let mut fields = member::as_json(holder, *period);
     fields["database"] = json!(database);
     fields["away"] = json!(away);
     fields["slot"] = json!(slot);

@@ -1,6 +1,6 @@
 //! `portalock leader`: shows who leads an election.
 
-use portalock::{Client, Status};
+use portalock::{Client, Member, Status};
 use serde_json::json;
 
 use crate::arguments::Leader;
@@ -12,7 +12,7 @@ use crate::{exit, member};
 pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
     let watch = client.watch_leader(&arguments.name)?;
     loop {
-        let (leader, state, status) = match watch.next(None) {
+        let (leader, state, status) = match watch.next_member(None) {
             Ok(Some(leader)) => (Some(leader), "held", exit::OK),
             Ok(None) => (None, "nobody", exit::CONFLICT),
             Err(error) if error.status() == Status::Unclear => (None, "unclear", exit::UNCLEAR),
@@ -23,13 +23,18 @@ pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
             Err(error) => return Err(error.into()),
         };
         let line = if arguments.json {
-            let leader = leader.as_ref().map(member::as_json);
+            let leader = leader.as_ref().map(|it| member::as_json(&it.holder, it.period));
             json!({"name": arguments.name, "state": state, "leader": leader}).to_string()
         } else {
-            leader.as_ref().map_or_else(|| state.to_owned(), member::who)
+            leader.as_ref().map_or_else(|| state.to_owned(), as_text)
         };
         if !print(&format!("{line}\n"))? || !arguments.watch {
             return Ok(status);
         }
     }
+}
+
+fn as_text(Member { holder, period, .. }: &Member) -> String {
+    let end = period.map(|period| format!("; period ends {}", member::end_of(period)));
+    member::who_or_period(holder, *period) + &end.unwrap_or_default()
 }

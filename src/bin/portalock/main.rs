@@ -11,6 +11,7 @@ mod list;
 mod logging;
 mod member;
 mod news;
+mod obstacles;
 mod output;
 mod pages;
 mod reap;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use portalock::{Holder, Mode, State};
+use portalock::{Holder, Mode, Period, State};
 use serde_json::{Value, json};
 
-use crate::output::plain;
+use crate::output::{plain, span};
 
 /// The time by this host's clock, in milliseconds since the Unix epoch.
 pub fn now_ms() -> u64 {
@@ -35,6 +35,28 @@ pub fn who(member: &Holder) -> String {
     }
 }
 
+/// Names a holder, or the period that is left of it.
+pub fn who_or_period(holder: &Holder, period: Option<Period>) -> String {
+    match period {
+        Some(Period { is_alone: true, .. }) => format!("the period of {}", who(holder)),
+        _ => who(holder),
+    }
+}
+
+/// The end of a period, as a date and as the time that is left.
+pub fn end_of(period: Period) -> String {
+    let left = span(Duration::from_secs(period.left().as_secs()));
+    date(period.ends_ms).map_or_else(|| format!("in {left}"), |date| format!("{date} (in {left})"))
+}
+
+/// A time as a date in UTC; `None` for a year with more than four digits.
+pub fn date(ms: u64) -> Option<String> {
+    // The last second of the year 9999.
+    const END_MS: u64 = 253_402_300_799_000;
+    let time = UNIX_EPOCH + Duration::from_millis(ms);
+    (ms <= END_MS).then(|| humantime::format_rfc3339_seconds(time).to_string())
+}
+
 /// The word for a state.
 pub fn state(state: State) -> &'static str {
     match state {
@@ -53,7 +75,7 @@ pub fn mode(mode: Mode) -> &'static str {
 }
 
 /// The fields of a member.
-pub fn as_json(one: &Holder) -> Value {
+pub fn as_json(one: &Holder, period: Option<Period>) -> Value {
     json!({
         "id": one.id,
         "state": state(one.state),
@@ -67,6 +89,8 @@ pub fn as_json(one: &Holder) -> Value {
         "legacy": one.legacy,
         "elected": one.elected,
         "reap_after_ms": one.reap_after().map(|time| time.as_millis()),
+        "period_ends_ms": period.map(|period| period.ends_ms),
+        "period_only": period.is_some_and(|period| period.is_alone),
     })
 }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, EventKind, Holder, Loss, Status};
+use portalock::{Client, Error, EventKind, Loss, Status};
 
 use crate::exit;
 use crate::failure::Failure;
+use crate::obstacles::Obstacles;
 use crate::signals::{Notice, Signals};
 
 /// An event that `portalock run` handles.
@@ -29,8 +30,8 @@ pub enum News {
     Trouble(Error),
     /// The result of a ping of the server after this problem.
     Ping(Error, Result<(), Error>),
-    /// The members of the lock.
-    Members(Result<Vec<Holder>, Error>),
+    /// The members of the lock, and its period.
+    Members(Result<Box<Obstacles>, Error>),
 }
 
 /// Collects the events.

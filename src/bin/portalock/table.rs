@@ -1,6 +1,6 @@
 //! Prints tables, such as that of the members of a lock.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use portalock::Member;
 use unicode_width::UnicodeWidthStr;
@@ -12,23 +12,30 @@ const HEADINGS: [&str; 9] =
     ["STATE", "MODE", "HOST", "PID", "SINCE", "FOR", "DB", "REAP-AFTER", "LABEL"];
 /// The column of the mode.
 const MODE: usize = 1;
+/// The place of the column for periods, which only a table with one has. The label stays last.
+const PERIOD: usize = 8;
 /// The cell for a value that a member does not tell.
 const NONE: &str = "-";
 
 /// The table, in the order of `members`. `now_ms` is the time by this host's clock.
 pub fn of(members: &[Member], now_ms: u64) -> String {
-    let rows = members.iter().map(|member| row(member, now_ms));
-    if members.iter().all(|member| member.slot.is_none()) {
-        return aligned("  ", HEADINGS, rows);
-    }
+    let mut headings = Vec::from(HEADINGS.map(str::to_owned));
+    let mut rows: Vec<_> = members.iter().map(|member| Vec::from(row(member, now_ms))).collect();
     // All permits have the same mode.
-    let mut headings = HEADINGS;
-    headings[MODE] = "SLOT";
-    let with_slot = |(mut row, member): ([String; 9], &Member)| {
-        row[MODE] = or_none(member.slot.map(|slot| slot.to_string()));
-        row
-    };
-    aligned("  ", headings, rows.zip(members).map(with_slot))
+    if members.iter().any(|member| member.slot.is_some()) {
+        headings[MODE] = "SLOT".to_owned();
+        for (row, member) in rows.iter_mut().zip(members) {
+            row[MODE] = or_none(member.slot.map(|slot| slot.to_string()));
+        }
+    }
+    if members.iter().any(|member| member.period.is_some()) {
+        headings.insert(PERIOD, "PERIOD-ENDS".to_owned());
+        for (row, member) in rows.iter_mut().zip(members) {
+            row.insert(PERIOD, or_none(member.period.map(member::end_of)));
+        }
+    }
+    rows.insert(0, headings);
+    lines("  ", &rows)
 }
 
 /// Any table. Each line begins with `indent`.
@@ -37,9 +44,13 @@ pub fn aligned<const N: usize>(
     headings: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> String {
-    let rows: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
+    let rows = std::iter::once(headings.map(str::to_owned)).chain(rows);
+    lines(indent, &Vec::from_iter(rows.map(Vec::from)))
+}
+
+fn lines(indent: &str, rows: &[Vec<String>]) -> String {
     let wide = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
-    let widths: Vec<_> = (0..N).map(wide).collect();
+    let widths: Vec<_> = (0..rows.first().map_or(0, Vec::len)).map(wide).collect();
     rows.iter().map(|row| line(indent, row, &widths)).collect()
 }
 
@@ -55,27 +66,21 @@ pub fn or_none(text: Option<String>) -> String {
     text.unwrap_or_else(|| NONE.to_owned())
 }
 
-fn row(Member { holder: one, database, away, .. }: &Member, now_ms: u64) -> [String; 9] {
+fn row(Member { holder: one, database, away, period, .. }: &Member, now_ms: u64) -> [String; 9] {
     let seconds = |time: Duration| span(Duration::from_secs(time.as_secs()));
+    let is_period = period.is_some_and(|period| period.is_alone);
+    let absence = if is_period { "period" } else { "away" };
     [
-        if *away { "away" } else { member::state(one.state) }.to_owned(),
+        if *away { absence } else { member::state(one.state) }.to_owned(),
         or_none(one.mode.or(one.wants).map(|mode| member::mode(mode).to_owned())),
         or_none(one.host.as_deref().map(plain)),
         or_none(one.pid.map(|pid| pid.to_string())),
-        or_none(one.since_ms.and_then(time)),
+        or_none(one.since_ms.and_then(member::date)),
         or_none(member::age(one, now_ms).map(seconds)),
         or_none(database.map(|number| number.to_string())),
-        or_none(one.reap_after().map(span)),
+        or_none(one.reap_after().filter(|_| !is_period).map(span)),
         or_none(one.label.as_deref().map(plain).filter(|label| !label.is_empty())),
     ]
-}
-
-/// A time as a date in UTC; `None` for a year with more than four digits.
-fn time(ms: u64) -> Option<String> {
-    // The last second of the year 9999.
-    const END_MS: u64 = 253_402_300_799_000;
-    let time = UNIX_EPOCH + Duration::from_millis(ms);
-    (ms <= END_MS).then(|| humantime::format_rfc3339_seconds(time).to_string())
 }
 
 #[cfg(test)]

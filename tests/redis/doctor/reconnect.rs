@@ -70,3 +70,26 @@ fn the_recommended_policy_suits_all_locks() {
     server.run::<()>(&Vec::from_iter(fix.split(' ')));
     assert_eq!(finding(&server.url(), "reservations").severity, Severity::Fine);
 }
+
+#[test]
+fn a_policy_that_evicts_periods_is_found_also_without_config() {
+    let server = Server::with(&[("maxmemory", "100mb"), ("rename-command", "CONFIG HIDDEN")]);
+    for (policy, evicts) in [
+        ("volatile-lru", true),
+        ("volatile-ttl", true),
+        ("allkeys-random", true),
+        ("noeviction", false),
+    ] {
+        server.run::<()>(&["HIDDEN", "SET", "maxmemory-policy", policy]);
+        let all = client(&server.url()).examine(None, LONG).unwrap();
+        let found = all.iter().find(|one| one.subject == "maxmemory-policy").unwrap();
+        let severities = (found.severity, finding(&server.url(), "reservations").severity);
+        let expected = if evicts {
+            (Severity::Warning, Severity::Danger)
+        } else {
+            (Severity::Fine, Severity::Fine)
+        };
+        assert_eq!(severities, expected, "{found:?}");
+        assert_eq!(found.why.contains("periods and reservations"), evicts, "{found:?}");
+    }
+}

@@ -92,3 +92,22 @@ fn a_lock_and_an_election_whose_callbacks_end_each_other_return() {
     reset(&server);
     (0..2).for_each(|_| returns.recv_timeout(LONG).unwrap());
 }
+
+/// The resignations come at different times around the grant.
+#[test]
+fn a_candidate_that_was_never_told_of_a_term_leaves_no_period() {
+    let server = Server::start();
+    let own = client(&server.url());
+    let mut hourly = LockOptions::new();
+    hourly.hold_at_least(std::time::Duration::from_secs(3_600)).unwrap().linger(false);
+    for round in 0..100 {
+        let (name, (tell, told)) = (format!("boss-{round}"), channel());
+        let note = move |_: &Term| tell.send(()).unwrap();
+        let election = own.campaign(&name, hourly.clone(), Wait::Forever, note).unwrap();
+        std::thread::sleep(std::time::Duration::from_micros(round * 5));
+        election.resign();
+        if told.try_recv().is_err() {
+            crate::lock(&own, &name).acquire(Wait::For(LONG)).unwrap();
+        }
+    }
+}

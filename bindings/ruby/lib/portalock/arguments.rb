@@ -6,7 +6,7 @@ module Portalock
   module Arguments
     # The settings with a boolean value.
     FLAGS = %i[
-      fencing fencing_clock reconnect fail_when_locked disclose shared_connection tls_insecure_no_verification
+      fencing fencing_clock reconnect fail_when_locked disclose linger shared_connection tls_insecure_no_verification
     ].freeze
     # The settings with one or more texts.
     TEXTS = %i[label prefix password_file tls_ca_file tls_client_certificate tls_server_name].freeze

@@ -63,6 +63,8 @@ module Portalock
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
     #   closed earlier. The release does not wait. The server keeps this time, also beyond the end of the process.
     #   The default is 0
+    # @param linger [Boolean] whether a lock that is released within that time stays subscribed until its end. That
+    #   keeps out portalocker and portalock 0.2, which know no periods. The default is true
     # @param fencing_clock [Boolean] like fencing, and each token is at least the server's time in microseconds.
     #   Tokens then rise even if the server loses the counter
     # @param fencing_expiry [Numeric] how long the server keeps the counter after the latest token, or 0 for ever.
@@ -91,12 +93,12 @@ module Portalock
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
              session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
-             fencing_expiry: nil, &block)
+             fencing_expiry: nil, linger: nil, &block)
       made = Lock.new(
         self, name,
         mode: (Arguments.mode(shared) unless shared.nil?),
         timeout: (Arguments.timeout(timeout) unless timeout == :default),
-        hold_at_least: hold_at_least,
+        hold_at_least: hold_at_least, linger: linger,
         fail_when_locked: fail_when_locked, fencing: fencing, label: label, disclose: disclose,
         check_interval: check_interval, unavailable_timeout: unavailable_timeout,
         health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace,

@@ -41,6 +41,16 @@ module Portalock
       self
     end
 
+    # Like {Lock#release_unused}, for this hold.
+    # @return [self]
+    def release_unused
+      lock = pointer
+      failure = @inbox.gate.release_turn(@turn) { @inbox.release_unused(lock, @number) }
+      raise failure if failure
+
+      self
+    end
+
     private
 
     def pointer

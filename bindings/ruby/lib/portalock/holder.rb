@@ -14,10 +14,12 @@ module Portalock
   # - +reap_after+ is how many seconds it may be silent before a waiter reaps it: its session timeout plus its
   #   grace. It is nil if the member announces no time.
   # - +away+ is true for a holder with +reconnect+ that does not answer. Its reservation keeps the lock until it
-  #   returns, or until the reservation expires.
+  #   returns, or until the reservation expires. {Client#holders} and {Recipes#permits} also set it with +period_only+.
   # - +slot+ is the slot of a holder in {Permits}, and nil everywhere else.
+  # - +period_ends+ is the Time when the period of +hold_at_least+ that it has begun ends, by the server's clock, or nil.
+  # - +period_only+ is true if only its period keeps the lock: it does not answer, and has no reservation to return by.
   Holder = Struct.new(:id, :mode, :wants, :state, :host, :pid, :label, :since, :foreign, :legacy, :reap_after,
-                      :away, :slot, keyword_init: true) do
+                      :away, :slot, :period_ends, :period_only, keyword_init: true) do
     # @return [Boolean] whether it holds the lock
     def held?
       state == :held
@@ -56,15 +58,20 @@ module Portalock
 
       def from(record)
         pid = record[:pid]
-        since = record[:since_ms]
         new(
           id: Native.text(record[:id]), mode: HOLDS[record[:mode]], wants: HOLDS[record[:wants]],
           state: STATES[record[:state]], host: Native.text(record[:host]),
           label: Native.text(record[:label]), pid: (pid unless pid.negative?),
-          since: (Time.at(0, since, :millisecond) unless since.negative?),
+          since: time(record[:since_ms]), period_ends: time(record[:period_ends_ms]), period_only: record[:period_only],
           foreign: record[:foreign], legacy: record[:legacy], reap_after: Native.seconds(record[:reap_after_ms]),
           away: record[:away], slot: (record[:slot] unless record[:slot].negative?)
         ).freeze
+      end
+
+      private
+
+      def time(milliseconds)
+        Time.at(0, milliseconds, :millisecond) unless milliseconds.negative?
       end
     end
   end

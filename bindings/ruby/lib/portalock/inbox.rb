@@ -26,6 +26,7 @@ module Portalock
       # A release waits for the server if the server was silent for half of the shorter timeout. This limit,
       # in milliseconds, is a little lower, because the call itself takes time.
       @doubtless = ([settings[:unavailable_timeout] || 1, settings[:session_timeout] || 4].min * 450).floor
+      @has_periods = !settings[:hold_at_least].nil?
       @mutex = Mutex.new
       @attempt = @term = nil
       @gate = Gate.new(self)
@@ -95,7 +96,7 @@ module Portalock
       end
       return if taken
 
-      attempt.finish(Native::OK, "") { release } unless attempt.granted?
+      attempt.finish(Native::OK, "") { release_unused } unless attempt.granted?
       forget(attempt)
     end
 
@@ -106,9 +107,9 @@ module Portalock
         @attempt = nil
         was
       end
-      return attempt.finish(status, message) { release } if attempt
+      return attempt.finish(status, message) { release_unused } if attempt
 
-      release if status == Native::OK
+      release_unused if status == Native::OK
     ensure
       @gate.wake
     end
@@ -129,6 +130,12 @@ module Portalock
       in_doubt ? Native.attempt(:pl_hold_release_in_doubt, pointer, hold) : Native.release(pointer, hold)
     end
 
+    # Releases a lock whose job has not started, and gives its period back. Does not wait.
+    # @return [Error, nil] why the lock was not held until the end
+    def release_unused(pointer = @handle.pointer_or_null, hold = Native.pl_lock_latest_hold(pointer))
+      Native.attempt(:pl_hold_release_unused, pointer, hold)
+    end
+
     # Cancels the attempt, and wakes the thread that waits for it. The acquire itself ends a little later. No
     # other acquire can start before that, because the end of this one would be taken for its end.
     def give_up(message)
@@ -138,12 +145,32 @@ module Portalock
 
     # Releases the lock, and cancels an acquire that is running.
     def close
-      @handle.close
+      begin
+        give_unseen_period_back if @has_periods && !@handle.forked?
+      ensure
+        @handle.close
+      end
       return if @handle.forked?
 
       @gate.cancel
       @term&.wake
       give_up("the lock was closed")
+    end
+
+    private
+
+    # The event of a grant may be on its way, and a closed handle could not give its period back.
+    def give_unseen_period_back
+      attempt = @attempt
+      return unless attempt&.started?
+
+      hold = Native.pl_lock_latest_hold(@handle.pointer_or_null)
+      return unless @attempt.equal?(attempt)
+
+      cancel(attempt)
+      # After this the waiting thread cannot take the grant any more.
+      attempt.finish(Native::CANCELLED, "the lock was closed") { nil }
+      release_unused(@handle.pointer_or_null, hold) unless attempt.granted?
     end
   end
 end

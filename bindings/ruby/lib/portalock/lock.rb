@@ -48,6 +48,7 @@ module Portalock
       turn = new_turn(block: true)
       undone_at_the_end(turn) do
         contend(turn, timeout, shared)
+        turn.used!
         yield self
       end
     end
@@ -135,6 +136,21 @@ module Portalock
       failure = if confirm.nil? then @inbox.gate.release(Turn.owner) { @inbox.release(pointer, number) }
                 else release_confirmed(pointer, number, Arguments.milliseconds(confirm))
                 end
+      raise failure if failure
+
+      self
+    end
+
+    # Releases a lock whose job has not started, and gives its period of +hold_at_least+ back, so that another client
+    # can run the job. It does that also after a loss, and does not wait. The period of a reader stays: it may be
+    # another reader's too.
+    #
+    # @return [self]
+    # @raise [Lost, NotHeld, Invalid] as {#release} does
+    def release_unused
+      pointer = holder_pointer
+      number = Native.pl_lock_latest_hold(pointer)
+      failure = @inbox.gate.release(Turn.owner) { @inbox.release_unused(pointer, number) }
       raise failure if failure
 
       self
@@ -466,7 +482,9 @@ module Portalock
     # could not become the cause of the error of the block.
     def release_failure(turn)
       pointer = @handle.pointer
-      @inbox.gate.release(turn.owner, own: true) { @inbox.release(pointer) }
+      @inbox.gate.release(turn.owner, own: true) do
+        turn.used? ? @inbox.release(pointer) : @inbox.release_unused(pointer)
+      end
     rescue Error => e
       e
     end

@@ -36,7 +36,8 @@ module Portalock
     class HolderRecord < FFI::Struct
       layout :id, :string, :mode, :int32, :wants, :int32, :state, :int32, :elected, :int32,
              :legacy, :bool, :foreign, :bool, :host, :string, :label, :string, :pid, :int64,
-             :since_ms, :int64, :reap_after_ms, :int64, :away, :bool, :slot, :int32
+             :since_ms, :int64, :reap_after_ms, :int64, :away, :bool, :slot, :int32,
+             :period_ends_ms, :int64, :period_only, :bool
     end
 
     # The pl_lock_in_use of the C library.
@@ -102,6 +103,7 @@ module Portalock
     # The same function, for a release that may wait for the server. It releases the GVL. Other releases keep
     # it, because taking it back would take longer than the release.
     attach_function :pl_hold_release_in_doubt, :pl_hold_release, %i[pointer uint64 pointer], :int32, blocking: true
+    fallible :pl_hold_release_unused, %i[pointer uint64]
     fallible :pl_hold_release_wait, %i[pointer uint64 int64], blocking: true
     attach_function :pl_lock_cancel, [:pointer], :void
     attach_function :pl_lock_is_held, [:pointer], :bool
@@ -125,6 +127,7 @@ module Portalock
     fallible :pl_lock_options_set_reconnect, %i[pointer bool]
     fallible :pl_lock_options_set_fail_when_locked, %i[pointer bool]
     fallible :pl_lock_options_set_hold_at_least, %i[pointer int64]
+    fallible :pl_lock_options_set_linger, %i[pointer bool]
     fallible :pl_lock_options_set_label, %i[pointer string]
     fallible :pl_lock_options_set_disclose, %i[pointer bool]
     attach_function :pl_lock_options_free, [:pointer], :void

@@ -17,7 +17,7 @@ module Portalock
       @attempt = attempt
       @block = block
       @owner = Turn.owner
-      @released = @exact = @cancelled = false
+      @released = @exact = @cancelled = @used = false
       @woken = nil
     end
 
@@ -37,6 +37,13 @@ module Portalock
 
     def exact!
       @exact = true
+    end
+
+    # @return [Boolean] whether its block has begun
+    def used? = @used
+
+    def used!
+      @used = true
     end
 
     def released!

@@ -1,4 +1,4 @@
-//! The status line on a terminal during the wait for the lock.
+//! The status line on a terminal during the wait for the lock, and the periods that `-v` tells of.
 
 use std::io;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Holder, Lock, State, Status};
+use portalock::{Client, Error, Holder, Lock, Member, State, Status};
 use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 use unicode_width::UnicodeWidthChar;
@@ -14,7 +14,8 @@ use unicode_width::UnicodeWidthChar;
 use crate::arguments::Run;
 use crate::member;
 use crate::news::{Inbox, News, Outbox};
-use crate::output::{is_interactive, plain, quote, span};
+use crate::obstacles::{Obstacles, Wanted};
+use crate::output::{is_interactive, plain, quote, say, span};
 use crate::voice;
 
 /// The line appears after this time, so that a short wait shows nothing.
@@ -24,6 +25,8 @@ const EVERY: Duration = Duration::from_secs(1);
 /// The shortest time between two probes, per member. Every member answers every probe, so many members are asked less
 /// often. All of them together send at most about twenty answers a second to one terminal.
 const PER_MEMBER: Duration = Duration::from_millis(50);
+/// Without a status line the time between two probes doubles up to this, so that a standby with `-v` costs little.
+const RARELY: Duration = Duration::from_secs(600);
 /// How long members have to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The width of a terminal that does not report one.
@@ -34,40 +37,39 @@ const MIN_LABEL: usize = 4;
 /// The status line, if standard error is a terminal.
 pub struct Live<'a> {
     status_line: Option<StatusLine<'a>>,
+    is_verbose: bool,
+    /// The end of the latest period that `-v` has told of.
+    told: Option<u64>,
+    /// Probes the members until it is dropped. Without it, because no thread can be started, no members are shown.
+    asker: Option<Asker>,
 }
 
 struct StatusLine<'a> {
     lock: &'a Lock,
     arguments: &'a Run,
     begun: Instant,
-    members: Option<Result<Vec<Holder>, Error>>,
+    members: Option<Result<Box<Obstacles>, Error>>,
     next: Instant,
     is_shown: bool,
-    /// Probes the members until it is dropped. Without it, because no thread can be started, the line shows no members.
-    _asker: Option<Asker>,
 }
 
 impl<'a> Live<'a> {
-    /// Starts to probe the members, if standard error is a terminal.
+    /// Starts to probe the members, if standard error is a terminal, or with `-v`.
     pub fn begin(client: &Client, lock: &'a Lock, inbox: &Inbox, arguments: &'a Run) -> Self {
-        if !is_interactive() {
-            return Self { status_line: None };
-        }
-        let begun = Instant::now();
-        let status_line = StatusLine {
+        let (begun, has_line, is_verbose) = (Instant::now(), is_interactive(), arguments.verbose);
+        let status_line = has_line.then(|| StatusLine {
             lock,
             arguments,
             begun,
             members: None,
             next: begun + FIRST,
             is_shown: false,
-            // The members of one name say little about a semaphore or a set.
-            _asker: arguments
-                .is_plain()
-                .then(|| Asker::start(client.clone(), arguments.name.clone(), inbox.outbox()))
-                .flatten(),
-        };
-        Self { status_line: Some(status_line) }
+        });
+        // A single attempt tells the period when it is refused.
+        let tells = is_verbose && arguments.limit() != Some(Duration::ZERO);
+        let ask = || Asker::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
+        let asker = (has_line || tells).then(ask).flatten();
+        Self { status_line, is_verbose: tells, told: None, asker }
     }
 
     /// The time of the next update.
@@ -75,8 +77,15 @@ impl<'a> Live<'a> {
         self.status_line.as_ref().map(|status_line| status_line.next)
     }
 
-    /// Stores the result of a probe for the next update.
-    pub fn take(&mut self, members: Result<Vec<Holder>, Error>) {
+    /// Stores the result of a probe for the next update. With `-v` it tells of each period once.
+    pub fn take(&mut self, members: Result<Box<Obstacles>, Error>) {
+        if let Some(found) = members.as_ref().ok().and_then(|found| found.period.as_ref())
+            && self.is_verbose
+            && self.told.replace(found.period.ends_ms) != Some(found.period.ends_ms)
+        {
+            self.erase();
+            say(&found.describe());
+        }
         if let Some(status_line) = &mut self.status_line {
             status_line.members = Some(members);
         }
@@ -100,7 +109,7 @@ impl<'a> Live<'a> {
     /// Erases the line for good, and ends the probes.
     pub fn end(&mut self) {
         self.erase();
-        self.status_line = None;
+        (self.status_line, self.asker) = (None, None);
     }
 }
 
@@ -132,13 +141,22 @@ impl StatusLine<'_> {
         let names: Vec<_> = self.arguments.names().map(|name| quote(name)).collect();
         let mut parts = vec![format!("waiting for {}", names.join(" and "))];
         match &self.members {
-            None => {}
-            Some(Ok(members)) => {
+            Some(Ok(found)) => {
+                // The members say little about the wait for a semaphore or a set.
+                let members =
+                    if self.arguments.is_plain() { present(&found.members) } else { Vec::new() };
                 let own = self.lock.holder_id().unwrap_or_default();
-                parts.extend(place(members, &own));
-                parts.push(holder_text(members, &own, member::now_ms(), less));
+                parts.extend(place(&members, &own));
+                let left = found.period.as_ref().map(|found| whole(found.period.left()));
+                let is_held = members.iter().any(|member| member.state == State::Held);
+                // The period comes first, because a narrow terminal cuts the end.
+                parts.extend(left.iter().map(|left| format!("a period ends in {left}")));
+                if self.arguments.is_plain() && (is_held || left.is_none()) {
+                    parts.push(holder_text(&members, &own, member::now_ms(), less));
+                }
             }
-            Some(Err(error)) => parts.push(trouble(error)),
+            Some(Err(error)) if self.arguments.is_plain() => parts.push(trouble(error)),
+            _ => {}
         }
         parts.push(match self.arguments.wait {
             Some(limit) => format!("{} left", whole(limit.saturating_sub(waited))),
@@ -146,6 +164,12 @@ impl StatusLine<'_> {
         });
         parts.join(", ")
     }
+}
+
+/// Leaves out those of whom only a period is left.
+fn present(members: &[Member]) -> Vec<Holder> {
+    let present = members.iter().filter(|one| one.period.is_none_or(|period| !period.is_alone));
+    present.map(|one| one.holder.clone()).collect()
 }
 
 fn whole(time: Duration) -> String {
@@ -225,7 +249,7 @@ struct Asker {
 }
 
 impl Asker {
-    fn start(client: Client, name: String, outbox: Outbox) -> Option<Self> {
+    fn start(client: Client, wanted: Wanted, has_line: bool, outbox: Outbox) -> Option<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let over = is_over.clone();
         let asking = std::thread::Builder::new().spawn(move || {
@@ -235,9 +259,11 @@ impl Asker {
                 if over.load(Ordering::Acquire) {
                     return;
                 }
-                let members = client.holders(&name, PATIENCE);
-                let count = members.as_ref().map_or(0, Vec::len);
-                pause = EVERY.max(PER_MEMBER * u32::try_from(count).unwrap_or(u32::MAX));
+                let members = wanted.look(&client, PATIENCE).map(Box::new);
+                let count =
+                    members.as_ref().map_or(0, |found| found.members.len()).max(wanted.count());
+                let least = if has_line { EVERY } else { (pause * 2).clamp(EVERY, RARELY) };
+                pause = least.max(PER_MEMBER * u32::try_from(count).unwrap_or(u32::MAX));
                 if !outbox.send(News::Members(members)) {
                     return;
                 }

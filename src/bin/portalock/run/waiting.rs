@@ -12,12 +12,16 @@ use super::spawn::outer_names;
 use crate::arguments::Run;
 use crate::failure::Failure;
 use crate::news::{self, Inbox, News};
+use crate::obstacles::Wanted;
 use crate::output::{quote, say};
 use crate::signals::Notice;
 use crate::voice;
 
 /// How long the server has to answer a ping after a problem.
 const PING_LIMIT: Duration = Duration::from_secs(2);
+
+/// How long a run that is refused looks for a period, with `-v`.
+const LOOK_LIMIT: Duration = Duration::from_millis(500);
 
 /// How the wait has ended.
 pub enum WaitEnd {
@@ -42,7 +46,7 @@ pub fn wait_for_lock(
     match lock.begin_acquire(None, patience(arguments)) {
         Ok(true) => return Ok(WaitEnd::Held),
         Ok(false) => {}
-        Err(error) => return given_up(error, arguments),
+        Err(error) => return given_up(error, client, arguments),
     }
     let live = Live::begin(client, lock, inbox, arguments);
     let waiting = Waiting {
@@ -59,12 +63,15 @@ pub fn wait_for_lock(
 }
 
 /// The end of a wait with this error.
-fn given_up(error: Error, arguments: &Run) -> Result<WaitEnd, Failure> {
+fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, Failure> {
     if !matches!(error.status(), Status::Locked | Status::Timeout) {
         return Err(error.into());
     }
     if arguments.verbose {
         say(error.message());
+        // The acquire does not learn the period of a holder that is still there.
+        let found = Wanted::of(arguments).look(client, LOOK_LIMIT).ok();
+        found.and_then(|found| found.period).iter().for_each(|period| say(&period.describe()));
     }
     Ok(WaitEnd::GivenUp(arguments.conflict_exit_code))
 }
@@ -140,7 +147,7 @@ impl Waiting<'_> {
         let Err(error) = outcome else {
             return Ok(WaitEnd::Held);
         };
-        given_up(self.failure.unwrap_or(error), self.arguments)
+        given_up(self.failure.unwrap_or(error), self.client, self.arguments)
     }
 
     fn handle_signal(&mut self, notice: Notice) {

@@ -1,0 +1,84 @@
+package portalock
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+var hourly = []MutexOption{WithHoldAtLeast(time.Hour), WithoutLinger(), WithTimeout(20 * time.Second)}
+
+func TestObserversSeeAPeriodAndItsEnd(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	job := named(t, client, "job", hourly...)
+	must(t, job.Lock(background))
+	must(t, job.Verify(background))
+	working, err := job.Holders(background)
+	must(t, err)
+	if len(working) != 1 || working[0].PeriodOnly || time.Until(working[0].PeriodEnds) < 30*time.Minute {
+		t.Fatal(working)
+	}
+	must(t, job.Unlock())
+	eventually(t, "it has left", func() bool { return s.members(t, "job") == 0 })
+	locks, err := client.List(background, "*")
+	must(t, err)
+	if len(locks) != 1 || !locks[0].Holder.PeriodOnly || !locks[0].Holder.PeriodEnds.Equal(working[0].PeriodEnds) {
+		t.Fatal(locks)
+	}
+}
+
+func TestAnUnusedLockOrPermitGivesItsPeriodBack(t *testing.T) {
+	client := start(t).client(t)
+	job := named(t, client, "job", hourly...)
+	semaphore, err := client.NewSemaphore("permit", 1, hourly...)
+	must(t, err)
+	for i := 0; i < 2; i++ {
+		must(t, job.Lock(background))
+		must(t, job.UnlockUnused())
+		permit, err := semaphore.Acquire(background)
+		must(t, err)
+		must(t, permit.ReleaseUnused())
+	}
+	if err := job.UnlockUnused(); !errors.Is(err, ErrNotHeld) {
+		t.Fatal(err)
+	}
+}
+
+// unseenGrant lets a Mutex with a period wait, calls meanwhile, and then frees the lock for it.
+func unseenGrant(t *testing.T, s *server, meanwhile func(*mutexCore)) (*Mutex, <-chan error) {
+	client := s.client(t)
+	holder, job := named(t, client, "job"), named(t, client, "job", hourly...)
+	must(t, holder.Lock(background))
+	ended := make(chan error, 1)
+	go func() { ended <- job.Lock(background) }()
+	eventually(t, "it waits", func() bool { return s.members(t, "job") == 2 })
+	job.core.mu.Lock()
+	meanwhile(job.core)
+	job.core.mu.Unlock()
+	must(t, holder.Unlock())
+	return job, ended
+}
+
+func TestAGrantThatCrossesACancellationGivesItsPeriodBack(t *testing.T) {
+	s := start(t)
+	// This is what a context leaves behind if it ends too late for the library.
+	_, ended := unseenGrant(t, s, func(c *mutexCore) { c.attempt.abandoned = true })
+	<-ended
+	must(t, named(t, s.client(t), "job", hourly...).Lock(background))
+}
+
+func TestAGrantThatCrossesACloseGivesItsPeriodBack(t *testing.T) {
+	s := start(t)
+	// The event of the grant does not reach the Mutex.
+	job, ended := unseenGrant(t, s, func(c *mutexCore) { c.client.remove(c.tag) })
+	eventually(t, "the period is stored", func() bool {
+		holders, err := job.Holders(background)
+		return err == nil && len(holders) == 1 && !holders[0].PeriodEnds.IsZero()
+	})
+	must(t, job.Close())
+	if err := <-ended; !errors.Is(err, ErrClosed) {
+		t.Fatal(err)
+	}
+	must(t, named(t, s.client(t), "job", hourly...).Lock(background))
+}

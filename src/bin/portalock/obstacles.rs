@@ -1,0 +1,83 @@
+//! What stands in the way of `portalock run`: the members of its lock, and the periods of all that it wants.
+
+use std::time::{Duration, Instant};
+
+use portalock::{Client, Error, Holder, Member, Mode, Period};
+
+use crate::arguments::Run;
+use crate::member;
+use crate::output::quote;
+
+/// The locks that a run wants.
+pub struct Wanted {
+    locks: Vec<(String, Mode)>,
+    is_semaphore: bool,
+}
+
+/// The result of one look.
+pub struct Obstacles {
+    /// The members of all locks.
+    pub members: Vec<Member>,
+    /// The period that matters most: of a semaphore the first to end, and else the last.
+    pub period: Option<Blocking>,
+}
+
+/// A period that keeps the run out.
+pub struct Blocking {
+    name: String,
+    holder: Holder,
+    pub period: Period,
+}
+
+impl Wanted {
+    /// Reads the arguments. A name that is repeated counts in its stronger mode.
+    pub fn of(arguments: &Run) -> Self {
+        let with_mode = |name: &String| {
+            let writes =
+                arguments.with.contains(name) || *name == arguments.name && !arguments.shared;
+            (name.clone(), if writes { Mode::Exclusive } else { Mode::Shared })
+        };
+        let locks = arguments.names().map(with_mode).collect();
+        Self { locks, is_semaphore: arguments.permits.is_some() }
+    }
+
+    /// How many locks a look asks about.
+    pub fn count(&self) -> usize {
+        self.locks.len()
+    }
+
+    /// Asks as an observer, within `patience`. A lock of a set that cannot be examined is left out.
+    pub fn look(&self, client: &Client, patience: Duration) -> Result<Obstacles, Error> {
+        let until = Instant::now() + patience;
+        let (mut members, mut periods) = (Vec::new(), Vec::new());
+        for (name, wants) in &self.locks {
+            let Some(left) = until.checked_duration_since(Instant::now()) else { break };
+            let found = match self.is_semaphore {
+                true => client.permits(name, left).map(|permits| permits.members),
+                false => client.members(name, left),
+            };
+            let found = if self.count() > 1 { found.unwrap_or_default() } else { found? };
+            let excludes =
+                |one: &&Member| *wants == Mode::Exclusive || one.holder.mode != Some(Mode::Shared);
+            periods.extend(found.iter().filter(excludes).filter_map(|one| {
+                Some(Blocking {
+                    name: name.clone(),
+                    period: one.period?,
+                    holder: one.holder.clone(),
+                })
+            }));
+            members.extend(found);
+        }
+        periods.sort_by_key(|one| one.period.ends_ms);
+        let period = if self.is_semaphore { periods.into_iter().next() } else { periods.pop() };
+        Ok(Obstacles { members, period })
+    }
+}
+
+impl Blocking {
+    /// The message of `-v`.
+    pub fn describe(&self) -> String {
+        let (name, who) = (quote(&self.name), member::who(&self.holder));
+        format!("{name} has a period of {who} that ends {}", member::end_of(self.period))
+    }
+}

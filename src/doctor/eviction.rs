@@ -1,0 +1,41 @@
+//! Whether a server evicts keys when it is full. Periods and reservations expire, so every policy but one can take them.
+
+use super::finding::Finding;
+use super::seen::{Map, Reading, number};
+
+const NAME: &str = "maxmemory-policy";
+pub(super) const FIX: &str = "CONFIG SET maxmemory-policy noeviction";
+
+/// The policy of a server, and whether it has a limit at which that applies.
+pub(super) struct Policy<'a> {
+    pub(super) name: &'a str,
+    is_limited: bool,
+}
+
+impl<'a> Policy<'a> {
+    /// Reads the settings, or else the answer to `INFO memory`. Many providers hide `CONFIG`.
+    pub(super) fn of(config: &'a Reading, memory: &'a Map) -> Option<Self> {
+        let read = |map: &'a Map, key| {
+            Some(Self { name: map.get(key)?, is_limited: number(map, "maxmemory")? > 0 })
+        };
+        let set = config.as_ref().ok().and_then(|config| read(config, NAME));
+        set.or_else(|| read(memory, "maxmemory_policy"))
+    }
+
+    pub(super) fn evicts(&self) -> bool {
+        self.is_limited && self.name != "noeviction"
+    }
+
+    pub(super) fn judge(self) -> Finding {
+        if !self.evicts() {
+            return Finding::fine(NAME, self.name);
+        }
+        let mut why = "a full server may evict periods and reservations: a job then runs twice in its period, and a hold \
+                       with reconnect ends"
+            .to_owned();
+        if self.name.starts_with("allkeys-") {
+            why += "; it may also evict a fencing counter, which then starts again at 1";
+        }
+        Finding::warning(NAME, self.name, &why, FIX)
+    }
+}
