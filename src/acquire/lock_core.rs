@@ -241,7 +241,7 @@ impl LockCore {
                 let own = self.own.clone();
                 self.pool.orphans().add(self.names.clone(), entry, move || {
                     if let Some(core) = own.upgrade() {
-                        core.notify(attempt, RequestEvent::Departed);
+                        core.notify(attempt, RequestEvent::Unreserved);
                     }
                 });
             }

@@ -170,7 +170,7 @@ pub enum Notice {
     Released,
     /// The lock is lost.
     Lost(Loss),
-    /// Another connection has to remove this reservation, and then to report `Departed` for the attempt.
+    /// Another connection has to remove this reservation, and then to report `Unreserved` for the attempt.
     Orphaned(AttemptId, Entry),
 }
 

@@ -424,12 +424,14 @@ impl<C: Clone> Machine<C> {
     fn notify_release(&mut self, event: RequestEvent) -> bool {
         let State::Releasing(releasing) = &mut self.state else { return false };
         match event {
+            RequestEvent::Unreserved => releasing.is_confirmed = true,
+            // The end of a try to return says nothing about the reservation.
+            _ if releasing.was_suspended => return false,
             RequestEvent::Departed => releasing.is_confirmed = true,
             // The reservation proves the hold until its release.
             RequestEvent::Unconfirmed(_) if self.settings.reconnects() => {
                 releasing.is_confirmed = true
             }
-            RequestEvent::Lost(_) if releasing.was_suspended => return false,
             RequestEvent::Lost(loss) | RequestEvent::Unconfirmed(loss) => self.lose(loss),
             _ => return false,
         }

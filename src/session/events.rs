@@ -72,6 +72,8 @@ pub enum RequestEvent {
     Back(HolderId),
     /// The request has ended without a hold, or after its release, and the server may still have its reservation.
     Orphaned(Entry),
+    /// Another connection has removed that reservation, or it has expired.
+    Unreserved,
 }
 
 /// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into

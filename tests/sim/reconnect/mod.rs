@@ -65,6 +65,11 @@ fn periods_keep_their_promises() {
     assert!(jobs > 5 * SEEDS && unused > 2 * SEEDS, "{jobs} jobs, {unused} unused periods");
 }
 
+#[test]
+fn a_try_to_return_does_not_confirm_a_release() {
+    must_hold(Plan::varied, 279, |seed| seed == 279);
+}
+
 fn soak(draw: Draw) {
     let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
     let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));

@@ -252,7 +252,7 @@ impl World {
                 ["EVAL", script, "1", &key].into_iter().chain(arguments.iter().map(|it| &**it));
             self.masters.all[master].node.eval(0, &words.map(str::as_bytes).collect::<Vec<_>>());
             if let Orphan::Reservation(attempt, _) = orphan {
-                self.tell(master, attempt, RequestEvent::Departed);
+                self.tell(master, attempt, RequestEvent::Unreserved);
             }
         }
     }
