@@ -74,7 +74,10 @@ pub(crate) enum Expect {
     /// To `INFO memory`.
     MemoryPolicy,
     /// Whether a reservation excludes the member.
-    Looked,
+    Looked {
+        /// Whether it is the only command of its look, or the second.
+        is_last: bool,
+    },
     /// The reservations of one mode.
     Entries,
     /// The list of connections.

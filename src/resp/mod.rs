@@ -26,6 +26,7 @@ mod framed;
 mod hello;
 mod listing;
 mod login;
+mod look;
 mod memory_policy;
 mod period;
 mod redirect;

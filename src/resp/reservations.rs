@@ -8,6 +8,7 @@ use redis::{ServerError, Value};
 use super::answer::{Answer, ClaimPart, Expect, field, text_of};
 use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
+use super::look::Looking;
 use super::memory_policy::MemoryPolicy;
 use super::server::{Kind, Server};
 use super::writer::Word;
@@ -19,9 +20,6 @@ use crate::reservations::{
     Replication, Unusable,
 };
 
-/// How long a connection does not look for reservations after the server has refused the command.
-const BLIND_FOR: Duration = Duration::from_secs(60);
-
 /// What a connection has learned about reservations at its server.
 #[derive(Debug)]
 pub(crate) struct Support {
@@ -29,7 +27,7 @@ pub(crate) struct Support {
     /// A cluster refuses a command with several keys if they are in different slots, as with a URL for one node, or while
     /// their slot is being moved. It lets a script use them nevertheless.
     declares_all: bool,
-    blind_until: Option<Instant>,
+    pub(crate) looking: Looking,
     pub(crate) term: Box<MasterTerm>,
     memory_policy: Arc<MemoryPolicy>,
     has_asked_policy: bool,
@@ -56,16 +54,11 @@ impl Support {
         Self {
             script: Sending::default(),
             declares_all: true,
-            blind_until: None,
+            looking: Looking::default(),
             term: Box::new(MasterTerm::new(source)),
             memory_policy: server.access.memory_policy.clone(),
             has_asked_policy: false,
         }
-    }
-
-    /// Whether a look is worth sending.
-    pub(crate) fn may_look(&self, now: Instant) -> bool {
-        self.blind_until.is_none_or(|until| until <= now)
     }
 
     /// Learns from any reply. Returns the answer if it is to a part of a claim. Only a holder goes on after a refusal.
@@ -84,15 +77,6 @@ impl Support {
             }
             (Expect::MemoryPolicy, _) => {
                 self.memory_policy.read(&text_of(reply).unwrap_or_default());
-                None
-            }
-            (Expect::Looked, Value::ServerError(error)) if is_forbidden(error) => {
-                let answer = refusal::shown(error);
-                log::debug!(answer = answer.as_str(); "this client cannot see reservations");
-                // Other locks of the connection may have other rights.
-                if !rule::is_about_names(&answer) && error.code() != "MOVED" {
-                    self.blind_until = Some(now + BLIND_FOR);
-                }
                 None
             }
             _ => None,
@@ -333,14 +317,6 @@ impl Commands {
         self.question(&["PEXPIRE", &master_key, "0"]);
         self.question(&["INFO", "replication"]);
         self.asked.len() - before
-    }
-
-    /// Asks whether a reservation excludes a member that wants this mode.
-    pub(crate) fn look(&mut self, names: &Names, wants: Mode) {
-        let [writer, readers] = [Mode::Exclusive, Mode::Shared].map(|of| names.reservation_key(of));
-        let words = ["EXISTS".into(), writer.into(), readers.into()];
-        self.push(Expect::Looked, if wants == Mode::Shared { &words[..2] } else { &words });
-        self.usual.unreserved();
     }
 }
 

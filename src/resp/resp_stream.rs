@@ -612,7 +612,7 @@ impl<T: Transport> RespStream<T> {
         if !expect.is_of_login() {
             self.pending = None;
         }
-        match answer {
+        match answer.map(|answer| self.reservations.looking.read(expect, value, answer, now)) {
             Ok(Answer::Counts(numbers)) => {
                 let answers = self.counting.divide(&numbers, self.product);
                 answers.map(Frame::Counted).ok_or(ConnectionError::Garbage(false))

@@ -203,7 +203,9 @@ impl Request {
         let (names, id, mode) = (member.names, member.contender.id(), member.contender.wants());
         while let Some(output) = self.hold.next_output() {
             match output {
-                Output::Look if stream.reservations.may_look(now) => commands.look(names, mode),
+                Output::Look if stream.reservations.looking.is_allowed(now) => {
+                    commands.look(&stream.reservations.looking, names, mode)
+                }
                 Output::Look => {
                     self.hold
                         .handle(stream.timeline.time(now), hold::Input::Looked(Look::Forbidden));

@@ -1,14 +1,23 @@
 //! A `redis://` URL that leads to a node of a cluster.
 
-use portalock::{Error, Status, Wait};
+use portalock::{Error, LockOptions, Mode, Status, Wait};
 
 use crate::support::cluster::{Cluster, is_up};
 use crate::support::locks::{census, sharing_client};
+use crate::support::periods::job;
 use crate::support::{Server, free_port, wait_until};
 use crate::{LONG, client, lock, lone_lock};
 
 fn plain(node: &Server) -> String {
     format!("redis://127.0.0.1:{}", node.port())
+}
+
+fn only_master() -> Server {
+    let node =
+        Server::with(&[("cluster-enabled", "yes"), ("cluster-port", &free_port().to_string())]);
+    node.run::<()>(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    assert!(wait_until(LONG, || is_up(&node)));
+    node
 }
 
 pub fn pinned(node: &Server) -> String {
@@ -64,11 +73,32 @@ fn locks_never_hold_at_a_master_that_has_just_restarted() {
 }
 
 #[test]
+fn a_cluster_with_one_master_shows_periods_although_their_keys_are_in_different_slots() {
+    let node = only_master();
+    for (name, url) in [("a", plain(&node)), ("b", plain(&node) + "?protocol=resp2")] {
+        assert_eq!([job(&url, name), job(&url, name)], [Ok(()), Err(Status::Locked)]);
+        let (read, mut options) = (format!("{name}-read"), LockOptions::new());
+        options.mode(Mode::Shared).hold_at_least(LONG * 10).unwrap().linger(false);
+        let reader = client(&url).lock(&read, options).unwrap();
+        reader.acquire(Wait::Once).unwrap();
+        reader.verify(LONG).unwrap();
+        reader.release_wait(LONG).unwrap();
+        assert_eq!(node.members(name) + node.members(&read), 0);
+        for client in [client(&url), sharing_client(&url)] {
+            for taken in [name, &read] {
+                assert_eq!(
+                    lock(&client, taken).try_acquire().unwrap_err().status(),
+                    Status::Locked
+                );
+            }
+            lock(&client, "free").acquire(Wait::For(LONG)).unwrap();
+        }
+    }
+}
+
+#[test]
 fn a_cluster_with_one_master_grants_locks() {
-    let node =
-        Server::with(&[("cluster-enabled", "yes"), ("cluster-port", &free_port().to_string())]);
-    node.run::<()>(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
-    assert!(wait_until(LONG, || is_up(&node)));
+    let node = only_master();
     for url in
         [plain(&node), plain(&node) + "?protocol=resp2", as_documented_user(&node, "portalock")]
     {

@@ -66,7 +66,7 @@ impl Rules<'_> {
         }
         let looks = acquire.commands.peek().is_some_and(|command| command.kind == Kind::Look);
         if looks && guard.has_period() && world.noise > 0 {
-            choices.push((Step::RefuseLook(who), false));
+            choices.extend([(Step::RefuseLook(who), false), (Step::VoidLook(who), false)]);
         }
     }
 

@@ -10,7 +10,7 @@ use crate::message::{Kind, Message};
 /// In the order of their codes in messages.
 pub const CLAIMS: [Claim; 3] = [Claim::Early, Claim::New, Claim::Renewal];
 const VERDICTS: [Verdict; 4] = [Verdict::Kept, Verdict::Taken, Verdict::Gone, Verdict::Skipped];
-const LOOKS: [Look; 3] = [Look::Clear, Look::Taken, Look::Unknown];
+const LOOKS: [Look; 4] = [Look::Clear, Look::Taken, Look::Unknown, Look::Void];
 
 /// The model has no time. So each confirmation is recent, and a deadline comes only as a step.
 const EVIDENCE: Evidence = Evidence { confirmed: Time::ZERO, is_reapable: false, is_master: true };

@@ -71,6 +71,8 @@ pub enum Step {
     EndPeriod(u8),
     /// The node answers the next look with an error.
     RefuseLook(u8),
+    /// The node wants the next look in another form.
+    VoidLook(u8),
 }
 
 impl Step {
@@ -94,6 +96,7 @@ impl Step {
             Self::Expire(who) => (13, who, 2),
             Self::EndPeriod(who) => (13, who, 3),
             Self::RefuseLook(who) => (13, who, 4),
+            Self::VoidLook(who) => (13, who, 5),
         };
         kind | u16::from(who) << 4 | u16::from(timer) << 7
     }
@@ -113,8 +116,14 @@ impl Step {
             10 => Self::Garbage(who),
             11 => Self::PingAgain(who),
             12 => Self::Counter(who, (bits >> 7) as u8),
-            13 => [Self::Ask, Self::Deadline, Self::Expire, Self::EndPeriod, Self::RefuseLook]
-                [usize::from(bits >> 7)](who),
+            13 => [
+                Self::Ask,
+                Self::Deadline,
+                Self::Expire,
+                Self::EndPeriod,
+                Self::RefuseLook,
+                Self::VoidLook,
+            ][usize::from(bits >> 7)](who),
             _ => Self::Foreign(ACTS[usize::from(who)]),
         }
     }
@@ -374,10 +383,15 @@ impl<'a> Rules<'a> {
                 world.entries.periods &= !just(who);
                 Ok(())
             }
-            Step::RefuseLook(who) => {
+            Step::RefuseLook(who) | Step::VoidLook(who) => {
+                let look = if step == Step::VoidLook(who) {
+                    hold::Look::Void
+                } else {
+                    hold::Look::Unknown
+                };
                 world.noise -= 1;
                 world.at_mut(who).commands.pop();
-                self.deliver(world, who, looked(who, hold::Look::Unknown));
+                self.deliver(world, who, looked(who, look));
                 Ok(())
             }
             Step::Timeout(who) => {

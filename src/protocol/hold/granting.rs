@@ -97,6 +97,14 @@ impl Hold {
             Guard::Reserves(reserving) => return reserving.reservation.looked(look, again_at),
             Guard::Looks(lookout) => lookout.answered(look, now),
         }
+        if look == Look::Void
+            && matches!(
+                self.state,
+                State::Waiting { .. } | State::Drawing | State::Withheld | State::Granted(..)
+            )
+        {
+            return self.ask(now);
+        }
         if self.phase != Phase::Held {
             return;
         }

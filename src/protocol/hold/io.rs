@@ -139,6 +139,8 @@ pub enum Look {
     Unknown,
     /// The server never tells this user.
     Forbidden,
+    /// The server needs the question in another form. It is repeated at once.
+    Void,
 }
 
 /// What a member asks of the server.

@@ -101,7 +101,7 @@ impl Reservation {
         if let Self::Blocked(Turn::SentAt(_)) = self {
             *self = match look {
                 Look::Taken => Self::Blocked(Turn::DueAt(again_at)),
-                Look::Clear | Look::Unknown | Look::Forbidden => Self::Wanted(AT_ONCE),
+                Look::Clear | Look::Unknown | Look::Forbidden | Look::Void => Self::Wanted(AT_ONCE),
             };
         }
     }

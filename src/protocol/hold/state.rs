@@ -237,7 +237,7 @@ impl Hold {
     pub(super) fn accepts(&self, look: Look) -> bool {
         match look {
             Look::Clear | Look::Forbidden => true,
-            Look::Taken => false,
+            Look::Taken | Look::Void => false,
             Look::Unknown => !self.rules.has_periods || self.mutation.is(Mutant::UnknownIsFree),
         }
     }

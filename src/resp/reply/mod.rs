@@ -101,7 +101,7 @@ pub(super) fn read(
             text_of(value).and_then(|text| text.parse().ok()).ok_or(Refusal::Nonsense)?,
         ),
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
-        Expect::Looked => {
+        Expect::Looked { .. } => {
             let keys = integer(value).ok_or(Refusal::Nonsense)?;
             Answer::Looked(Ok(if keys > 0 { Look::Taken } else { Look::Clear }))
         }
@@ -221,16 +221,16 @@ fn read_error(
             )))
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
-        Expect::Looked if reservations::is_forbidden(error) => {
+        Expect::Looked { .. } if reservations::is_forbidden(error) => {
             Ok(Answer::Looked(Ok(Look::Forbidden)))
         }
         Expect::Entries if reservations::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
         // A node that is moving the slot still has one of the keys.
-        Expect::Looked if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
+        Expect::Looked { .. } if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
         // The keys may be at the slot's next node, or in the data that is being loaded.
-        Expect::Looked | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
+        Expect::Looked { .. } | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
             let why = Box::new(failure(expect, status, error, setting.in_cluster));
-            Ok(if expect == Expect::Looked {
+            Ok(if expect != Expect::Entries {
                 Answer::Looked(Err(why))
             } else {
                 Answer::Entries(Err(why))
