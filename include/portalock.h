@@ -1413,8 +1413,8 @@ pl_status pl_lock_release(struct pl_lock *lock,
 
 /**
  * Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
- * run the job. It does that also after a loss, and does not block. The period of a shared hold stays: it may be another
- * reader's too.
+ * run the job. It does that also without a connection, as after a loss. Only then it waits, up to 2 s. The period of a
+ * shared hold stays: it may be another reader's too.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -2007,7 +2007,7 @@ pl_status pl_lock_options_set_hold_at_least(struct pl_lock_options *options,
 
 /**
  * Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
- * portalocker and portalock 0.2 know no periods, and only this keeps them out. It ends when the client and its locks
+ * portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks
  * are freed. Without it, a lock stays only if the server does not keep its period.
  *
  * @param options  the options

@@ -1220,7 +1220,7 @@ public:
     void release(std::error_code &ec) noexcept { leave().store(ec); }
 
     /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, also after a loss.
-    /// The period of a shared hold stays. Throws as release(), but does not wait for the server's confirmation.
+    /// The period of a shared hold stays. Throws as release(), and waits only without a connection, up to 2 s.
     void release_unused() { leave(-1, {}, true).check(); }
     /// Like release_unused(), but sets `ec` in place of throwing.
     void release_unused(std::error_code &ec) noexcept { leave(-1, {}, true).store(ec); }

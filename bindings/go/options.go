@@ -206,7 +206,7 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 }
 
 // WithoutLinger lets a lock that is unlocked within its period of [WithHoldAtLeast] leave at once, if the server keeps
-// the period. By default it stays subscribed, which keeps out portalocker and portalock 0.2: they know no periods.
+// the period. By default it stays subscribed, which keeps out portalocker and portalock 0.1: they know no periods.
 func WithoutLinger() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_linger(s.raw, false, e)

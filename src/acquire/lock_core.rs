@@ -323,7 +323,7 @@ fn warn_of_invisible_period() {
     static SAID: Once = Once::new();
     SAID.call_once(|| log::warn!(
         target: "portalock::setup",
-        "the server shows this user no periods, so the least hold ends with this process or its connection: allow +exists"
+        "the server shows this client no periods, so a job can run in the period of a host whose process has ended: allow +exists, or use redis-cluster:// for a cluster"
     ));
 }
 

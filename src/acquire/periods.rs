@@ -31,6 +31,16 @@ impl LockCore {
         senders.iter().map(|id| self.entry(Mode::Exclusive, id.to_string(), true)).collect()
     }
 
+    /// Whether it holds on a connection that is open.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection().is_some_and(|connection| connection.is_open())
+    }
+
+    /// Waits a short time until other connections have removed the unused periods of its client.
+    pub(crate) fn await_removals(&self) {
+        self.pool.orphans().await_periods();
+    }
+
     /// The reservation of the hold.
     pub(crate) fn reservation(&self) -> Option<StoredEntry> {
         let (attempt, _) = self.inner().machine.held().ok()?;

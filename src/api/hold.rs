@@ -140,7 +140,11 @@ struct Unseen<'a> {
 
 impl Drop for Unseen<'_> {
     fn drop(&mut self) {
-        let _ = self.lock.end_unused(Some(self.id));
+        // A future must not block.
+        if self.lock.check_process().is_ok() {
+            self.lock.core.give_period_back(Some(self.id));
+            let _ = self.lock.end(Some(self.id), Release::Abandon);
+        }
     }
 }
 

@@ -58,11 +58,19 @@ impl Lock {
         self.core.handle()
     }
 
-    /// Ends a hold whose job has not started.
+    /// Ends a hold whose job has not started. If its own connection cannot remove the period, another one has to.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
-        self.core.give_period_back(only);
-        self.end(only, Release::Abandon)
+        let parts = self.core.clone().parts();
+        let is_connected = parts.iter().all(|part| part.is_connected());
+        let has_periods = !self.core.give_period_back(only).is_empty();
+        let outcome = self.end(only, Release::Abandon);
+        if let Some(part) =
+            parts.first().filter(|_| has_periods && !(is_connected && outcome.is_ok()))
+        {
+            part.await_removals();
+        }
+        outcome
     }
 
     /// Ends the hold, if it is `only` or that is `None`.
@@ -180,7 +188,7 @@ impl Lock {
 
     /// Releases a lock whose job has not started, and gives its period of
     /// [`hold_at_least`](crate::LockOptions::hold_at_least) back, so that another client can run the job. It does that also
-    /// after a loss, and does not wait for the server. The period of a shared hold stays: it may be another reader's too.
+    /// without a connection, as after a loss. Only then it waits, up to 2 s. The period of a shared hold stays: it may be another reader's too.
     ///
     /// # Errors
     /// As [`release`](Self::release).

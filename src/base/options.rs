@@ -411,7 +411,7 @@ impl LockOptions {
     }
 
     /// Sets whether a lock that is released within its period stays on the lock channel until that ends. The default is yes:
-    /// portalocker and portalock 0.2 know no periods, and only this keeps them out. It ends when the client and its locks are
+    /// portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks are
     /// dropped. Without it, a lock stays only if the server does not keep its period.
     pub fn linger(&mut self, yes: bool) -> &mut Self {
         self.linger = yes;

@@ -190,8 +190,8 @@ pub extern "C" fn pl_lock_release(lock: *mut pl_lock, error: *mut *mut pl_error)
 }
 
 /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
-/// run the job. It does that also after a loss, and does not block. The period of a shared hold stays: it may be another
-/// reader's too.
+/// run the job. It does that also without a connection, as after a loss. Only then it waits, up to 2 s. The period of a
+/// shared hold stays: it may be another reader's too.
 ///
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`

@@ -424,7 +424,7 @@ pub extern "C" fn pl_lock_options_set_hold_at_least(
 }
 
 /// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
-/// portalocker and portalock 0.2 know no periods, and only this keeps them out. It ends when the client and its locks
+/// portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks
 /// are freed. Without it, a lock stays only if the server does not keep its period.
 ///
 /// @param options  the options

@@ -21,7 +21,8 @@ const PATIENCE: (Duration, Duration) = (Duration::from_millis(250), Duration::fr
 /// How many entries one connection removes.
 const AT_ONCE: usize = 256;
 
-/// For how long it tries to remove a period.
+/// For how long a caller waits for the removal of a period, and for how long the thread tries.
+const PERIOD_WAIT: Duration = Duration::from_secs(2);
 const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The entries that a client has to remove. A thread does that as long as there are any.
@@ -29,6 +30,8 @@ pub(crate) struct Orphans {
     target: Arc<Target>,
     /// `None` while there is no thread.
     waiting: Mutex<Option<Vec<Orphan>>>,
+    /// Each period that is not removed yet has a clone.
+    periods: Arc<()>,
 }
 
 struct Orphan {
@@ -47,7 +50,11 @@ enum Kind {
 
 impl Orphans {
     pub(super) fn new(target: &Arc<Target>) -> Arc<Self> {
-        Arc::new(Self { target: target.clone(), waiting: Mutex::default() })
+        Arc::new(Self {
+            target: target.clone(),
+            waiting: Mutex::default(),
+            periods: Arc::default(),
+        })
     }
 
     /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed or has expired.
@@ -64,7 +71,22 @@ impl Orphans {
     /// Removes the period that a writer has sent, if the server can be reached soon.
     pub(crate) fn add_period(self: &Arc<Self>, names: Arc<Names>, sender: HolderId, ends: Instant) {
         let expires = ends.min(Instant::now() + PERIOD_PATIENCE);
-        self.push(Orphan { names, entry: Kind::Period(sender), expires, done: Box::new(|| ()) });
+        let pending = self.periods.clone();
+        let done = Box::new(move || drop(pending));
+        self.push(Orphan { names, entry: Kind::Period(sender), expires, done });
+    }
+
+    /// Waits a short time for the removal of all periods. A process that ends would take the thread along.
+    pub(crate) fn await_periods(&self) {
+        let until = Instant::now() + PERIOD_WAIT;
+        while Arc::strong_count(&self.periods) > 1 {
+            if until < Instant::now() {
+                return log::warn!(
+                    "the period of a job that has not started is not removed yet, and stays if this process ends"
+                );
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
     }
 
     fn push(self: &Arc<Self>, orphan: Orphan) {

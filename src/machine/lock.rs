@@ -213,10 +213,13 @@ impl<C: Clone> Machine<C> {
         if !self.is_latest(only) {
             return Err(not_held_error());
         }
+        let has_run = matches!(how, Release::Plain | Release::Confirmed(_));
         let (how, reason) = match (how, self.lingers_until(now)) {
             (Release::At(_), _) | (_, None) => (how, Stay::Grace),
             (_, Some(end)) => (Release::At(end), Stay::in_period(self.period_storage())),
         };
+        // After an ordinary release, nothing may give the period back.
+        self.period.take_if(|_| has_run);
         if self.is_overdue(now) && !matches!(how, Release::At(_)) {
             let message = "the server has not confirmed the lock within the session timeout";
             self.desert(Loss { reason: LossReason::Unresponsive, message: message.to_owned() });

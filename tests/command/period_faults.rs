@@ -75,6 +75,18 @@ fn a_signal_while_the_period_is_stored_leaves_the_job_to_another_host() {
     assert_eq!([has_run(&server), has_run(&server)], [true, false]);
 }
 
+/// In some rounds the guard dies before it has reported the start.
+#[test]
+fn a_job_that_kills_its_guard_at_once_keeps_its_period() {
+    let server = Server::start();
+    for round in 0..30 {
+        let name = format!("job-{round}");
+        let words = ["run", "--hold-at-least", "1h", "--no-linger", &name, "-c", "kill -9 $PPID"];
+        let ended = portalock(&server).args(&words).run();
+        assert!(server.run::<bool>(&["EXISTS", &format!("{name}-lock-hold")]), "{ended:?}");
+    }
+}
+
 #[test]
 fn a_run_warns_once_of_a_server_that_evicts_keys() {
     for (limit, policy, warnings) in

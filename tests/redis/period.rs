@@ -189,9 +189,10 @@ fn a_job_that_has_not_started_gives_its_period_back() {
         }
         let lost = holders.iter().filter(|holder| holder.release_unused().is_err()).count();
         assert_eq!(lost, if is_lost { 4 } else { 0 });
-        assert!(wait_until(LONG, || server
-            .run::<Vec<String>>(&["KEYS", "*-lock-hold"])
-            .is_empty()));
+        let periods = || server.run::<Vec<String>>(&["KEYS", "*-lock-hold"]);
+        // A process may end right after the call.
+        assert!(!is_lost || periods().iter().all(|key| key.starts_with("reserved")));
+        assert!(wait_until(LONG, || periods().is_empty()));
     }
 }
 
@@ -210,6 +211,23 @@ fn the_period_of_a_job_that_has_run_is_not_given_back() {
         assert!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         drop(future);
         assert_eq!(status(lock.acquire(Wait::For(ms(200)))), Status::Timeout);
+    }
+    assert_eq!(server.run::<Vec<String>>(&["KEYS", "*-lock-hold"]).len(), 2);
+}
+
+#[test]
+fn the_period_of_a_lost_hold_is_not_given_back_after_an_ordinary_release() {
+    let server = Server::start();
+    let own = client(&server.url());
+    for lock in
+        [own.lock("job", at_least(LONG * 10)), own.semaphore("permit", 1, at_least(LONG * 10))]
+    {
+        let lock = lock.unwrap();
+        let hold = lock.hold(Wait::For(LONG)).unwrap();
+        hold.verify(LONG).unwrap();
+        server.run::<u64>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+        assert!(wait_until(LONG, || !hold.is_held()));
+        assert_eq!([status(lock.release()), status(hold.release_unused())], [Status::Lost; 2]);
     }
     assert_eq!(server.run::<Vec<String>>(&["KEYS", "*-lock-hold"]).len(), 2);
 }

@@ -23,13 +23,16 @@ impl Composite {
         self.handle.generation.is_ours().then(|| lock(&self.grant).clone()).flatten()
     }
 
-    fn begin_release(&self, only: Option<HoldId>) -> Result<Arc<Grant>> {
+    fn begin_release(&self, only: Option<HoldId>, how: Release) -> Result<Arc<Grant>> {
         let mut inner = lock(&self.inner);
         if let State::Held = inner.state {
             self.look(&mut inner);
         }
         if only.is_some_and(|hold| hold != self.handle.latest_hold()) {
             return Err(not_held_error());
+        }
+        if how != Release::Abandon {
+            inner.granted.clear();
         }
         if let State::Lost(loss) = &inner.state {
             let error = lost_error(loss);
@@ -132,7 +135,7 @@ impl Lockable for Composite {
     }
 
     fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
-        let grant = self.begin_release(only)?;
+        let grant = self.begin_release(only, how)?;
         let sent: Vec<_> =
             grant.cores.iter().rev().map(|core| (core, send_release(core, how))).collect();
         let ended =

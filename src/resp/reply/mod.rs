@@ -221,6 +221,10 @@ fn read_error(
             )))
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
+        // The slot has just moved.
+        Expect::Looked { .. } if code == "MOVED" && setting.in_cluster => {
+            Ok(Answer::Looked(Err(Box::new(Error::new(Status::Server, refusal::shown(error))))))
+        }
         Expect::Looked { .. } if reservations::is_forbidden(error) => {
             Ok(Answer::Looked(Ok(Look::Forbidden)))
         }

@@ -64,7 +64,7 @@ module Portalock
     #   closed earlier. The release does not wait. The server keeps this time, also beyond the end of the process.
     #   The default is 0
     # @param linger [Boolean] whether a lock that is released within that time stays subscribed until its end. That
-    #   keeps out portalocker and portalock 0.2, which know no periods. The default is true
+    #   keeps out portalocker and portalock 0.1, which know no periods. The default is true
     # @param fencing_clock [Boolean] like fencing, and each token is at least the server's time in microseconds.
     #   Tokens then rise even if the server loses the counter
     # @param fencing_expiry [Numeric] how long the server keeps the counter after the latest token, or 0 for ever.

@@ -142,8 +142,8 @@ module Portalock
     end
 
     # Releases a lock whose job has not started, and gives its period of +hold_at_least+ back, so that another client
-    # can run the job. It does that also after a loss, and does not wait. The period of a reader stays: it may be
-    # another reader's too.
+    # can run the job. It does that also after a loss, and only then waits, up to 2 s. The period of a reader stays:
+    # it may be another reader's too.
     #
     # @return [self]
     # @raise [Lost, NotHeld, Invalid] as {#release} does

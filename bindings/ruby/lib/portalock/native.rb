@@ -103,7 +103,7 @@ module Portalock
     # The same function, for a release that may wait for the server. It releases the GVL. Other releases keep
     # it, because taking it back would take longer than the release.
     attach_function :pl_hold_release_in_doubt, :pl_hold_release, %i[pointer uint64 pointer], :int32, blocking: true
-    fallible :pl_hold_release_unused, %i[pointer uint64]
+    fallible :pl_hold_release_unused, %i[pointer uint64], blocking: true
     fallible :pl_hold_release_wait, %i[pointer uint64 int64], blocking: true
     attach_function :pl_lock_cancel, [:pointer], :void
     attach_function :pl_lock_is_held, [:pointer], :bool

@@ -111,6 +111,10 @@ fn run_once(
     }
     let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
+        // A guard that is killed may have started the job without a report.
+        (Some(_), Err(failure)) if failure.code == exit::SOFTWARE => {
+            say("the command may have started, so its period stays");
+        }
         (_, Err(_)) => Period::cancel(client, lock),
         (Some(period), Ok((code, _)))
             if !(arguments.no_linger && period.is_stored)
