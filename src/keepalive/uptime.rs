@@ -22,7 +22,7 @@ pub(crate) fn uptime() -> Duration {
     FIRST.elapsed()
 }
 
-/// An [`uptime`] that only moves forward, and that threads share without a mutex.
+/// An uptime that only moves forward, and that threads share without a mutex.
 #[derive(Debug, Default)]
 pub struct AtomicUptime {
     nanos: AtomicU64,

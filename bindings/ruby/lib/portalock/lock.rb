@@ -141,9 +141,8 @@ module Portalock
       self
     end
 
-    # Releases a lock whose job has not started, and gives its period of +hold_at_least+ back, so that another client
-    # can run the job. It does that also after a loss, and only then waits, up to 2 s. The period of a reader stays:
-    # it may be another reader's too.
+    # Releases a lock whose job has not started, and gives its period of +hold_at_least+ back. It does that also after
+    # a loss, and only then waits, up to 2 s. The period of a reader stays: it may be another reader's too.
     #
     # @return [self]
     # @raise [Lost, NotHeld, Invalid] as {#release} does
@@ -151,9 +150,7 @@ module Portalock
       pointer = holder_pointer
       number = Native.pl_lock_latest_hold(pointer)
       failure = @inbox.gate.release(Turn.owner) { @inbox.release_unused(pointer, number) }
-      raise failure if failure
-
-      self
+      failure ? raise(failure) : self
     end
 
     # Sets the callback for the loss of this lock, and replaces the one before. Without a block there is no
