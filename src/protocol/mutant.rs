@@ -96,6 +96,8 @@ pub enum Mutant {
     OneSentinelVouches,
     /// Believes a sentinel that knows of no others, although the URL names them.
     SentinelMayBeAlone,
+    /// Takes two sentinels that know of no others for a majority, although the URL names five.
+    ThreeSentinelsAreAll,
     /// Lets the answers of sentinels count for ever.
     VotesNeverAge,
     /// Lets a new master pause for the own time, although another member has a longer one.

@@ -91,14 +91,23 @@ impl Ballot {
 
     /// How many sentinels have to agree. `None` if the loss of one that the URL names would leave too few.
     pub(crate) fn majority(&self) -> Option<usize> {
-        let named = self.distinct().len() + self.votes.iter().filter(|it| it.is_none()).count();
+        let named = self.distinct().len() + self.unheard();
         let told = self.votes.iter().chain([&self.believed]).flatten();
-        let all = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
-        // A sentinel that was set up anew takes itself for the only one, until it hears of the others.
-        let is_guarded = named >= 3 && !self.mutation.is(Mutant::SentinelMayBeAlone);
-        let all = if is_guarded { all.max(3) } else { all };
+        let told = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
+        // Sentinels that were reset or set up anew know only of those that they can reach.
+        let mut all = told.max(named);
+        if self.mutation.is(Mutant::SentinelMayBeAlone) {
+            all = told;
+        } else if self.mutation.is(Mutant::ThreeSentinelsAreAll) {
+            all = told.max(named.min(3));
+        }
         let needed = if self.mutation.is(Mutant::OneSentinelVouches) { 1 } else { all / 2 + 1 };
         (!self.accepts_minority && (named >= all || named > needed)).then_some(needed)
+    }
+
+    /// How many addresses of the URL have never answered. Each counts as a sentinel.
+    pub(crate) fn unheard(&self) -> usize {
+        self.votes.iter().filter(|vote| vote.is_none()).count()
     }
 
     /// What the sentinels say of the master at this location. `None` if they do not vouch for it now.
@@ -170,6 +179,13 @@ mod tests {
         assert_eq!(epoch_of_a(3, &[("x", 1, "a", 0)]), None, "it has forgotten the others");
         assert_eq!(epoch_of_a(4, &[("x", 3, "a", 0), ("x", 3, "a", 0)]), None, "it counts once");
         assert_eq!(epoch_of_a(4, &[("x", 5, "a", 0), ("y", 5, "a", 0)]), None);
+    }
+
+    #[test]
+    fn each_sentinel_of_the_url_counts_once_also_if_the_others_have_forgotten_it() {
+        let [x, y, z] = ["x", "y", "z"].map(|sentinel| (sentinel, 2, "a", 0));
+        assert_eq!([epoch_of_a(5, &[x, y]), epoch_of_a(5, &[x, y, z])], [None, Some(0)]);
+        assert_eq!(epoch_of_a(5, &[x, y, x, y]), Some(0));
     }
 
     #[test]

@@ -30,8 +30,13 @@ impl Sentinels {
         let (limit, mut pause) = (Instant::now() + PATIENCE * 2, LOOK_EVERY.0);
         while !self.is_vouched_for() {
             if limit <= Instant::now() {
-                let text =
+                let mut text =
                     format!("no majority of the sentinels names {} as {self}", self.whereabouts());
+                if let unheard @ 1.. = self.ballot.get().unheard() {
+                    text += &format!(
+                        "; {unheard} of the URL's addresses do not answer, and each counts: remove those that are out of use"
+                    );
+                }
                 return Err(Error::new(Status::Unreachable, text));
             }
             std::thread::sleep(pause);

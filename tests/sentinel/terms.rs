@@ -1,6 +1,7 @@
 //! A master has to prove by a majority of the sentinels that it is the master, and since when.
 
 use std::collections::HashMap;
+use std::net::TcpListener;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -117,4 +118,29 @@ fn the_pause_of_a_new_master_runs_from_the_failover() {
     assert!(wait_until(LONG, || estate.sentinels.iter().all(is_over)));
     let lock = client(&estate.url()).lock("job", brief).unwrap();
     lock.acquire(Wait::For(Duration::from_secs(5))).unwrap();
+}
+
+/// This is what a client sees that is cut off with them.
+#[test]
+fn two_of_five_sentinels_that_have_forgotten_the_others_are_no_majority() {
+    let mut estate = Estate::start();
+    settle(&estate.servers[0]);
+    estate.sentinels[2].kill();
+    let few = &estate.sentinels[..2];
+    few.iter().for_each(|sentinel| {
+        sentinel.ask::<u64>(&["SENTINEL", "RESET", MASTER]).map(drop).unwrap()
+    });
+    assert!(wait_until(LONG, || few.iter().all(|one| number(one, "num-other-sentinels") == 1)));
+    let silent = [0; 3].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+    let url_of = |count: usize| {
+        let others =
+            silent[..count - 2].iter().map(|one| format!(",{}", one.local_addr().unwrap()));
+        let end = format!("/{MASTER}");
+        estate.url_of(&[0, 1]).replace(&end, &(others.collect::<String>() + &end))
+    };
+    client(&url_of(3)).lock("job", options()).unwrap().acquire(Wait::For(LONG)).unwrap();
+    let minority = client(&url_of(5)).lock("free", options()).unwrap();
+    let error = minority.acquire(Wait::For(Duration::from_secs(3))).unwrap_err();
+    assert_eq!(error.status(), Status::Unreachable, "{error}");
+    assert!(error.message().contains("3 of the URL's addresses do not answer"), "{error}");
 }

@@ -172,6 +172,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
             (Client(OldestVoteCounts), &[Failback]),
             (Client(OneSentinelVouches), &[Failback]),
             (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
+            (Client(ThreeSentinelsAreAll), &[Failback, RestartOfSentinel, Crash]),
             (Client(VotesNeverAge), &[Failback]),
             (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
             (Lua("wait, announcement}", "wait, 0}"), &[RestartWithMixedTimes]),

@@ -81,6 +81,7 @@ pub struct Plan {
     pub longest_section: Moment,
     pub is_resp2: bool,
     pub topology: Topology,
+    pub sentinels: usize,
     pub slip: Option<Slip>,
     pub engine: Engine,
     /// Whether programs also close their locks, leave jobs unstarted, and release in all ways.
@@ -181,6 +182,7 @@ impl Plan {
                 _ => 0,
             },
             topology,
+            sentinels: if seed.is_multiple_of(3) { 5 } else { 3 },
             latency: dice.pick(&[(0, MS), (MS, 4 * MS), (2 * MS, 10 * MS)]),
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
             is_resp2,

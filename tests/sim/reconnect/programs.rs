@@ -14,7 +14,7 @@ use portalock::simulation::{
 use super::jobs::{Doing, Thread};
 use super::masters::Server;
 use super::plan::{Plan, Setting, Slip, TIMEOUT};
-use super::sentinels::{SENTINELS, location};
+use super::sentinels::location;
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
@@ -117,7 +117,7 @@ impl Process {
 }
 
 fn ballot(plan: &Plan) -> Ballot {
-    Ballot::new(SENTINELS, false, plan.mutant().into())
+    Ballot::new(plan.sentinels, false, plan.mutant().into())
 }
 
 impl World {
@@ -167,7 +167,7 @@ impl World {
         }
         let process = &mut self.processes[host];
         process.asks_at = self.now + ASK_EVERY;
-        for at in 0..SENTINELS {
+        for at in 0..self.plan.sentinels {
             let now = (self.now, process.clock.instant(self.now));
             let Some((names, vote)) = self.sentinels.ask(at, host, now) else { continue };
             process.ballot.record(at, vote);

@@ -1,4 +1,4 @@
-//! Three sentinels. One of them can be cut off with the old master and some clients, and each can restart.
+//! Three or five sentinels. A minority of them can be cut off with the old master and some clients, and each can restart.
 
 use std::time::Instant;
 
@@ -6,8 +6,6 @@ use portalock::simulation::Vote;
 
 use crate::agenda::{MS, Moment, span};
 use crate::dice::Dice;
-
-pub const SENTINELS: usize = 3;
 
 /// A master's address, and the epoch in which it was promoted.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -26,21 +24,29 @@ struct Sentinel {
     is_alone: bool,
 }
 
-#[derive(Default)]
 pub struct Sentinels {
-    all: [Sentinel; SENTINELS],
+    all: Vec<Sentinel>,
     latest: Configuration,
-    /// The smaller side of a split network: its sentinel, its hosts, and when the split ends.
-    island: Option<(usize, Vec<usize>, Moment)>,
+    /// The smaller side of a split network: its sentinels, its hosts, and when the split ends.
+    island: Option<(Vec<usize>, Vec<usize>, Moment)>,
 }
 
 impl Sentinels {
+    pub fn new(count: usize) -> Self {
+        Self {
+            all: vec![Sentinel::default(); count],
+            latest: Configuration::default(),
+            island: None,
+        }
+    }
+
     /// Lets the sentinels hear what is due. Returns whether one of them announces a new master.
     pub fn advance(&mut self, now: Moment) -> bool {
         self.island.take_if(|(.., until)| *until <= now);
         let mut has_news = false;
         for (at, sentinel) in self.all.iter_mut().enumerate() {
-            if sentinel.hears_at <= now && self.island.as_ref().is_none_or(|(lone, ..)| *lone != at)
+            if sentinel.hears_at <= now
+                && self.island.as_ref().is_none_or(|(few, ..)| !few.contains(&at))
             {
                 // One that has missed a master in between sees no change of the address.
                 if sentinel.names.address != self.latest.address {
@@ -57,22 +63,21 @@ impl Sentinels {
         self.latest = Configuration { epoch: self.latest.epoch + 1, address };
     }
 
-    /// Delays the news of the failover, and cuts one sentinel off with some of the hosts.
+    /// Delays the news of the failover, and cuts the largest minority off with some of the hosts.
     pub fn lag(&mut self, hosts: usize, dice: &mut Dice, now: Moment) {
         self.all.iter_mut().for_each(|sentinel| sentinel.hears_at = now + dice.skewed(0, 500 * MS));
         let hosts = (0..hosts).filter(|_| dice.one_in(2)).collect();
-        self.island = Some((
-            dice.below(SENTINELS as u64) as usize,
-            hosts,
-            now + dice.between(0, 12_000 * MS),
-        ));
+        let (count, first) = (self.all.len(), dice.below(self.all.len() as u64) as usize);
+        let few = (first..first + count / 2).map(|at| at % count).collect();
+        self.island = Some((few, hosts, now + dice.between(0, 12_000 * MS)));
     }
 
-    /// Restarts the sentinel that is cut off, or any other. It may have lost its list of the others.
+    /// Restarts the sentinels that are cut off, or any other. They may have lost their lists of the others.
     pub fn restart(&mut self, dice: &mut Dice, now: Moment) {
-        let any = dice.below(SENTINELS as u64) as usize;
-        let sentinel = &mut self.all[self.island.as_ref().map_or(any, |(lone, ..)| *lone)];
-        (sentinel.since, sentinel.is_alone) = (Some(now), dice.one_in(2));
+        let (any, is_alone) = (vec![dice.below(self.all.len() as u64) as usize], dice.one_in(2));
+        for &at in self.island.as_ref().map_or(&any, |(few, ..)| few) {
+            (self.all[at].since, self.all[at].is_alone) = (Some(now), is_alone);
+        }
     }
 
     /// The answer of a sentinel to a host, if it can be reached.
@@ -85,14 +90,14 @@ impl Sentinels {
         if self
             .island
             .as_ref()
-            .is_some_and(|(lone, hosts, _)| (*lone == at) != hosts.contains(&host))
+            .is_some_and(|(few, hosts, _)| few.contains(&at) != hosts.contains(&host))
         {
             return None;
         }
         let Sentinel { names, since, is_alone, .. } = self.all[at];
         let vote = Vote {
             sentinel: at.to_string(),
-            sentinels: Some(if is_alone { 1 } else { SENTINELS }),
+            sentinels: Some(if is_alone { self.all.len() / 2 } else { self.all.len() }),
             master: vec![location(names.address)],
             epoch: names.epoch,
             asked,

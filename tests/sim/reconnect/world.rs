@@ -65,7 +65,7 @@ impl World {
                 .iter()
                 .map(|its| Process::new(&plan, *its, Clock::draw(&mut dice, true)))
                 .collect(),
-            sentinels: Sentinels::default(),
+            sentinels: Sentinels::new(plan.sentinels),
             judge: Judge::new(&plan),
             latest: 0,
             owners: BTreeMap::new(),
