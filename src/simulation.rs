@@ -20,7 +20,7 @@ pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
-pub use crate::reservations::{Ballot, ReservationTimes, VOUCHES_FOR, Vote};
+pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote};
 use crate::resp::Kind;
 pub use crate::resp::catalog::{SCRIPTS, script_of};
 use crate::session::{self, Ask, RequestObserver};

@@ -198,12 +198,17 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
-    let (target, (terms, _)) = (core.pool.target(), plan.kind);
+    let (target, (terms, usage)) = (core.pool.target(), plan.kind);
     core.status.joins_on(plan, connection.confirmed());
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
         let needed = target.needed_life(terms, &core.handle.options);
         let life = needed.max(target.least_reservation_time());
+        let mut own_time = lock(&core.own_time);
+        // A holder that returns keeps the time of its entry.
+        if own_time.as_ref().is_none_or(|time| **time != life && usage != Usage::Returning) {
+            *own_time = Some(target.reservation_times.add_own(&core.names, life));
+        }
         Entry { id, mode, life, needed, master_key }
     };
     core.change(&mut core.inner(), |machine, now| {

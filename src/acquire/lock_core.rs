@@ -32,6 +32,8 @@ pub(crate) struct LockCore {
     pub(super) alarm: Alarm,
     /// The started acquire, which that thread drives. Its driver keeps this locked, before the mutex of any connection.
     pub(super) started: Mutex<Option<HoldId>>,
+    /// Its reservation time, for the pauses of the client's other lock objects.
+    pub(super) own_time: Mutex<Option<Arc<Duration>>>,
     /// Locked after the mutex of a connection.
     inner: Mutex<Inner>,
     changed: Condvar,
@@ -82,6 +84,7 @@ impl LockCore {
             status: HoldStatus::default(),
             alarm: Alarm::default(),
             started: Mutex::default(),
+            own_time: Mutex::default(),
             inner: Mutex::new(inner),
             changed: Condvar::new(),
         })

@@ -82,6 +82,21 @@ fn exclusion_holds_between_members_with_different_times() {
 }
 
 #[test]
+fn exclusion_holds_between_lock_objects_of_one_client_with_different_times() {
+    let mut server = settled();
+    let proxy = Proxy::before(server.port());
+    let own = client(&proxy.url());
+    let holder = own.lock("job", options().session_timeout(ms(8_000)).unwrap().clone()).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
+    // The holder notices the restart only after a quarter of its session timeout.
+    proxy.silence_open_connections();
+    server.restart();
+    let (_next, granted) = waiter(&own, brief(), Mode::Exclusive);
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 1 || !holder.is_held()));
+    assert!(granted.try_recv().is_err() && holder.is_held());
+}
+
+#[test]
 fn exclusion_holds_if_a_waiter_has_seen_only_the_reservation_of_a_holder_with_longer_times() {
     let restarts = |mode: Mode| {
         let mut server = settled();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use portalock::protocol::{HolderId, Mode, Names};
 use portalock::simulation::{
-    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, Release, RequestEvent, Settings,
-    Storage,
+    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, OwnTime, Release, RequestEvent,
+    Settings, Storage,
 };
 use portalock::{LockOptions, Wait};
 
@@ -18,6 +18,7 @@ use crate::driver::{Driver, Progress};
 pub struct Thread {
     pub machine: Machine<usize>,
     pub status: HoldStatus,
+    pub own_time: Option<OwnTime>,
     pub doing: Doing,
     /// Its latest attempt, and the mode of that.
     pub attempt: AttemptId,
@@ -71,6 +72,7 @@ impl Thread {
         Self {
             machine: Machine::new(settings),
             status: HoldStatus::default(),
+            own_time: None,
             doing: Doing::Idle { until },
             attempt: AttemptId::default(),
             mode: Mode::Exclusive,

@@ -174,6 +174,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
             (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
             (Client(ThreeSentinelsAreAll), &[Failback, RestartOfSentinel, Crash]),
             (Client(VotesNeverAge), &[Failback]),
+            (OwnObjectsIgnored, &[RestartWithOwnTimes]),
             (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
             (Lua("wait, announcement}", "wait, 0}"), &[RestartWithMixedTimes]),
         ],

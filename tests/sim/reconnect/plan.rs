@@ -21,6 +21,8 @@ pub enum Slip {
     Lua(&'static str, &'static str),
     /// The reservation time leaves out how long an old master serves clients.
     NoOverlap,
+    /// A client does not know the times of its other lock objects.
+    OwnObjectsIgnored,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +55,8 @@ pub enum Fault {
     RestartOfSentinel,
     /// The first host has a longer session. It is cut off while it holds, and the server restarts if the other waits.
     RestartWithMixedTimes,
+    /// The first thread of the only host has a longer session. While it holds, the server restarts without a sign.
+    RestartWithOwnTimes,
     /// The server starts again with its data, and takes a while to load them.
     Loading,
     /// An operator ends the holds and the periods.
@@ -94,6 +98,8 @@ pub struct Setting {
     pub reconnects: bool,
     pub shares: bool,
     pub timeout: Moment,
+    /// That of its first thread, if it is longer. Otherwise 0.
+    pub first_timeout: Moment,
     pub threads: usize,
     /// The number of readers in eight acquires.
     pub reads: u64,
@@ -109,6 +115,15 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// Beside a first thread with a longer session, the others begin late. So they may never have met it.
+    pub fn of_thread(self, thread: usize) -> Self {
+        match (self.first_timeout, thread) {
+            (0, _) => self,
+            (timeout, 0) => Self { timeout, ..self },
+            _ => Self { begins_at: 1_100 * MS, ..self },
+        }
+    }
+
     pub fn terms(self) -> Terms {
         Terms::session(span(self.timeout), span(GRACE))
     }
@@ -132,7 +147,11 @@ impl Plan {
             ]));
         }
         if dice.one_in(20) {
-            faults = vec![RestartWithMixedTimes];
+            faults = vec![if seed.is_multiple_of(3) {
+                RestartWithOwnTimes
+            } else {
+                RestartWithMixedTimes
+            }];
         }
         let faults = only.map_or(faults, <[Fault]>::to_vec);
         let has_any = |some: &[Fault]| some.iter().any(|fault| faults.contains(fault));
@@ -147,6 +166,7 @@ impl Plan {
         };
         let weather = match faults[..] {
             [] => Weather::Calm,
+            [RestartWithOwnTimes] => Weather::Storm,
             _ if is_mixed => Weather::Storm,
             _ if faults.contains(&Flush) => Weather::Mild,
             _ => dice.pick(&[Weather::Mild, Weather::Storm, Weather::Storm]),
@@ -165,13 +185,24 @@ impl Plan {
             threads: if is_mixed { 1 } else { dice.between(1, 2) as usize },
             reads,
             begins_at: if is_mixed && number == 1 { dice.pick(&[0, 1_100 * MS]) } else { 0 },
+            first_timeout: 0,
             fences: true,
             period: 0,
             lingers: true,
             is_command: false,
             distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
-        let hosts = (0..count).map(setting).collect();
+        let mut hosts: Vec<_> = (0..count).map(setting).collect();
+        if faults == [RestartWithOwnTimes] {
+            hosts = vec![Setting {
+                reconnects: true,
+                shares: false,
+                threads: 2,
+                reads: 0,
+                first_timeout: 10 * TIMEOUT,
+                ..hosts[0]
+            }];
+        }
         Self {
             weather,
             faults,
@@ -201,7 +232,12 @@ impl Plan {
         let mut plan = Self { is_varied: true, ..Self::draw(seed, only, slip) };
         let (dice, faults) = (&mut plan.dice, &mut plan.faults);
         let has_periods = only.is_some() || !dice.one_in(4);
-        if only.is_none() && !faults.is_empty() && !faults.contains(&Fault::RestartWithMixedTimes) {
+        if only.is_none()
+            && !matches!(
+                faults[..],
+                [] | [Fault::RestartWithMixedTimes | Fault::RestartWithOwnTimes]
+            )
+        {
             faults.extend(dice.one_in(2).then_some(Fault::Evict));
             // The sentinels of this world do not follow a restart.
             let loads = has_periods && plan.topology == Topology::Single && dice.one_in(2);

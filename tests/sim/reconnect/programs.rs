@@ -62,8 +62,9 @@ pub enum Orphan {
 
 impl Process {
     pub fn new(plan: &Plan, setting: Setting, clock: Clock) -> Self {
-        let threads =
-            (0..setting.threads).map(|_| Thread::new(plan, setting, setting.begins_at)).collect();
+        let threads = (0..setting.threads)
+            .map(|at| Thread::new(plan, setting.of_thread(at), setting.of_thread(at).begins_at))
+            .collect();
         let (lines, orphans) = Default::default();
         Self {
             setting,
@@ -184,11 +185,11 @@ impl World {
 
     pub fn crash(&mut self, host: usize) {
         let process = &mut self.processes[host];
-        for thread in &mut process.threads {
+        for (at, thread) in process.threads.iter_mut().enumerate() {
             if thread.machine.is_held() {
                 self.judge.ended(thread.attempt.hold);
             }
-            *thread = Thread::new(&self.plan, process.setting, self.now + SECOND);
+            *thread = Thread::new(&self.plan, process.setting.of_thread(at), self.now + SECOND);
         }
         process.lines.clear();
         process.orphans.clear();
@@ -339,11 +340,14 @@ impl Driver for World {
         let entry =
             |id, mode| Entry { id, mode, life, needed: life, master_key: Names::master_key(None) };
         let (clock, now) = (self.arrival(), self.time(actor).instant);
-        let Process { lines, threads, .. } = &mut self.processes[host];
+        let Process { lines, threads, times, .. } = &mut self.processes[host];
         let (line, thread) = (&mut lines[at], &mut threads[actor % THREADS]);
         thread.machine.joins_on(join, line.number);
         thread.status.joins_on(join, line.session.confirmed());
         thread.attempt = join.attempt;
+        if usage == Usage::Reserving && self.plan.slip != Some(Slip::OwnObjectsIgnored) {
+            thread.own_time = Some(times.add_own(&thread.machine.settings().names, life));
+        }
         // The end of a connection that is open already may be on its way.
         thread.is_severed &= open.is_some();
         self.owners.insert(join.attempt.hold, actor);

@@ -308,6 +308,11 @@ impl World {
                     }
                 }
             }
+            Fault::RestartWithOwnTimes => {
+                if self.processes[0].threads[0].machine.is_held() {
+                    self.replace(until, false);
+                }
+            }
             Fault::Failover | Fault::Failback => self.fail_over(fault == Fault::Failback),
             Fault::RestartOfSentinel => self.sentinels.restart(&mut self.dice, now),
         }

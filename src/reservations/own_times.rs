@@ -1,0 +1,49 @@
+//! The reservation times of a client's own lock objects. They need not meet on the lock channel.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The reservation time of one or more lock objects. It counts as long as one of them has it.
+pub type OwnTime = Arc<Duration>;
+
+/// The times by the name of their lock.
+#[derive(Debug, Default)]
+pub(super) struct OwnTimes {
+    by_name: BTreeMap<String, Vec<Weak<Duration>>>,
+    /// With this number of names, those without an object are removed.
+    sweep_at: usize,
+}
+
+impl OwnTimes {
+    pub(super) fn add(&mut self, name: &str, life: Duration) -> OwnTime {
+        if self.by_name.len() >= self.sweep_at {
+            self.by_name.retain(|_, times| times.iter().any(|time| time.strong_count() > 0));
+            self.sweep_at = self.by_name.len() * 2 + 64;
+        }
+        let times = self.by_name.entry(name.to_owned()).or_default();
+        times.retain(|time| time.strong_count() > 0);
+        let known = times.iter().filter_map(Weak::upgrade).find(|time| **time == life);
+        known.unwrap_or_else(|| {
+            let new = Arc::new(life);
+            times.push(Arc::downgrade(&new));
+            new
+        })
+    }
+
+    pub(super) fn longest(&self, name: &str) -> Option<Duration> {
+        self.by_name.get(name)?.iter().filter_map(Weak::upgrade).map(|time| *time).max()
+    }
+}
+
+#[test]
+fn a_time_counts_for_its_name_until_its_last_object_is_gone() {
+    let (mut times, [short, long]) = (OwnTimes::default(), [1, 9].map(Duration::from_secs));
+    let [_short, first, second] = [short, long, long].map(|life| times.add("job", life));
+    drop(first);
+    (0..1_000).for_each(|number| drop(times.add(&number.to_string(), long)));
+    assert_eq!([times.longest("job"), times.longest("999")], [Some(long), None]);
+    drop(second);
+    assert_eq!(times.longest("job"), Some(short));
+    assert!(times.by_name.len() < 100);
+}
