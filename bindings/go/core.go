@@ -188,8 +188,8 @@ func (c *mutexCore) hold(scoped bool) *holding {
 	return c.held
 }
 
-// giveBack releases the grant of the latest attempt, which no caller has seen, together with its period. It does not
-// block. The caller holds mu.
+// giveBack releases the grant of the latest attempt, which no caller has seen, together with its period. It waits
+// only if that grant is already lost. The caller holds mu.
 func (c *mutexCore) giveBack() {
 	C.pl_hold_release_unused(c.handle, C.pl_lock_latest_hold(c.handle), nil)
 }

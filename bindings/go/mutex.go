@@ -83,8 +83,8 @@ func (m *Mutex) Unlock() error {
 }
 
 // UnlockUnused releases a lock whose job has not started, and gives its period of [WithHoldAtLeast] back, so that
-// another client can run the job. It does that also after a loss, and does not block. The period of a reader stays: it
-// may be another reader's too. The errors are those of [Mutex.Unlock].
+// another client can run the job. It does that also after a loss, and only then waits, up to 2 s. The period of a
+// reader stays: it may be another reader's too. The errors are those of [Mutex.Unlock].
 func (m *Mutex) UnlockUnused() error {
 	defer runtime.KeepAlive(m)
 	return m.core.unlock(nil, true)

@@ -74,10 +74,7 @@ pub(crate) enum Expect {
     /// To `INFO memory`.
     MemoryPolicy,
     /// Whether a reservation excludes the member.
-    Looked {
-        /// Whether it is the only command of its look, or the second.
-        is_last: bool,
-    },
+    Looked(LookPart),
     /// The reservations of one mode.
     Entries,
     /// The list of connections.
@@ -110,6 +107,15 @@ impl Expect {
             Self::Hello | Self::Login | Self::Role(_) | Self::ClusterInfo | Self::ConnectionCheck
         )
     }
+}
+
+/// One command of a look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LookPart {
+    /// It is the only one.
+    Whole,
+    First,
+    Second,
 }
 
 /// The commands of a claim, in their order. Most claims have only the first and the last.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use redis::Value;
 
-use super::answer::{Answer, Expect};
+use super::answer::{Answer, Expect, LookPart};
 use super::commands::Commands;
 use super::{refusal, rule};
 use crate::base::error::Error;
@@ -38,8 +38,8 @@ impl Looking {
         answer: Answer,
         now: Instant,
     ) -> Answer {
-        let (is_last, look) = match (expect, answer) {
-            (Expect::Looked { is_last }, Answer::Looked(look)) => (is_last, look),
+        let (part, look) = match (expect, answer) {
+            (Expect::Looked(part), Answer::Looked(look)) => (part, look),
             (_, answer) => return answer,
         };
         if let (Value::ServerError(error), Ok(Look::Forbidden)) = (reply, &look) {
@@ -60,7 +60,7 @@ impl Looking {
             Ok(look) => u8::from(*look != Look::Clear),
         };
         let look = self.first.take().filter(|first| weight(first) > weight(&look)).unwrap_or(look);
-        if is_last {
+        if part != LookPart::First {
             return Answer::Looked(look);
         }
         self.first = Some(look);
@@ -72,15 +72,14 @@ impl Commands {
     /// Asks whether an entry excludes a member that wants this mode.
     pub(crate) fn look(&mut self, looking: &Looking, names: &Names, wants: Mode) {
         let [writer, readers] = [Mode::Exclusive, Mode::Shared].map(|of| names.reservation_key(of));
-        let (words, last) =
-            (["EXISTS".into(), writer.into(), readers.into()], Expect::Looked { is_last: true });
+        let words = ["EXISTS".into(), writer.into(), readers.into()];
         match wants {
-            Mode::Shared => self.push(last, &words[..2]),
+            Mode::Shared => self.push(Expect::Looked(LookPart::Whole), &words[..2]),
             Mode::Exclusive if looking.is_split => {
-                self.push(Expect::Looked { is_last: false }, &words[..2]);
-                self.push(last, &["EXISTS".into(), readers.into()]);
+                self.push(Expect::Looked(LookPart::First), &words[..2]);
+                self.push(Expect::Looked(LookPart::Second), &["EXISTS".into(), readers.into()]);
             }
-            Mode::Exclusive => self.push(last, &words),
+            Mode::Exclusive => self.push(Expect::Looked(LookPart::Whole), &words),
         }
         // With two commands, no reply is usual.
         self.usual.unreserved();

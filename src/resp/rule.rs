@@ -103,7 +103,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         | Expect::Unreserved(_)
         | Expect::Period(_)
         | Expect::MemoryPolicy
-        | Expect::Looked { .. }
+        | Expect::Looked(_)
         | Expect::Entries
         | Expect::Alive
         | Expect::Hello

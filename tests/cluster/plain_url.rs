@@ -4,7 +4,7 @@ use portalock::{Error, LockOptions, Mode, Status, Wait};
 
 use crate::support::cluster::{Cluster, is_up};
 use crate::support::locks::{census, sharing_client};
-use crate::support::periods::job;
+use crate::support::periods::{job, try_job};
 use crate::support::{Server, free_port, wait_until};
 use crate::{LONG, client, lock, lone_lock};
 
@@ -94,6 +94,15 @@ fn a_cluster_with_one_master_shows_periods_although_their_keys_are_in_different_
             lock(&client, "free").acquire(Wait::For(LONG)).unwrap();
         }
     }
+}
+
+#[test]
+fn while_a_cluster_is_down_only_a_writer_with_a_period_fails_at_its_node() {
+    let node = only_master();
+    node.run::<()>(&["CLUSTER", "DELSLOTS", "0"]);
+    assert!(wait_until(LONG, || !is_up(&node)));
+    lone_lock(&pinned(&node), "jobs").try_acquire().unwrap();
+    assert_eq!(try_job(&pinned(&node), "report", Wait::Once), Err(Status::Server));
 }
 
 #[test]

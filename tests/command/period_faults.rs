@@ -1,8 +1,9 @@
 //! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
 
 use crate::portalock;
-use crate::process::{LONG, Running};
-use crate::support::{Server, wait_until};
+use crate::process::{LONG, Running, await_end};
+use crate::support::locks::lone_lock;
+use crate::support::{Server, signal, wait_until};
 
 /// Starts the line that `choosing.md` has for cron.
 fn cron(server: &Server, patience: &[&str]) -> Running {
@@ -73,6 +74,23 @@ fn a_signal_while_the_period_is_stored_leaves_the_job_to_another_host() {
     let ended = first.wait();
     assert!(ended.code() == 128 + libc::SIGTERM && ended.out.is_empty(), "{ended:?}");
     assert_eq!([has_run(&server), has_run(&server)], [true, false]);
+}
+
+#[test]
+fn a_guard_that_is_killed_during_the_wait_leaves_the_job_to_another_host() {
+    let server = Server::start();
+    let holder = lone_lock(&server.url(), "report");
+    holder.try_acquire().unwrap();
+    let waiting = cron(&server, &[]);
+    assert!(wait_until(LONG, || server.members("report") == 2));
+    let children = format!("/proc/{0}/task/{0}/children", waiting.pid());
+    let guard = std::fs::read_to_string(children).unwrap().trim().parse().unwrap();
+    signal(guard, libc::SIGKILL);
+    await_end(guard);
+    holder.release().unwrap();
+    let ended = waiting.wait();
+    assert!(ended.code() == 70 && ended.out.is_empty(), "{ended:?}");
+    assert!(has_run(&server));
 }
 
 /// In some rounds the guard dies before it has reported the start.

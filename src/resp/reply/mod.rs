@@ -6,7 +6,7 @@ use std::sync::Once;
 
 use redis::{ServerErrorKind, Value};
 
-use super::answer::{Answer, Expect, Members, Said, text_of};
+use super::answer::{Answer, Expect, LookPart, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
 use super::{listing, period, refusal, reservations, rule, script};
@@ -101,7 +101,7 @@ pub(super) fn read(
             text_of(value).and_then(|text| text.parse().ok()).ok_or(Refusal::Nonsense)?,
         ),
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
-        Expect::Looked { .. } => {
+        Expect::Looked(_) => {
             let keys = integer(value).ok_or(Refusal::Nonsense)?;
             Answer::Looked(Ok(if keys > 0 { Look::Taken } else { Look::Clear }))
         }
@@ -221,18 +221,22 @@ fn read_error(
             )))
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
+        // At a URL for one node, channels work without the cluster. A writer has never needed keys there.
+        Expect::Looked(LookPart::First | LookPart::Second) if code == "CLUSTERDOWN" => {
+            Ok(Answer::Looked(Err(Box::new(failure(expect, status, error, false)))))
+        }
         // The slot has just moved.
-        Expect::Looked { .. } if code == "MOVED" && setting.in_cluster => {
+        Expect::Looked(_) if code == "MOVED" && setting.in_cluster => {
             Ok(Answer::Looked(Err(Box::new(Error::new(Status::Server, refusal::shown(error))))))
         }
-        Expect::Looked { .. } if reservations::is_forbidden(error) => {
+        Expect::Looked(_) if reservations::is_forbidden(error) => {
             Ok(Answer::Looked(Ok(Look::Forbidden)))
         }
         Expect::Entries if reservations::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
         // A node that is moving the slot still has one of the keys.
-        Expect::Looked { .. } if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
+        Expect::Looked(_) if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
         // The keys may be at the slot's next node, or in the data that is being loaded.
-        Expect::Looked { .. } | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
+        Expect::Looked(_) | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
             let why = Box::new(failure(expect, status, error, setting.in_cluster));
             Ok(if expect != Expect::Entries {
                 Answer::Looked(Err(why))

@@ -130,7 +130,7 @@ module Portalock
       in_doubt ? Native.attempt(:pl_hold_release_in_doubt, pointer, hold) : Native.release(pointer, hold)
     end
 
-    # Releases a lock whose job has not started, and gives its period back. Does not wait.
+    # Releases a lock whose job has not started, and gives its period back. Waits only after a loss.
     # @return [Error, nil] why the lock was not held until the end
     def release_unused(pointer = @handle.pointer_or_null, hold = Native.pl_lock_latest_hold(pointer))
       Native.attempt(:pl_hold_release_unused, pointer, hold)

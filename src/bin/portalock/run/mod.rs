@@ -109,10 +109,11 @@ fn run_once(
         }
         return Ok(End::Status(code));
     }
+    let has_guard = guard.socket.next_report().is_ok();
     let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
         // A guard that is killed may have started the job without a report.
-        (Some(_), Err(failure)) if failure.code == exit::SOFTWARE => {
+        (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
             say("the command may have started, so its period stays");
         }
         (_, Err(_)) => Period::cancel(client, lock),
