@@ -73,6 +73,13 @@ impl Lock {
         outcome
     }
 
+    /// Closes a lock whose job has not started. After a mere cancel, a grant could still come behind the release.
+    pub(crate) fn close_unused(&self) {
+        let acquired = self.core.begin_close();
+        let _ = self.end_unused(None);
+        self.handle().end_close(acquired);
+    }
+
     /// Ends the hold, if it is `only` or that is `None`.
     pub(super) fn end(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         self.check_process()?;

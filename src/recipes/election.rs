@@ -172,8 +172,7 @@ impl Candidate {
             let _ = self.lock.release_wait(RELEASE);
         } else {
             // A grant may have crossed the resignation.
-            self.lock.cancel();
-            let _ = self.lock.release_unused();
+            self.lock.close_unused();
         }
     }
 
