@@ -18,9 +18,7 @@ impl Lock {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         loop {
             let parts = self.core.clone().parts();
-            let stored = parts.iter().map(|part| part.begin_period(span, false));
-            // Each part has to send its period before the first answer is awaited.
-            let stored: Vec<_> = stored.collect();
+            let stored: Vec<_> = parts.iter().map(|part| part.begin_period(span, false)).collect();
             if !stored.contains(&None) {
                 return Ok(stored.iter().all(|storage| *storage == Some(Storage::Stored)));
             }

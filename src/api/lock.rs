@@ -75,9 +75,16 @@ impl Lock {
 
     /// Closes a lock whose job has not started. After a mere cancel, a grant could still come behind the release.
     pub(crate) fn close_unused(&self) {
-        let acquired = self.core.begin_close();
-        let _ = self.end_unused(None);
-        self.handle().end_close(acquired);
+        self.close_by(|| self.end_unused(None));
+    }
+
+    fn close_by(&self, release: impl FnOnce() -> Result<()>) {
+        if self.handle().generation.is_ours() {
+            // The callbacks go first, so that none reports the cancelled acquire.
+            let acquired = self.core.begin_close();
+            let _ = release();
+            self.handle().end_close(acquired);
+        }
     }
 
     /// Ends the hold, if it is `only` or that is `None`.
@@ -165,12 +172,7 @@ impl Lock {
     /// After this call there are no callbacks and no events of this lock. If a callback is running, the call
     /// waits until it returns, unless the call comes from within a callback.
     pub fn close(&self) {
-        if self.handle().generation.is_ours() {
-            // The callbacks go first, so that none reports the cancelled acquire.
-            let acquired = self.core.begin_close();
-            let _ = self.core.release(None, Release::Abandon);
-            self.handle().end_close(acquired);
-        }
+        self.close_by(|| self.core.release(None, Release::Abandon));
     }
 
     /// Makes one attempt to acquire the lock together with other readers.

@@ -123,7 +123,6 @@ impl Lockable for Composite {
         self.held()?.slot
     }
 
-    /// Releases all parts, and only then waits for the server.
     fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry> {
         let inner = lock(&self.inner);
         let is_meant = match only {
@@ -134,6 +133,7 @@ impl Lockable for Composite {
         granted.flat_map(|(core, hold)| core.remove_period(Some(*hold))).collect()
     }
 
+    /// Releases all parts, and only then waits for the server.
     fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         let grant = self.begin_release(only, how)?;
         let sent: Vec<_> =

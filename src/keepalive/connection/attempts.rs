@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
 use crate::protocol::{Entry, HolderId, Names, Stop};
-use crate::session::{Ask, AttemptId, Counted, Membership, Stopped};
+use crate::session::{Ask, AttemptId, Counted, Membership, Session, Stopped};
+use crate::transport::Stream;
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
 const REST: Duration = Duration::from_millis(250);
@@ -83,40 +84,33 @@ impl Connection {
         is_fresh
     }
 
-    /// Sends a health check for a held lock.
-    pub(crate) fn verify(&self, names: &Names) {
+    /// Lets the session send commands whose answers have to be read at once.
+    fn send(&self, send: impl FnOnce(&mut Session<Stream>, Instant)) {
         let mut core = self.lock();
         core.rest = Rest::No;
         let now = core.now();
-        core.session.verify(names, now);
+        send(&mut core.session, now);
         self.update(&mut core);
+    }
+
+    /// Sends a health check for a held lock.
+    pub(crate) fn verify(&self, names: &Names) {
+        self.send(|session, now| session.verify(names, now));
     }
 
     /// Asks which of these channels have subscribers.
     pub(crate) fn count_channels(&self, names: &Names, channels: &[String], then: Counted) {
-        let mut core = self.lock();
-        core.rest = Rest::No;
-        let now = core.now();
-        core.session.count(names, channels, then, now);
-        self.update(&mut core);
+        self.send(|session, now| session.count(names, channels, then, now));
     }
 
     /// Sends a period for the hold of this attempt, unless it has one.
     pub(crate) fn begin_period(&self, names: &Names, attempt: AttemptId, span: Duration) {
-        let mut core = self.lock();
-        core.rest = Rest::No;
-        let now = core.now();
-        core.session.begin_period(names, attempt, span, now);
-        self.update(&mut core);
+        self.send(|session, now| session.begin_period(names, attempt, span, now));
     }
 
     /// Removes the period that the writer with this id has sent.
     pub(crate) fn remove_period(&self, names: &Names, attempt: AttemptId, sender: HolderId) {
-        let mut core = self.lock();
-        core.rest = Rest::No;
-        let now = core.now();
-        core.session.remove_period(names, attempt, sender, now);
-        self.update(&mut core);
+        self.send(|session, now| session.remove_period(names, attempt, sender, now));
     }
 
     /// The reservation of the hold of this attempt.

@@ -34,24 +34,24 @@ module Portalock
     # Like {Lock#release}, for this hold.
     # @return [self]
     def release
-      lock = pointer
-      failure = @inbox.gate.release_turn(@turn) { @inbox.release(lock, @number) }
-      raise failure if failure
-
-      self
+      end_turn { |lock| @inbox.release(lock, @number) }
     end
 
     # Like {Lock#release_unused}, for this hold.
     # @return [self]
     def release_unused
+      end_turn { |lock| @inbox.release_unused(lock, @number) }
+    end
+
+    private
+
+    def end_turn
       lock = pointer
-      failure = @inbox.gate.release_turn(@turn) { @inbox.release_unused(lock, @number) }
+      failure = @inbox.gate.release_turn(@turn) { yield lock }
       raise failure if failure
 
       self
     end
-
-    private
 
     def pointer
       raise NotHeld, "this is a hold of the parent process" if @inbox.handle.inherited?
