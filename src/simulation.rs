@@ -20,11 +20,11 @@ pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
-pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote};
-use crate::resp::Kind;
+pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
 pub use crate::resp::catalog::{SCRIPTS, script_of};
+use crate::resp::{Holders, Kind};
 use crate::session::{self, Ask, RequestObserver};
-pub use crate::session::{AttemptId, RequestEvent, Stopped, Usage};
+pub use crate::session::{AttemptId, Obstacle, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
 
@@ -67,8 +67,8 @@ impl RequestObserver for Recorder {
         0
     }
 
-    fn meet(&self, entry: &Entry, announced: Duration) {
-        self.times.meet(&self.names, entry, announced);
+    fn meet(&self, own: HolderId, announced: Duration) {
+        self.times.meet(&self.names, own, announced);
     }
 
     fn pause(&self, entry: &Entry) -> Duration {
@@ -171,6 +171,15 @@ impl<P: Transport> Session<P> {
         self.inner.add(membership, now, || now).map(|()| limit)
     }
 
+    /// Does what the waiter with this id does at the gate of a semaphore.
+    pub fn meet_holders(&mut self, gate: &Arc<Names>, own: HolderId, now: Instant) {
+        let (names, times) = (gate.clone(), self.times.clone());
+        let then = move |holders: Holders| {
+            holders.longest.into_iter().for_each(|time| times.meet(&names, own, time));
+        };
+        self.inner.ask_holders(gate, Box::new(then), now);
+    }
+
     /// Makes a call of a lock's machine, and returns the answer. Without a session, the connection has ended.
     pub fn call(
         this: Option<&mut Self>,
@@ -209,6 +218,7 @@ impl<P: Transport> Session<P> {
             (Call::RemovePeriod(sender), Some(session)) => {
                 session.remove_period(names, attempt, sender, now)
             }
+            (Call::Shorten(terms), Some(session)) => session.shorten(names, attempt, terms, now),
             (Call::Desert, Some(session)) => session.desert(names, attempt, now),
             (Call::StopLingering, Some(session)) => session.stop_lingering(),
             (_, None) => {}

@@ -10,6 +10,7 @@ use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, Service, Task, Waiter, Waker};
 use crate::machine::{Action, Call, HoldId, Input, Job, Join, Remedy};
+use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
 use crate::session::{Ask, AttemptId, Membership, Stopped, Usage};
 use crate::transport::Address;
@@ -124,6 +125,7 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
         }
         Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
         Call::RemovePeriod(sender) => connection.remove_period(names, attempt, sender),
+        Call::Shorten(terms) => connection.shorten(names, attempt, terms),
         Call::Desert => connection.desert(names, attempt),
         Call::StopLingering => connection.stop_lingering(),
     }
@@ -198,18 +200,17 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
-    let (target, (terms, usage)) = (core.pool.target(), plan.kind);
+    let (target, (terms, _)) = (core.pool.target(), plan.kind);
     core.status.joins_on(plan, connection.confirmed());
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
         let needed = target.needed_life(terms, &core.handle.options);
         let life = needed.max(target.least_reservation_time());
         let mut own_time = lock(&core.own_time);
-        // A holder that returns keeps the time of its entry.
-        if own_time.as_ref().is_none_or(|time| **time != life && usage != Usage::Returning) {
+        if own_time.as_ref().is_none_or(|time| **time != life) {
             *own_time = Some(target.reservation_times.add_own(&core.names, life));
         }
-        Entry { id, mode, life, needed, master_key }
+        Entry { id, mode, life, needed, master_key, term: EntryTerm::None }
     };
     core.change(&mut core.inner(), |machine, now| {
         machine.joins_on(plan, connection.clone());

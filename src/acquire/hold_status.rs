@@ -18,6 +18,8 @@ pub struct HoldStatus {
     granted: AtomicUptime,
     /// The confirmed time of the hold, and its terms. They are replaced only while the lock is not held.
     confirmed: RwLock<Option<(Arc<AtomicUptime>, Terms)>>,
+    /// By how much its session has become shorter since then.
+    shortened_by: AtomicUptime,
 }
 
 impl HoldStatus {
@@ -30,6 +32,7 @@ impl HoldStatus {
             Usage::Reserving => Arc::default(),
             Usage::Returning => return,
         };
+        self.shortened_by.reset();
         *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) = Some((confirmed, terms));
     }
 
@@ -41,6 +44,12 @@ impl HoldStatus {
                 self.is_held.store(true, Ordering::Release);
             }
             Notice::Renewed(at) => self.confirm(*at),
+            Notice::Shortened(shorter) => {
+                if let Ok(Some((_, terms))) = self.confirmed.try_read().as_deref() {
+                    self.shortened_by
+                        .advance(terms.certain_for().saturating_sub(shorter.certain_for()));
+                }
+            }
             Notice::Unheld => self.is_held.store(false, Ordering::Release),
             _ => {}
         }
@@ -57,8 +66,9 @@ impl HoldStatus {
         let confirmed = self.confirmed.try_read().ok()?;
         let (confirmed, terms) =
             confirmed.as_ref().filter(|_| self.is_held.load(Ordering::Acquire))?;
+        let terms = terms.shorter_by(self.shortened_by.get());
         // The clock comes last: a thread that stands still in between must not go by an old time.
-        let (deadline, granted) = (Deadline::after(confirmed.get(), *terms), self.granted.get());
+        let (deadline, granted) = (Deadline::after(confirmed.get(), terms), self.granted.get());
         Some(deadline.certainty(granted, now()))
     }
 }

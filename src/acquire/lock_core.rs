@@ -14,7 +14,9 @@ use super::process_holds::ProcessHold;
 use crate::base::error::Status;
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime};
-use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, UnusedPeriod};
+use crate::machine::{
+    Action, HoldId, Input, Job, Machine, Notice, Now, Settings, UnusedPeriod, pause_hint,
+};
 use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Names, Terms};
@@ -67,6 +69,7 @@ impl LockCore {
         let mut settings = Settings::new(names.clone(), &handle.options, pool.connect_timeout());
         (settings.hops, settings.steps_to_resolve) =
             (pool.hops(), pool.target().steps_to_addresses());
+        settings.may_be_fixed = pool.target().may_be_fixed();
         let inner = Inner {
             machine: Machine::new(settings),
             server: None,
@@ -76,7 +79,7 @@ impl LockCore {
             listed: None,
             witness: Weak::new(),
         };
-        Arc::new_cyclic(|own| Self {
+        let core = Arc::new_cyclic(|own| Self {
             own: own.clone(),
             pool,
             names,
@@ -87,7 +90,11 @@ impl LockCore {
             own_time: Mutex::default(),
             inner: Mutex::new(inner),
             changed: Condvar::new(),
-        })
+        });
+        if core.handle.options.follows_failovers() {
+            core.pool.add_follower(core.own.clone());
+        }
+        core
     }
 
     /// The member id of the current acquire or hold.
@@ -198,11 +205,26 @@ impl LockCore {
         }
     }
 
+    /// Reports a pause that the acquire of this lock has not met itself.
+    pub(super) fn report_pause(&self, until: Instant) {
+        if self.pool.note_pause(until) {
+            let hint = pause_hint(self.pool.target().may_be_fixed());
+            log(&Notice::Deferred(until), self.names.channel(), self.id(), hint);
+        }
+    }
+
+    fn shorten(&self, inner: &mut Inner) {
+        if let Some(terms) = self.pool.target().shortest_terms(&self.handle.options) {
+            self.tell(inner, |machine, _| machine.shorten(terms));
+        }
+    }
+
     fn pass_on(&self, inner: &mut Inner) {
         for notice in inner.machine.take_notices() {
             // The locks of a semaphore or a set all meet the same pause, again and again.
             if !matches!(notice, Notice::Deferred(until) if !self.pool.note_pause(until)) {
-                log(&notice, self.names.channel(), inner.machine.latest_id());
+                let hint = pause_hint(inner.machine.settings().may_be_fixed);
+                log(&notice, self.names.channel(), inner.machine.latest_id(), hint);
             }
             self.act_on(inner, notice);
         }
@@ -257,6 +279,7 @@ impl LockCore {
             | Notice::InPeriod(_)
             | Notice::Period(_)
             | Notice::Renewed(_)
+            | Notice::Shortened(_)
             | Notice::Deferred(_)
             | Notice::Verified
             | Notice::Suspended(_)
@@ -273,7 +296,13 @@ impl RequestObserver for LockCore {
         if let RequestEvent::MetLine(has_line) = event {
             self.pool.busy_locks.note(self.names.channel(), has_line);
         }
-        self.tell(&mut self.inner(), |machine, now| machine.notify(attempt, event, now));
+        let is_confirmed = matches!(event, RequestEvent::Granted { .. } | RequestEvent::Renewed(_));
+        let mut inner = self.inner();
+        self.tell(&mut inner, |machine, now| machine.notify(attempt, event, now));
+        // The nodes of a cluster tell their setting with each claim.
+        if is_confirmed {
+            self.shorten(&mut inner);
+        }
     }
 
     fn confirm(&self, at: Duration) {
@@ -289,8 +318,12 @@ impl RequestObserver for LockCore {
         since.map_or(0, |span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
     }
 
-    fn meet(&self, entry: &Entry, announced: Duration) {
-        self.pool.target().reservation_times.meet(&self.names, entry, announced);
+    fn meet(&self, own: HolderId, announced: Duration) {
+        self.pool.target().reservation_times.meet(&self.names, own, announced);
+    }
+
+    fn follow_setting(&self) {
+        self.shorten(&mut self.inner());
     }
 
     fn pause(&self, entry: &Entry) -> Duration {
@@ -330,7 +363,7 @@ fn warn_of_invisible_period() {
     ));
 }
 
-fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
+fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
     let holder = id.as_ref().map_or(&"-" as &dyn Display, |id| id);
     match notice {
         Notice::Trouble(error) => {
@@ -355,7 +388,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
             target: "portalock::pause",
             channel, holder:%, state = "waiting",
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
-            "the server waits once after its start or promotion, so that holders can return"
+            "the server waits once after its start or promotion, so that holders can return{pause_hint}"
         ),
         Notice::Failed(error, _) => {
             log::info!(channel, holder:%, state = "failed", status:? = error.status(); "{error}");
@@ -364,6 +397,10 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>) {
             let waited_ms = waited.map_or(0, |wait| wait.as_millis());
             log::info!(channel, holder:%, state = "held", waited_ms; "acquired");
         }
+        Notice::Shortened(terms) => log::info!(
+            channel, holder:%, state = "held", session_timeout_ms = terms.certain_for().as_millis();
+            "the servers fail over sooner now, so the session is shorter"
+        ),
         Notice::Verified => log::debug!(channel, holder:%, state = "held"; "a check has come back"),
         Notice::Suspended(cause) => log::warn!(
             channel, holder:%, state = "away", reason:? = cause.reason;

@@ -25,7 +25,7 @@ mod single;
 
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};
-pub(crate) use composite::{Composite, Count, Granted, Limit, Part, Recipe};
+pub(crate) use composite::{Composite, Count, Granted, Limit, Part, Question, Recipe};
 pub use events::{Event, EventKind, MAX_EVENTS};
 pub(crate) use events::{EventQueue, Events};
 pub(crate) use handle::Handle;

@@ -482,7 +482,9 @@ impl<'a> Probe<'a> {
                 self.lists_owed -= 1;
                 match entries {
                     _ if self.lists_owed >= 2 => {}
-                    Ok(entries) => self.entries.extend(entries),
+                    Ok(entries) => {
+                        self.entries.extend(entries.into_iter().filter(|one| !one.is_pause()))
+                    }
                     Err(error) => self.unlisted = Some(*error),
                 }
             }

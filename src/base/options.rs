@@ -311,6 +311,11 @@ impl LockOptions {
         Terms::Session { timeout, grace: self.grace.unwrap_or(GRACE), every }
     }
 
+    /// Whether the session timeout follows the time of a failover.
+    pub(crate) fn follows_failovers(&self) -> bool {
+        self.reconnect && self.session_timeout.is_none()
+    }
+
     /// Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
     /// connection of a member: 1 ms to a year. The default is 1 s. A member that announces a longer time gets that.
     ///

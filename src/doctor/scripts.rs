@@ -51,13 +51,15 @@ fn judge(answers: &[Said]) -> Finding {
         let fix = "remove the cause that the server names, or use another server";
         return Finding::danger(NAME, found, why, fix);
     }
-    match answers.last() {
-        Some(Said::Text(info)) if info_fields(info).contains_key("master_replid") => {
-            Finding::fine(NAME, "the server runs those of reconnect and fencing_clock")
-        }
-        _ => {
-            let found = "INFO replication has no master_replid, by which clients know a new master";
-            Finding::danger(NAME, found, why, "use another server")
-        }
+    let tells = |back: usize, name: &str| matches!(answers.iter().nth_back(back), Some(Said::Text(info)) if info_fields(info).contains_key(name));
+    let runs = "the server runs those of reconnect and fencing_clock";
+    if tells(0, "master_replid") {
+        Finding::fine(NAME, runs)
+    } else if tells(1, "run_id") {
+        let limit = "clients know a new master by its run_id, and miss a process that was a replica in between";
+        Finding::fine(NAME, format!("{runs}; {limit}"))
+    } else {
+        let found = "INFO has neither master_replid nor run_id, by which clients know a new master";
+        Finding::danger(NAME, found, why, "use another server")
     }
 }

@@ -11,6 +11,7 @@ use super::thread::{KeepAlive, Task, Timer, spawn};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
+use crate::session::RequestObserver;
 use crate::topology::{LookupFailure, SentinelListener, Sentinels};
 use crate::transport::{Address, OwnSocket};
 
@@ -21,11 +22,20 @@ const RECHECK: Duration = Duration::from_millis(100);
 pub(super) struct MasterMonitor {
     sentinels: Arc<Sentinels>,
     connections: Mutex<Vec<(Weak<Connection>, Address)>>,
+    followers: Mutex<Followers>,
     listening: Mutex<Listening>,
     ended: Condvar,
     /// The time at which the keep-alive thread checks the sentinels. `None` before the first connection and after the
     /// end.
     alarm: Mutex<Option<Timer>>,
+}
+
+/// The locks whose sessions follow `down-after-milliseconds`.
+#[derive(Default)]
+struct Followers {
+    locks: Vec<Weak<dyn RequestObserver>>,
+    /// The value that they have been told of.
+    down_after: Option<Duration>,
 }
 
 /// The state of the thread that listens.
@@ -45,6 +55,7 @@ impl MasterMonitor {
         Arc::new(Self {
             sentinels,
             connections: Mutex::default(),
+            followers: Mutex::default(),
             listening: Mutex::default(),
             ended: Condvar::new(),
             alarm: Mutex::new(None),
@@ -61,6 +72,27 @@ impl MasterMonitor {
         self.begin()?;
         self.set_alarm();
         Ok(())
+    }
+
+    /// Tells this lock whenever the sentinels have a lower `down-after-milliseconds`.
+    pub(super) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
+        let locks = &mut lock(&self.followers).locks;
+        if locks.len() == locks.capacity() {
+            locks.retain(|lock| lock.strong_count() > 0);
+            locks.reserve(locks.len());
+        }
+        locks.push(follower);
+    }
+
+    fn tell_followers(&self) {
+        let lowest = self.sentinels.ballot.get().lowest_down_after(Instant::now());
+        let mut followers = lock(&self.followers);
+        if lowest.is_some_and(|now| followers.down_after.replace(now).is_some_and(|was| now < was))
+        {
+            let locks: Vec<_> = followers.locks.iter().filter_map(Weak::upgrade).collect();
+            drop(followers);
+            locks.iter().for_each(|lock| lock.follow_setting());
+        }
     }
 
     pub(super) fn begin(self: &Arc<Self>) -> Result<()> {
@@ -122,6 +154,7 @@ impl MasterMonitor {
 impl SentinelListener for MasterMonitor {
     fn heard(&self) {
         self.set_alarm();
+        self.tell_followers();
         let why =
             format!("the sentinels name another master now, {}", self.sentinels.whereabouts());
         self.abort(|_, address| !self.sentinels.leads_to_master(address), &why);

@@ -1,7 +1,7 @@
 //! The connections of one client. An acquire uses an open connection or opens a new one.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::busy_locks::BusyLocks;
@@ -18,7 +18,7 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::Terms;
-use crate::session::{Membership, Usage};
+use crate::session::{Membership, RequestObserver, Usage};
 use crate::topology::Target;
 use crate::transport::Address;
 
@@ -130,6 +130,13 @@ impl Pool {
         const SPREAD: Duration = Duration::from_secs(1);
         let known = lock(&self.pause).replace(until);
         known.is_none_or(|known| until > known + SPREAD)
+    }
+
+    /// Tells this lock whenever sentinels lower the setting that its session follows.
+    pub(crate) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
+        if let Some(monitor) = &self.monitor {
+            monitor.add_follower(follower);
+        }
     }
 
     /// The text before all lock names.

@@ -44,7 +44,7 @@ impl SharedConnections {
         if let Some(connection) = pick(&connections, terms, &is_wanted) {
             return Ok(connection);
         }
-        let connection = open(SharedConnectionId(terms.0.announce_in(unique_id())))?;
+        let connection = open(SharedConnectionId(terms.1.announce(terms.0, unique_id())))?;
         let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.is_open()).collect();
         let surplus =
             connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TERMS);

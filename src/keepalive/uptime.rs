@@ -34,6 +34,11 @@ impl AtomicUptime {
         self.nanos.fetch_max(at.as_nanos().try_into().unwrap_or(0), Ordering::AcqRel);
     }
 
+    /// Begins again at zero.
+    pub(crate) fn reset(&self) {
+        self.nanos.store(0, Ordering::Release);
+    }
+
     pub(crate) fn get(&self) -> Duration {
         Duration::from_nanos(self.nanos.load(Ordering::Acquire))
     }

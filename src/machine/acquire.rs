@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
-use super::errors::cancelled_error;
+use super::errors::{cancelled_error, pause_error};
 use super::io::{Action, Call, Input, Notice, Remedy};
 use super::join::{Expected, Join, Purpose};
 use super::retry::{Next, RetryPolicy, is_passing, worth_another};
 use super::settings::Settings;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{HolderId, Mode, Stop};
-use crate::session::{Ask, AttemptId, RequestEvent, Stopped};
+use crate::session::{Ask, AttemptId, Obstacle, RequestEvent, Stopped};
 
 /// How long connecting to one of several addresses may take. The network can drop all packets of one address family,
 /// for example.
@@ -93,15 +93,15 @@ pub(super) struct Attempt<C> {
     pub(super) is_hand_over: bool,
     failure: Option<Error>,
     /// How many waiters come first. `None` until that is known.
-    ahead: Option<usize>,
+    pub(super) ahead: Option<usize>,
     /// Whether that number is up to date.
     pub(super) is_queued: bool,
     /// The command against silent members that the server refuses, with its error.
     hindrance: Option<Arc<str>>,
     /// Before this time the server makes no reservation.
     deferred_until: Option<Instant>,
-    /// The end of the period that it waits for.
-    period_ends: Option<Instant>,
+    /// What it waits for, if that is no holder.
+    obstacle: Option<Obstacle>,
 }
 
 impl<C> Attempt<C> {
@@ -114,7 +114,7 @@ impl<C> Attempt<C> {
             is_queued: false,
             hindrance: None,
             deferred_until: None,
-            period_ends: None,
+            obstacle: None,
         }
     }
 
@@ -189,10 +189,13 @@ impl<C: Clone> Acquire<C> {
                 | RequestEvent::Deferred(_)
         );
         match event {
-            RequestEvent::Blocked(period_ends) => {
-                attempt.period_ends = period_ends;
+            RequestEvent::Blocked(obstacle) => {
+                attempt.obstacle = obstacle;
                 self.notify(RequestEvent::Queued(0), notices);
-                notices.extend(period_ends.map(Notice::InPeriod));
+                notices.extend(obstacle.map(|obstacle| match obstacle {
+                    Obstacle::Period(end) => Notice::InPeriod(end),
+                    Obstacle::Pause(end) => Notice::Deferred(end),
+                }));
             }
             RequestEvent::Queued(ahead) => {
                 (self.has_waited, self.stalled_by) = (true, None);
@@ -300,7 +303,7 @@ impl<C: Clone> Acquire<C> {
         if connect_within.is_none() {
             cx.member.draw();
         }
-        let id = self.arrival.id(cx.member.random, cx.settings.terms);
+        let id = self.arrival.id(cx.member.random, cx.settings.announced());
         cx.member.id = Some(id);
         Action::Join(Join {
             attempt: cx.member.attempt,
@@ -364,13 +367,13 @@ impl<C: Clone> Acquire<C> {
         if let Some(error) = attempt.failure.as_ref().filter(|_| stopped == Stopped::Ended) {
             return error.clone();
         }
-        if let Some(until) = attempt.deferred_until.filter(|until| is_blocked || cx.now < *until) {
-            return too_new(until.saturating_duration_since(cx.now));
+        if let Some(until) = self.pause_ends(cx.now).filter(|until| is_blocked || cx.now < *until) {
+            return pause_error(until.saturating_duration_since(cx.now), cx.settings.may_be_fixed);
         }
         let silence = (stopped == Stopped::Joining && !attempt.is_queued).then_some(silence);
         let ahead = attempt.ahead.ok_or_else(|| attempt.hindrance.clone());
-        let period = attempt.period_ends.and_then(|end| end.checked_duration_since(cx.now));
-        let holder = period.map_or_else(|| holder.to_owned(), describe_period);
+        let obstacle = attempt.obstacle.and_then(|obstacle| describe(obstacle, cx.now));
+        let holder = obstacle.unwrap_or_else(|| holder.to_owned());
         self.policy.overdue(
             cx.settings.names.channel(),
             &holder,
@@ -379,6 +382,11 @@ impl<C: Clone> Acquire<C> {
             ahead,
             cx.now,
         )
+    }
+
+    /// In a pause, a member that comes first need not hold the lock. So what an earlier attempt has heard counts too.
+    pub(super) fn pause_ends(&self, now: Instant) -> Option<Instant> {
+        self.attempt().and_then(|attempt| attempt.deferred_until).or(self.policy.pause_ends(now))
     }
 
     fn fail(&mut self, error: Error, has_alternative: bool) -> Action<C> {
@@ -396,9 +404,8 @@ impl<C: Clone> Acquire<C> {
         if let Some(Remedy::OtherLogin) = remedy {
             return Next::Retry(cx.now);
         }
-        let deferred = self.attempt().and_then(|attempt| attempt.deferred_until);
-        let deferred = deferred.filter(|_| error.status() == Status::Server);
-        let next = match deferred.and_then(|until| self.policy.defer(&error, until)) {
+        let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);
+        let next = match deferred.and_then(|until| self.policy.defer(&error, until, cx.now)) {
             Some(next) => next,
             None => self.policy.failed(error.clone(), self.has_alternative, cx.now),
         };
@@ -419,22 +426,21 @@ impl<C: Clone> Acquire<C> {
     }
 }
 
-/// What holds the lock, for a message.
-fn describe_period(left: Duration) -> String {
-    let seconds = left.as_secs();
-    let left = match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
-        (0, 0, 0) => format!("{} ms", left.as_millis()),
+/// What holds the lock, for a message. `None` if it is over.
+fn describe(obstacle: Obstacle, now: Instant) -> Option<String> {
+    let (what, end) = match obstacle {
+        Obstacle::Period(end) => ("a period", end),
+        Obstacle::Pause(end) => ("a pause for holders to return to a new master", end),
+    };
+    Some(format!("{what} that ends in {}", describe_span(end.checked_duration_since(now)?)))
+}
+
+fn describe_span(span: Duration) -> String {
+    let seconds = span.as_secs();
+    match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, 0) => format!("{} ms", span.as_millis()),
         (0, 0, seconds) => format!("{seconds}s"),
         (0, minutes, seconds) => format!("{minutes}m {seconds}s"),
         (hours, minutes, _) => format!("{hours}h {minutes}m"),
-    };
-    format!("a period that ends in {left}")
-}
-
-fn too_new(wait: Duration) -> Error {
-    let text = format!(
-        "the server has just started or become master, and waits another {} ms for holders to return",
-        wait.as_millis()
-    );
-    Error::new(Status::Server, text)
+    }
 }

@@ -1,4 +1,6 @@
-//! The errors that say that a lock object is in the wrong state.
+//! The errors that say that a lock object is in the wrong state, or its server.
+
+use std::time::Duration;
 
 use crate::base::error::{Error, Status};
 use crate::base::loss::Loss;
@@ -21,4 +23,21 @@ pub(crate) fn not_held_error() -> Error {
 
 pub(crate) fn lost_error(loss: &Loss) -> Error {
     Error::new(Status::Lost, format!("the lock was lost: {}", loss.message))
+}
+
+/// The error of an acquire in the pause of a new master.
+pub(crate) fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
+    let text = format!(
+        "the server has just started or become master, and waits another {} ms for holders to return{}",
+        left.as_millis(),
+        pause_hint(may_be_fixed)
+    );
+    Error::new(Status::Server, text)
+}
+
+/// The end of a message about a pause. `may_be_fixed` says that the URL is plain, and lacks the parameter.
+pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
+    const HINT: &str =
+        "; if only one server ever answers at this address, add fixed_server=yes to the URL";
+    if may_be_fixed { HINT } else { "" }
 }

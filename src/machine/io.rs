@@ -7,7 +7,7 @@ use super::join::Join;
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
 use crate::protocol::hold::Storage;
-use crate::protocol::{Entry, HolderId, Stop};
+use crate::protocol::{Entry, HolderId, Stop, Terms};
 use crate::session::{Ask, AttemptId, Stopped};
 
 /// The number of an acquire, and of the hold that it gets. It is unique in the process, and never 0.
@@ -80,6 +80,8 @@ pub enum Call {
     BeginPeriod(Duration),
     /// Remove the period that the writer with this id has sent.
     RemovePeriod(HolderId),
+    /// Let the hold go by these shorter times.
+    Shorten(Terms),
     /// End the membership, and leave its reservation to expire.
     Desert,
     /// Close the sockets that an ended connection has kept open.
@@ -154,6 +156,8 @@ pub enum Notice {
     },
     /// The reservation was confirmed at this uptime.
     Renewed(Duration),
+    /// The hold goes by these shorter times from now on.
+    Shortened(Terms),
     /// The server has answered the command for a period.
     Period(Storage),
     /// Another connection has to remove this period. That of the hold may break before it has done so.

@@ -27,10 +27,9 @@ pub struct Join {
     pub(super) purpose: Purpose,
 }
 
-#[derive(Clone, Copy)]
 pub(super) enum Purpose {
     Acquire { is_impatient: bool, expected: Expected },
-    Return { comeback: Comeback, life: Duration, random: u64 },
+    Return { comeback: Comeback, entry: Box<Entry>, random: u64 },
 }
 
 /// What the latest acquires of a lock object have seen.
@@ -43,7 +42,7 @@ pub(super) struct Expected {
 }
 
 impl Join {
-    /// Makes the membership. `entry` makes the reservation for a holder's id at the connection's server.
+    /// Makes the membership. `entry` makes the reservation for the id of an acquire.
     pub(crate) fn membership(
         &self,
         settings: &Settings,
@@ -63,7 +62,7 @@ impl Join {
             }
             // The old connection may still be there under the old id.
             Purpose::Return { comeback, random, .. } => {
-                let id = clock.id(random, terms);
+                let id = clock.id(random, self.kind);
                 (Contender::new(id, self.mode, timing(false)).returning(), Some(comeback))
             }
         };
@@ -86,10 +85,10 @@ impl Join {
         }
         let mut request = Request::new(observer, self.attempt, hold, tokens, now);
         if rules.reserves {
-            let mut entry = entry(self.id, self.mode);
-            if let Purpose::Return { life, .. } = self.purpose {
-                entry.life = life;
-            }
+            let entry = match &self.purpose {
+                Purpose::Acquire { .. } => entry(self.id, self.mode),
+                Purpose::Return { entry, .. } => Entry::clone(entry),
+            };
             request = request.reserving(entry, comeback);
         }
         Box::new(Membership::new(contender, self.kind, names, request, now))

@@ -17,7 +17,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
 use crate::protocol::hold::Deadline;
-use crate::protocol::{Entry, HolderId, Mode, Terms};
+use crate::protocol::{Entry, HolderId, Mode, Mutant, Terms};
 use crate::session::{AttemptId, Comeback, RequestEvent, Usage};
 
 /// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
@@ -58,6 +58,8 @@ struct Hold<C> {
     since: Instant,
     /// When the latest verification was sent that has come back.
     verified: Option<Instant>,
+    /// Whether its times are shorter than at its grant.
+    is_shortened: bool,
 }
 
 /// What the program asks.
@@ -142,6 +144,16 @@ impl<C: Clone> Machine<C> {
     /// Whether the current acquire knows that another member, or a reservation, comes first.
     pub fn is_queued(&self) -> bool {
         self.acquiring().and_then(Acquire::attempt).is_some_and(|attempt| attempt.is_queued)
+    }
+
+    /// How many waiters come before the current acquire, if it knows.
+    pub fn ahead(&self) -> Option<usize> {
+        self.acquiring()?.attempt()?.ahead
+    }
+
+    /// Whether the current acquire waits for the end of a new master's pause.
+    pub fn is_deferred(&self, now: Instant) -> bool {
+        self.acquiring().and_then(|acquire| acquire.pause_ends(now)).is_some_and(|end| now < end)
     }
 
     /// Whether the current acquire has had to back off, and no server has answered its join since.
@@ -337,6 +349,21 @@ impl<C: Clone> Machine<C> {
         }
     }
 
+    /// Lets the hold go by these times if they are shorter. To believe for a shorter time is always safe.
+    pub fn shorten(&mut self, terms: Terms) -> bool {
+        let (State::Held(hold) | State::Suspended(hold, _)) = &mut self.state else { return false };
+        if terms.certain_for() >= self.settings.terms.certain_for()
+            || self.settings.mutant == Some(Mutant::KeepLongSession)
+        {
+            return false;
+        }
+        (self.settings.terms, hold.is_shortened) = (terms, true);
+        let call = Action::Call(hold.connection.clone(), self.member.attempt, Call::Shorten(terms));
+        self.outbox.chores.push_back(call);
+        self.outbox.notices.push(Notice::Shortened(terms));
+        true
+    }
+
     /// Takes the number of the server's addresses. The answer to an earlier question is as good as that to the latest.
     pub fn resolved(&mut self, found: Result<usize>, now: Instant) -> bool {
         match &mut self.state {
@@ -522,7 +549,11 @@ impl<C: Clone> Machine<C> {
                 deadline: None,
                 mode: entry.mode,
                 id: entry.id,
-                purpose: Purpose::Return { comeback, life: entry.life, random: member.draw() },
+                purpose: Purpose::Return {
+                    comeback,
+                    entry: Box::new(entry.clone()),
+                    random: member.draw(),
+                },
             })
         }))
     }
@@ -554,7 +585,13 @@ impl<C: Clone> Machine<C> {
             self.outbox.chores.extend(removal.and_then(|(_, call)| call));
             return false;
         }
-        self.state = State::Held(Hold { connection, token, since: now.instant, verified: None });
+        self.state = State::Held(Hold {
+            connection,
+            token,
+            since: now.instant,
+            verified: None,
+            is_shortened: false,
+        });
         self.member.id = Some(id);
         self.outbox.notices.push(Notice::Granted { waited, is_hand_over });
         true
@@ -603,6 +640,11 @@ impl<C: Clone> Machine<C> {
                     .notices
                     .push(Notice::Resumed(now.instant.saturating_duration_since(returning.since)));
                 self.member.id = Some(id);
+                // The try may have begun with the longer times.
+                if hold.is_shortened {
+                    let (on, call) = (hold.connection.clone(), Call::Shorten(self.settings.terms));
+                    self.outbox.chores.push_back(Action::Call(on, self.member.attempt, call));
+                }
                 self.send_period_again(&hold.connection, id, now);
                 State::Held(hold)
             }

@@ -17,7 +17,10 @@ mod returning;
 mod settings;
 
 pub use arrival::Arrival;
-pub(crate) use errors::{cancelled_error, closed_error, in_use_error, lost_error, not_held_error};
+pub(crate) use errors::{
+    cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_error,
+    pause_hint,
+};
 pub use io::{Action, Call, HoldId, Input, Job, Notice, Now, Remedy, UnusedPeriod};
 pub use join::Join;
 pub use lock::Machine;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Status};
 use crate::base::options::{MAX_SPAN, Wait};
+use crate::protocol::hold::ASK_IN_PAUSE;
 
 /// The first and the longest pause between two attempts. The pause doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
@@ -22,8 +23,8 @@ pub(super) struct RetryPolicy {
     deadline: Option<Instant>,
     /// Extends the deadline for the first attempt.
     first: Option<First>,
-    /// Whether it has waited for a server that made no reservations yet.
-    was_deferred: bool,
+    /// The end of the pause of a new master that it waits for, although it does not wait for members.
+    pause_ends: Option<Instant>,
     /// When the current attempt began.
     begun: Instant,
     pause: Duration,
@@ -87,7 +88,7 @@ impl RetryPolicy {
             started: now,
             deadline,
             first: Some(First { step, stepped: now, end }),
-            was_deferred: false,
+            pause_ends: None,
             begun: now,
             pause: BACKOFF.0,
             before: None,
@@ -190,16 +191,22 @@ impl RetryPolicy {
     }
 
     /// Lets an acquire that does not wait for other members wait until the server makes reservations. Nobody may hold
-    /// the lock, so its job must not be skipped. A single attempt gets its time again, but only once.
-    pub fn defer(&mut self, error: &Error, until: Instant) -> Option<Next> {
-        if !self.non_blocking || std::mem::replace(&mut self.was_deferred, true) && self.once {
+    /// the lock, so its job must not be skipped. A single attempt gets its time again, but only for one pause.
+    pub fn defer(&mut self, error: &Error, until: Instant, now: Instant) -> Option<Next> {
+        let is_another = self.pause_ends.is_some_and(|first| until > first + ASK_IN_PAUSE);
+        if !self.non_blocking || self.once && is_another {
             return None;
         }
-        if self.once {
+        if self.once && self.pause_ends.is_none() {
             self.deadline = self.deadline.map(|deadline| until + (deadline - self.started));
         }
-        self.first = None;
-        Some(self.postpone(error.clone(), until + DEFER_SLACK))
+        (self.pause_ends, self.first) = (Some(until), None);
+        Some(self.postpone(error.clone(), (until + DEFER_SLACK).min(now + ASK_IN_PAUSE)))
+    }
+
+    /// The end of the pause that it has been deferred to, unless that is over.
+    pub fn pause_ends(&self, now: Instant) -> Option<Instant> {
+        self.pause_ends.filter(|end| now < *end)
     }
 
     /// The error of an acquire whose time ended between two attempts: that of the last attempt.

@@ -33,6 +33,8 @@ pub struct Settings {
     pub steps_to_resolve: u32,
     /// How often an acquire tries again at once when a cluster redirects it.
     pub hops: u8,
+    /// Whether the URL could have the parameter `fixed_server`, and has not.
+    pub may_be_fixed: bool,
     /// A known fault, for the simulator.
     pub mutant: Option<Mutant>,
     pub(super) connect_timeout: Duration,
@@ -63,6 +65,7 @@ impl Settings {
             step: options.unavailable_timeout / STEPS,
             steps_to_resolve: 1,
             hops: 0,
+            may_be_fixed: false,
             mutant: None,
             connect_timeout,
             hold_at_least: options.hold_at_least,
@@ -74,6 +77,11 @@ impl Settings {
                 .or(options.fencing.then_some(Tokens::Counted)),
             usage: if options.reconnect { Usage::Reserving } else { Usage::Plain },
         }
+    }
+
+    /// What the ids of its members announce. A waiter at the gate of a semaphore may be the next holder of a permit.
+    pub(super) fn announced(&self) -> (Terms, Usage) {
+        (self.terms, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
     }
 
     pub(super) fn reconnects(&self) -> bool {

@@ -14,6 +14,8 @@ const PERIOD: &[u8] = b"period";
 const PAUSE: &[u8] = b"pause";
 /// The term in the fields that are not holders.
 const NO_TERM: &str = "0";
+/// The end of the key of a record.
+const RECORD: &[u8] = b"lock-hold-pause";
 const MOST_VISITED: usize = 64;
 
 /// The keys of reservations. Times are in milliseconds, by the server's clock.
@@ -23,6 +25,8 @@ pub struct Reservations {
     pub hashes: BTreeMap<Vec<u8>, Hash>,
     /// The master's keys.
     pub texts: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The records of pauses, each with its last moment.
+    pub records: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
 }
 
 /// A key with entries.
@@ -57,15 +61,27 @@ pub enum Reply {
 struct Claim<'a> {
     own: &'a [u8],
     other: &'a [u8],
+    record: &'a [u8],
     kind: &'a [u8],
     id: &'a [u8],
     is_reader: bool,
+    is_size: bool,
+    is_proven: bool,
+    age: u64,
+    /// By the record: the end of the pause by the members' own times, and that of the stored one.
+    ends: (u64, u64),
     life: u64,
     pause: u64,
     term: String,
     wait: u64,
     announcement: u64,
     now: u64,
+}
+
+impl<'a> Claim<'a> {
+    fn writer(&self) -> &'a [u8] {
+        if self.is_reader { self.other } else { self.own }
+    }
 }
 
 impl Reservations {
@@ -101,6 +117,15 @@ impl Reservations {
             [b"EXISTS", keys @ ..] => {
                 Reply::Number(keys.iter().filter(|key| self.hash(key, now).is_some()).count() as i64)
             }
+            [b"TIME"] => {
+                let parts = [now / 1_000, now % 1_000 * 1_000];
+                Reply::List(parts.map(|part| Reply::Text(part.to_string().into())).into())
+            }
+            [b"GET", key] if key.ends_with(RECORD) => Reply::Text(self.record(key, now).into()),
+            [b"SET", key, text, b"PX", span] if key.ends_with(RECORD) => {
+                self.records.insert(key.to_vec(), (text.to_vec(), now + number(span)?));
+                Reply::Text(b"OK".into())
+            }
             [b"HDEL", key, id] => Reply::Number(self.remove(key, id, now).into()),
             [b"HGETALL", key] => {
                 let fields = self.hash(key, now).into_iter().flat_map(|hash| hash.fields.clone());
@@ -128,6 +153,12 @@ impl Reservations {
             self.hashes.remove(name);
         }
         self.hashes.get_mut(name)
+    }
+
+    /// Returns the record of a pause. It is empty if there is none.
+    pub fn record(&self, key: &[u8], now: u64) -> &str {
+        let record = self.records.get(key).filter(|(_, expires)| now <= *expires);
+        record.and_then(|(text, _)| str::from_utf8(text).ok()).unwrap_or_default()
     }
 
     /// Returns a key that lives at least until this time.
@@ -190,6 +221,8 @@ impl Reservations {
             own,
             other,
             master,
+            common,
+            record,
             kind,
             id,
             pong,
@@ -208,28 +241,39 @@ impl Reservations {
             self.remove(own, id, now);
         }
         let is_there = self.hash(own, now).is_some_and(|hash| hash.fields.contains_key(id));
-        let (life, pause, is_reader) = (number(life)?, number(pause)?, mode == b"shared");
-        let (term, age) = self.term_and_age(
-            master,
-            str::from_utf8(term).ok()?,
-            sureness == b"sure",
-            number(proven)?,
-            now,
-        );
-        let wait = pause.saturating_sub(age);
+        let (life, pause, proven) = (number(life)?, number(pause)?, number(proven));
+        let (term, is_sure) = (str::from_utf8(term).ok()?, sureness == b"sure");
+        let (mut term, mut age) =
+            self.term_and_age(master, term, is_sure, proven.unwrap_or(0), now);
+        if let Some((noted, since, _)) = self.texts.get(common).and_then(|text| parts(text))
+            && (age < pause && common != master && (term == noted || term.is_empty()))
+            && now > since + age
+        {
+            let noted = noted.to_owned();
+            (term, age) = self.term_and_age(master, &noted, true, now - since, now);
+        }
+        let is_reader = mode != b"exclusive";
         let mut claim = Claim {
             own,
             other,
+            record,
             kind,
             id,
             is_reader,
+            is_size: mode == b"size",
+            is_proven: proven.is_some(),
+            age,
+            ends: (0, 0),
             life,
             pause,
             term,
-            wait,
+            wait: pause.saturating_sub(age),
             announcement: 0,
             now,
         };
+        if claim.wait > 0 {
+            self.read_record(&mut claim);
+        }
         let is_crowded = matches!(early, [_, members, readers, line]
             if count(members) + count(line) > count(readers) * usize::from(is_reader));
         let objection = match () {
@@ -241,15 +285,51 @@ impl Reservations {
             self.write_entry(&mut claim, pong);
         }
         let texts = [objection.unwrap_or("kept"), &claim.term].map(|text| Reply::Text(text.into()));
-        let numbers = [age, wait, claim.announcement].map(|number| Reply::Number(number as i64));
+        let numbers =
+            [age, claim.wait, claim.announcement].map(|number| Reply::Number(number as i64));
         Some(Reply::List([&texts[..], &numbers].concat()))
+    }
+
+    fn read_record(&mut self, claim: &mut Claim<'_>) {
+        let words: Vec<_> = self.record(claim.record, claim.now).split(' ').collect();
+        match words[..] {
+            [term, "returned"] if term == claim.term => claim.wait = 0,
+            [term, ends, stored] if term == claim.term => {
+                claim.ends = (ends.parse().unwrap_or(0), stored.parse().unwrap_or(0));
+                let writer = self.hash(claim.writer(), claim.now);
+                let is_stored = writer.is_some_and(|hash| hash.fields.contains_key(PAUSE));
+                if claim.now < claim.ends.1 && !is_stored {
+                    claim.wait = claim.life.saturating_sub(claim.age);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn share_pause(&mut self, claim: &Claim<'_>) {
+        let Claim { now, wait, life, age, ends: (ends, mut stored), .. } = *claim;
+        if wait + age > life
+            && self.hash(claim.writer(), now).is_none_or(|hash| hash.expires < now + wait)
+        {
+            stored = now + wait;
+            let fields = &mut self.hash_until(claim.writer(), now, stored).fields;
+            fields.insert(PAUSE.to_vec(), format!("{NO_TERM} {stored}").into());
+        }
+        let ends = ends.max((now + life).saturating_sub(age));
+        let text = format!("{} {ends} {stored}", claim.term);
+        self.records.insert(claim.record.to_vec(), (text.into(), ends.max(stored).max(now + 1)));
     }
 
     fn objection(&mut self, claim: &mut Claim<'_>, is_crowded: bool) -> Option<&'static str> {
         let Claim { own, other, now, wait, .. } = *claim;
         let rivals = if claim.is_reader { &[other][..] } else { &[other, own] };
+        let mut shared_wait = 0;
         let mut counts = |hash: &mut Hash| {
             claim.announcement = claim.announcement.max(hash.announcement());
+            if hash.fields.keys().eq([PAUSE]) {
+                shared_wait = hash.expires - now;
+                return false;
+            }
             wait == 0 || hash.fields.values().any(|entry| entry.starts_with(claim.term.as_bytes()))
         };
         if rivals.iter().any(|key| self.hash(key, now).is_some_and(&mut counts)) {
@@ -266,16 +346,13 @@ impl Reservations {
                 }
                 None
             }
-            (_, 0) => is_crowded.then_some("crowded"),
             _ => {
-                let (writer, end) = (if claim.is_reader { other } else { own }, now + wait);
-                if claim.pause > claim.life
-                    && self.hash(writer, now).is_none_or(|hash| hash.expires < end)
-                {
-                    let fields = &mut self.hash_until(writer, now, end).fields;
-                    fields.insert(PAUSE.to_vec(), format!("{NO_TERM} {end}").into());
+                if wait > 0 && claim.is_proven {
+                    self.share_pause(claim);
                 }
-                Some("too-new")
+                claim.wait = wait.max(shared_wait);
+                let is_paused = claim.wait > 0 && !claim.is_size;
+                is_paused.then_some("too-new").or(is_crowded.then_some("crowded"))
             }
         }
     }

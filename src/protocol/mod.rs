@@ -34,7 +34,7 @@ pub use message::{
 pub use mutant::{Mutant, Mutation};
 pub use name::Name;
 pub use names::{MAX_NAME_BYTES, NameError, Names};
-pub use terms::{Terms, announced_by, announced_in, drift_in};
+pub use terms::{Terms, announced_by, announced_in, drift_in, reserved_in};
 pub use tokens::Tokens;
 
 /// A point in time: the time since a fixed moment of the process's monotonic clock.

@@ -102,6 +102,20 @@ pub enum Mutant {
     VotesNeverAge,
     /// Lets a new master pause for the own time, although another member has a longer one.
     OwnTimeOnly,
+    /// Lets a new master pause for the time of a member that has no reservation.
+    VisitorsCount,
+    /// Takes the first claim at a server for the age of every address that leads there.
+    OneClockForAll,
+    /// Takes a node of a cluster that has taken over for one that has loaded a file.
+    TakeoverForgotten,
+    /// Takes all servers without a replication id for the same one.
+    RunIdIgnored,
+    /// Keeps the session of a hold, although the setting that it follows was lowered.
+    KeepLongSession,
+    /// Ends the pause of a lock at the release of a reader that has returned.
+    ReaderEndsPause,
+    /// Lets another connection remove the entry of a writer that has ended the pause, at whichever master.
+    RemoveAtOldMaster,
     /// Reports no loss at the deadline.
     NoDeadline,
     /// Counts the session timeout from the arrival of an answer.

@@ -1,6 +1,7 @@
 //! The channels, keys and connection names that belong to a lock.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -84,6 +85,8 @@ pub struct Names {
     has_expiring_counter: bool,
     /// The beginning of the members' names, if `events` does not begin with it.
     escaped: Option<Box<str>>,
+    /// See [`size`](Self::size).
+    size: Option<Arc<Self>>,
 }
 
 impl Names {
@@ -97,6 +100,7 @@ impl Names {
             slot: None,
             has_expiring_counter: false,
             escaped: escaped_prefix(channel),
+            size: None,
         })
     }
 
@@ -130,6 +134,7 @@ impl Names {
             slot: Some(slot),
             has_expiring_counter: false,
             escaped: Some(prefix_in_cluster(channel)),
+            size: None,
         })
     }
 
@@ -166,6 +171,23 @@ impl Names {
         Self { has_expiring_counter: true, ..self }
     }
 
+    /// Makes the lock a part of a semaphore with reservations.
+    #[must_use]
+    pub fn with_size(self, size: &Arc<Self>) -> Self {
+        Self { size: Some(size.clone()), ..self }
+    }
+
+    /// Returns the lock that all holders of its semaphore read, if they have reservations. A member of one part has to know
+    /// the times of all.
+    pub fn size(&self) -> Option<&Self> {
+        self.size.as_deref()
+    }
+
+    /// Tells whether it is that lock itself.
+    pub fn is_size(&self) -> bool {
+        self.size().is_some_and(|size| size.events == self.events)
+    }
+
     /// Returns a key without an expiry, which the ACL pattern for the fencing counter allows.
     pub fn lasting_key(&self) -> String {
         let stem = self.stem();
@@ -179,6 +201,11 @@ impl Names {
     pub fn reservation_key(&self, mode: Mode) -> Name<'_> {
         let word = if mode == Mode::Shared { "lock-hold-shared" } else { "lock-hold" };
         Name::with_word(self.stem(), word)
+    }
+
+    /// Returns the key with the record of the lock's pause at a new master.
+    pub fn pause_key(&self) -> Name<'_> {
+        Name::with_word(self.stem(), "lock-hold-pause")
     }
 
     /// Returns the key that says since when a server is the master. In a cluster it is in this slot.

@@ -29,6 +29,15 @@ impl Terms {
         Self::Session { timeout, grace, every: timeout / 4 }
     }
 
+    /// Returns these terms with a session timeout that is so much shorter.
+    #[must_use]
+    pub fn shorter_by(mut self, span: Time) -> Self {
+        if let Self::Session { timeout, .. } = &mut self {
+            *timeout = timeout.saturating_sub(span);
+        }
+        self
+    }
+
     /// Tells whether there is a session timeout.
     pub fn is_session(self) -> bool {
         matches!(self, Self::Session { .. })
@@ -69,12 +78,20 @@ impl Terms {
     /// Writes [`reap_after`](Self::reap_after) into an id, rounded up. The id is a part of the
     /// connection's name, so a waiter can read the time even if the member has never answered.
     pub fn announce_in(self, id: u128) -> u128 {
-        let mut digits = self.reap_after().as_nanos().div_ceil(1_000_000);
-        let mut exponent = 0;
-        while digits > DIGITS && exponent < EXPONENT {
+        self.write(id, 0, DIGITS)
+    }
+
+    /// Does the same for a member that never has a reservation. It writes one digit less, which no other member does.
+    pub fn announce_unreserved_in(self, id: u128) -> u128 {
+        self.write(id, 1, FEW_DIGITS)
+    }
+
+    fn write(self, id: u128, mut exponent: u32, most: u128) -> u128 {
+        let mut digits = self.reap_after().as_nanos().div_ceil(1_000_000 * 10_u128.pow(exponent));
+        while digits > most && u128::from(exponent) < EXPONENT {
             (digits, exponent) = (digits.div_ceil(10), exponent + 1);
         }
-        let field = MARK << 16 | exponent << 13 | digits.min(DIGITS);
+        let field = MARK << 16 | u128::from(exponent) << 13 | digits.min(DIGITS);
         id & !(FIELD << FIELD_AT) | field << FIELD_AT
     }
 }
@@ -86,13 +103,21 @@ const FIELD_AT: u32 = 44;
 const MARK: u128 = 0xe;
 const EXPONENT: u128 = 0x7;
 const DIGITS: u128 = 0x1fff;
+/// The most digits that a lower exponent could have held.
+const FEW_DIGITS: u128 = DIGITS / 10;
 
 /// Returns the silence that the member or shared connection with this id announces.
 pub fn announced_in(id: u128) -> Option<Time> {
     announced_by(id >> FIELD_AT & FIELD)
 }
 
-/// Does the same for the hex digits 17 to 21 of an id. As a number, they grow with the time.
+/// Does the same, unless the id says that it has no reservation. Those of earlier versions never say so.
+pub fn reserved_in(id: u128) -> Option<Time> {
+    let field = id >> FIELD_AT & FIELD;
+    announced_by(field).filter(|_| field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS)
+}
+
+/// Reads the hex digits 17 to 21 of an id. For members with a reservation, that number grows with the time.
 pub fn announced_by(field: u128) -> Option<Time> {
     let millis = (field & DIGITS) as u64 * 10_u64.pow((field >> 13 & EXPONENT) as u32);
     (field >> 16 == MARK).then(|| Time::from_millis(millis))
@@ -135,5 +160,17 @@ mod tests {
         assert_eq!(announced_in(UUID), None);
         let id = Terms::session(Time::from_secs(4), Time::ZERO).announce_in(UUID);
         assert_eq!(id >> 64, UUID >> 64);
+    }
+
+    #[test]
+    fn an_id_says_whether_its_member_can_have_a_reservation() {
+        for millis in (1..30_000).chain([81_910, 81_911, 3_600_000, 8_190_000_000]) {
+            let time = Time::from_millis(millis);
+            let terms = Terms::session(time, Time::ZERO);
+            let (with, without) = (terms.announce_in(UUID), terms.announce_unreserved_in(UUID));
+            assert_eq!([reserved_in(with), reserved_in(without)], [announced_in(with), None]);
+            let most = time + (time / 80).max(Time::from_millis(9));
+            assert!((time..=most).contains(&announced_in(without).unwrap()), "{millis}");
+        }
     }
 }

@@ -13,6 +13,7 @@ mod lock_set;
 mod permits;
 mod question;
 mod semaphore;
+mod semaphore_lookout;
 mod semaphore_names;
 mod survey;
 mod watcher;

@@ -4,8 +4,10 @@
 //! Otherwise clients look side by side, from the lobby. Each holder of a slot also reads a lock whose name has the number
 //! of permits, so that the next client sees another number.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::semaphore_lookout::Lookout;
 use super::semaphore_names::{self, MAX_PERMITS, SemaphoreNames};
 use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
@@ -62,6 +64,10 @@ impl Client {
             (sizes[permits as usize - 1].clone(), unfenced.clone().mode(Mode::Shared).clone()),
         ];
         parts.extend(slots.iter().map(|slot| (slot.clone(), options.clone())));
+        if options.reconnect {
+            let size = Arc::new(parts[SIZE].0.clone());
+            parts = parts.into_iter().map(|(names, its)| (names.with_size(&size), its)).collect();
+        }
         let channel = |names: &Names| names.channel().to_owned();
         let beside = [channel(&names.gate), names.gate.line().to_string(), channel(&parts[SIZE].0)];
         let recipe = Semaphore {
@@ -74,6 +80,7 @@ impl Client {
                 .chain(sizes.iter().map(channel))
                 .collect(),
             patience: options.unavailable_timeout,
+            lookout: options.reconnect.then(Lookout::default),
             step: Step::Arriving,
             search: Search::from(LOBBY),
         };
@@ -89,6 +96,8 @@ struct Semaphore {
     counted: Vec<String>,
     /// How long the server has for a count, and the members of a slot for their answers.
     patience: Duration,
+    /// `None` without reservations.
+    lookout: Option<Lookout>,
     step: Step,
     search: Search,
 }
@@ -101,6 +110,8 @@ enum Step {
     /// It does not wait for a permit, but others are at the gate. It queues behind them as long as a slot looks free.
     /// It counts the slots at `next`, or waits for the count until then.
     Busy { count: Option<Count>, next: Instant },
+    /// It has found all slots in use at this time, and waits to learn whether their members only wait for the end of a pause.
+    Doubting(Instant),
     /// It waits for a census until this time.
     Counting { count: Count, until: Instant },
     /// It chooses a slot by this census, unless it gets the one that it tries.
@@ -176,14 +187,18 @@ impl Search {
     ) -> Result<Option<usize>> {
         let Some((slot, until)) = &mut self.slot else { return Ok(None) };
         let outcome = parts[SLOTS + *slot].acquire(limit.rest());
-        // Before that the server may be far, or may make no reservations yet.
+        // Before that the server may be far.
         if parts[SIZE].acquire(limit.rest())? {
             until.get_or_insert(Instant::now() + patience);
         }
         let part = &mut parts[SLOTS + *slot];
         match outcome {
             Ok(true) => return Ok(Some(*slot)),
-            Ok(false) if !part.is_queued() && !until.is_some_and(|at| part.is_due(at)) => {
+            Ok(false)
+                if !part.is_queued()
+                    && !part.is_deferred()
+                    && !until.is_some_and(|at| part.is_due(at)) =>
+            {
                 return Ok(None);
             }
             Err(error) if !is_taken(&error) => return Err(error),
@@ -198,11 +213,17 @@ impl Search {
 impl Recipe for Semaphore {
     fn restart(&mut self) {
         (self.step, self.search) = (Step::Arriving, Search::from(LOBBY));
+        self.lookout.iter_mut().for_each(|lookout| *lookout = Lookout::default());
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
-        while let Some(step) = self.next(parts, limit).map_err(|error| self.describe(error))? {
+        while let Some(step) =
+            self.next(parts, limit).map_err(|error| self.describe(error, parts))?
+        {
             self.step = step;
+        }
+        if let (Step::Queued | Step::Busy { .. }, Some(lookout)) = (&self.step, &mut self.lookout) {
+            lookout.attend(&parts[self.search.from]);
         }
         if !matches!(self.step, Step::Waiting(_) | Step::Seated(_)) {
             return Ok(None);
@@ -245,7 +266,13 @@ impl Semaphore {
                 }
                 match (count.as_ref().map(Count::take), gate.is_due(*next)) {
                     (Some(Some(used)), _) if used.iter().all(|is_used| *is_used) => {
-                        Err(Error::new(Status::Locked, "others wait for one"))
+                        let (lookout, now) =
+                            (self.lookout.as_mut().ok_or_else(others_wait)?, Instant::now());
+                        if lookout.pause(gate).is_some() {
+                            return Ok(Some(Step::Busy { count: None, next: now + COUNT_EVERY }));
+                        }
+                        lookout.ask(gate);
+                        Ok(Some(Step::Doubting(now)))
                     }
                     (Some(Some(_)), _) => {
                         Ok(Some(Step::Busy { count: None, next: Instant::now() + COUNT_EVERY }))
@@ -256,6 +283,17 @@ impl Semaphore {
                         let count = Some(gate.count(&self.counted[..self.permits]));
                         Ok(Some(Step::Busy { count, next: Instant::now() + self.patience }))
                     }
+                }
+            }
+            Step::Doubting(since) => {
+                let (gate, lookout) =
+                    (&parts[BUSY_GATE], self.lookout.as_mut().ok_or_else(others_wait)?);
+                lookout.attend(gate);
+                match lookout.knows_since(*since) {
+                    true if lookout.pause(gate).is_none() => Err(others_wait()),
+                    true => Ok(Some(Step::Busy { count: None, next: Instant::now() })),
+                    false if gate.is_due(*since + self.patience) => Err(no_answer()),
+                    false => Ok(None),
                 }
             }
             Step::Counting { count, until } => {
@@ -356,9 +394,12 @@ impl Semaphore {
     }
 
     /// The message of a part alone would speak of one lock.
-    fn describe(&self, error: Error) -> Error {
-        let name = &self.name;
+    fn describe(&self, error: Error, parts: &[Part]) -> Error {
+        let (name, is_at_gate) =
+            (&self.name, matches!(self.step, Step::Queued | Step::Busy { .. }));
+        let pause = || self.lookout.as_ref()?.pause(&parts[self.search.from]);
         let text = match error.status() {
+            Status::Timeout if is_at_gate && pause().is_some() => return pause().unwrap_or(error),
             Status::Locked => format!("no permit of {name:?} is free"),
             Status::Timeout => format!("no permit of {name:?} was free in time"),
             _ => return error,
@@ -382,6 +423,10 @@ fn first_of(slots: &mut Vec<usize>, parts: &mut [Part], limit: Limit) -> Result<
         }
     }
     Ok(None)
+}
+
+fn others_wait() -> Error {
+    Error::new(Status::Locked, "others wait for one")
 }
 
 fn no_answer() -> Error {

@@ -160,7 +160,9 @@ impl<'a> Survey<'a> {
             }
             Frame::Answer(Answer::Entries(entries)) => {
                 match entries {
-                    Ok(entries) => answers.entries.extend_from_slice(entries),
+                    Ok(entries) => answers
+                        .entries
+                        .extend(entries.iter().filter(|one| !one.is_pause()).cloned()),
                     Err(error) => answers.unlisted = Some(Error::clone(error)),
                 }
                 answers.lists += 1;

@@ -24,6 +24,8 @@ pub struct Vote {
     pub asked: Instant,
     /// When it answered, and for how long it had named this master by then.
     pub named_for: (Instant, Duration),
+    /// After how much silence it replaces the master, if it tells.
+    pub down_after: Option<Duration>,
 }
 
 /// What a majority of the sentinels says of a master.
@@ -105,6 +107,12 @@ impl Ballot {
         (!self.accepts_minority && (named >= all || named > needed)).then_some(needed)
     }
 
+    /// The lowest `down-after-milliseconds` in a recent answer. A new client may go by that sentinel.
+    pub(crate) fn lowest_down_after(&self, now: Instant) -> Option<Duration> {
+        let votes = self.votes.iter().chain([&self.believed]).flatten();
+        votes.filter(|vote| now < vote.asked + VOUCHES_FOR).filter_map(|vote| vote.down_after).min()
+    }
+
     /// How many addresses of the URL have never answered. Each counts as a sentinel.
     pub(crate) fn unheard(&self) -> usize {
         self.votes.iter().filter(|vote| vote.is_none()).count()
@@ -161,6 +169,7 @@ mod tests {
                 master: vec![master.to_owned()],
                 epoch,
                 asked: now,
+                down_after: None,
                 named_for: (now, Duration::ZERO),
             };
             if at == 0 {

@@ -5,6 +5,7 @@
 //! and decodes for them. This folder may use `protocol`. It does no I/O, and is told the time.
 
 mod ballot;
+mod clock;
 mod own_times;
 mod scripts;
 mod term;
@@ -12,8 +13,11 @@ mod times;
 
 pub(crate) use ballot::Quorum;
 pub use ballot::{Ballot, VOUCHES_FOR, Vote};
+pub use clock::clock_key;
 #[cfg(feature = "simulation")]
 pub use own_times::OwnTime;
-pub(crate) use scripts::{ANCHOR, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE, RESERVE_HASH};
+pub(crate) use scripts::{
+    ANCHOR, PAUSE_FIELD, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE, RESERVE_HASH,
+};
 pub(crate) use term::{AgeSource, AssumedTerm, MasterTerm, Outcome, Replication, Unusable};
 pub use times::ReservationTimes;

@@ -1,5 +1,5 @@
 -- Removes a reservation or a period. The key then lives only as long as the other entries, which may be of dead readers with
--- shorter times. In a crowd that is left to the last ones. With `holder`, only an entry that names this id is removed.
+-- shorter times. In a crowd that is left to the last ones. With `holder`, only an entry that names this id or term is removed.
 
 local key, id, holder = KEYS[1], ARGV[1], ARGV[2]
 local MOST_VISITED = 64

@@ -5,11 +5,12 @@
 -- An entry is `<term> <expiry> <pong>`. Only the expiry of the whole key ends a reservation; that of an entry serves to
 -- remove dead readers.
 
--- The first three words are keys. The client declares only the first one where a cluster refuses all three.
+-- The first five words are keys. The client declares only the first one where a cluster refuses all five.
 local words = {unpack(KEYS)}
 for _, word in ipairs(ARGV) do words[#words + 1] = word end
-local own, other, master, claim, id, pong, mode, life, pause, term, sureness, proven = unpack(words)
-local count, members, readers, line = unpack(words, 13, 16)
+local own, other, master, common, record, claim, id, pong, mode, life, pause, term, sureness, proven = unpack(words)
+local count, members, readers, line = unpack(words, 15, 18)
+-- `proven` is empty while the client has yet to ask for the age.
 life, pause, proven = tonumber(life), tonumber(pause), tonumber(proven)
 
 local KEPT, TAKEN, GONE, CROWDED, TOO_NEW, NO_TERM = 'kept', 'taken', 'gone', 'crowded', 'too-new', 'no-term'
@@ -17,12 +18,37 @@ local KEPT, TAKEN, GONE, CROWDED, TOO_NEW, NO_TERM = 'kept', 'taken', 'gone', 'c
 local PERIOD, PAUSE = 'period', 'pause'
 local MOST_VISITED = 64
 
-local is_reader, age, wait, announcement = mode == 'shared', 0, 0, 0
-local rivals = is_reader and {other} or {other, own}
+-- The third mode is that of a semaphore's size: it has only readers, so a pause would protect nobody.
+local is_reader, age, wait, announcement = mode ~= 'exclusive', 0, 0, 0
+local rivals, writer = is_reader and {other} or {other, own}, is_reader and other or own
+-- By the lock's record: the end of the pause by the members' own times, and that of the field PAUSE.
+local ends, stored = 0, 0
+
+-- Earlier versions have one clock for all addresses.
+local function read_common_clock()
+  local noted, since = (call('get', common) or ''):match('^(%x+) (%d+)$')
+  if noted and (term == noted or term == '') and now - since > age then
+    term, age = term_and_age(master, noted, true, now - since)
+  end
+end
+
+local function read_record()
+  local text = call('get', record) or ''
+  local its, first, second = text:match('^(%x+) (%d+) (%d+)$')
+  if text == term .. ' returned' then
+    wait = 0
+  elseif its == term then
+    ends, stored = tonumber(first), tonumber(second)
+    -- An operator has ended the longer pause, or a writer has returned.
+    if now < stored and call('hexists', writer, PAUSE) == 0 then wait = math.max(life - age, 0) end
+  end
+end
 
 local function read_age()
-  term, age = term_and_age(master, term, sureness == 'sure', proven)
+  term, age = term_and_age(master, term, sureness == 'sure', proven or 0)
+  if age < pause and common ~= master then read_common_clock() end
   wait = math.max(pause - age, 0)
+  if wait > 0 then read_record() end
 end
 
 -- Also notes the times in their ids. A holder that is away or cut off answers no ping, so only its entry can tell them.
@@ -50,12 +76,15 @@ local function remove_entries(key)
 end
 
 local function share_pause()
-  local writer = is_reader and other or own
-  if call('pttl', writer) >= wait then return end
-  -- The first call fails if the user could not give the key an expiry.
-  call('pexpire', writer, wait)
-  call('hset', writer, PAUSE, '0 ' .. (now + wait))
-  call('pexpire', writer, wait)
+  if wait > life - age and call('pttl', writer) < wait then
+    stored = now + wait
+    -- The first call fails if the user could not give the key an expiry.
+    call('pexpire', writer, wait)
+    call('hset', writer, PAUSE, '0 ' .. stored)
+    call('pexpire', writer, wait)
+  end
+  ends = math.max(ends, now + life - age)
+  redis.pcall('set', record, term .. ' ' .. ends .. ' ' .. stored, 'px', math.max(ends, stored, now + 1) - now)
 end
 
 local function is_crowded()
@@ -65,21 +94,26 @@ end
 
 -- Returns why an entry that is not there must not be made.
 local function objection()
+  local shared_wait = 0
   for _, key in ipairs(rivals) do
     local length = call('hlen', key)
     if length > 0 then
-      visit_entries(key, length)
-      if wait == 0 or has_entry_of_this_term(key) then return TAKEN end
+      local first = visit_entries(key, length)[1]
+      if length == 1 and first == PAUSE then
+        shared_wait = call('pttl', key)
+      elseif wait == 0 or has_entry_of_this_term(key) then
+        return TAKEN
+      end
     end
   end
   if claim == 'renewal' then
     if wait == 0 then return GONE end
     for _, key in ipairs(rivals) do remove_entries(key) end
-  elseif wait > 0 then
-    if pause > life then share_pause() end
-    return TOO_NEW
-  elseif claim == 'early' and is_crowded() then
-    return CROWDED
+  else
+    if wait > 0 and proven then share_pause() end
+    wait = math.max(wait, shared_wait)
+    if wait > 0 and mode ~= 'size' then return TOO_NEW end
+    if claim == 'early' and is_crowded() then return CROWDED end
   end
   -- These change nothing. They fail if the server is full, or if the release would fail.
   call('set', master, '', 'nx')

@@ -16,3 +16,5 @@ pub(crate) static RESERVE_HASH: Lazy<String> =
 
 /// The field of a period among the reservations.
 pub(crate) const PERIOD_FIELD: &str = "period";
+/// The field of a pause that a member has stored for the others.
+pub(crate) const PAUSE_FIELD: &str = "pause";

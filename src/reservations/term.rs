@@ -1,6 +1,6 @@
 //! What one connection knows of its master's term, and of the age of that term.
 //!
-//! The term is the replication id, and with sentinels also their epoch. A script may not ask for it. So a claim goes by the
+//! The term is the replication id, or else the run id, and with sentinels also their epoch. A script may not ask for it. So a claim goes by the
 //! term that was right last time, and counts only if the `INFO` behind it shows the same. Its age runs from the first claim,
 //! unless the topology proves more.
 
@@ -20,6 +20,8 @@ const MOST_CHANGES: u8 = 4;
 pub(crate) enum AgeSource {
     /// At a plain address, the server may have run for long before the address led to it.
     Nothing,
+    /// The user has stated that only one process answers at the address, and never as a replica.
+    Uptime,
     /// The sentinels say since when they name the master, if a majority does. Its uptime shows a restart since then.
     Sentinels(Option<Quorum>),
     /// A node that was never promoted has been a master since its start. For any other, the master's keys in these slots
@@ -32,11 +34,10 @@ pub(crate) struct AssumedTerm {
     /// Empty if it is not known.
     pub(crate) term: String,
     pub(crate) is_sure: bool,
-    pub(crate) proven_age: Duration,
+    /// `None` if the server has not been asked.
+    pub(crate) proven_age: Option<Duration>,
     /// Whether the questions for the age have to follow the claim.
     pub(crate) asks_age: bool,
-    /// The epoch that the claim goes by.
-    pub(crate) epoch: u64,
 }
 
 /// What a script has returned.
@@ -55,7 +56,7 @@ pub(crate) struct Replication<'a> {
 
 /// Why no claim at this server counts.
 pub(crate) enum Unusable {
-    /// It does not tell its replication id.
+    /// It tells neither its replication id nor its run id.
     NoReplicationId,
     /// The replies come from changing servers, so that no claim can go by the right term.
     Unsteady,
@@ -69,6 +70,8 @@ pub(crate) struct AgeReplies {
     pub(crate) uptime: Duration,
     /// Whether the node is known never to have stood for election.
     pub(crate) never_stood: bool,
+    /// Whether its statistics show that it has been neither a replica nor told to take over.
+    pub(crate) never_followed: bool,
     /// The term and the age in the master's keys of other slots.
     pub(crate) anchors: Vec<(String, Duration)>,
 }
@@ -100,6 +103,7 @@ pub(crate) struct MasterTerm {
     /// The replies to the latest claim, until its last one.
     outcome: Option<Outcome>,
     replies: Option<AgeReplies>,
+    confirmed: String,
     pub(crate) mutation: Mutation,
 }
 
@@ -112,6 +116,7 @@ impl MasterTerm {
             changes: 0,
             outcome: None,
             replies: None,
+            confirmed: String::new(),
             mutation: Mutation::default(),
         }
     }
@@ -147,8 +152,7 @@ impl MasterTerm {
         if asks_age {
             self.questions = AgeQuestions::Sent;
         }
-        let proven_age = self.proven_age(now).unwrap_or_default();
-        AssumedTerm { term, is_sure, proven_age, asks_age, epoch }
+        AssumedTerm { term, is_sure, proven_age: self.proven_age(now), asks_age }
     }
 
     fn epoch(&self, now: Instant) -> u64 {
@@ -170,6 +174,11 @@ impl MasterTerm {
         })
     }
 
+    /// The term of the latest claim that has counted.
+    pub(crate) fn confirmed(&self) -> &str {
+        &self.confirmed
+    }
+
     /// Takes the first reply to a claim.
     pub(crate) fn script_returned(&mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
@@ -178,6 +187,14 @@ impl MasterTerm {
     /// The place for the replies between the first and the last one.
     pub(crate) fn age_replies(&mut self) -> &mut AgeReplies {
         self.replies.get_or_insert_default()
+    }
+
+    /// Takes the last reply to a claim that has to be repeated with other questions.
+    pub(crate) fn discard(&mut self) -> Option<Verdict> {
+        if self.replies.take().is_some() {
+            self.questions = AgeQuestions::Due;
+        }
+        self.outcome.take().map(|_| Verdict::Void)
     }
 
     /// Takes the last reply to a claim, and returns what the claim is worth. `None` if the server has refused the script.
@@ -198,7 +215,13 @@ impl MasterTerm {
             Some(_) if replication.is_none() => Err(Unusable::NoReplicationId),
             Some(_) if self.changes > MOST_CHANGES => Err(Unusable::Unsteady),
             Some(_) if self.lacks_quorum(now) => Err(Unusable::NoQuorum),
-            Some(outcome) => Ok(Some(self.judge(&outcome, now))),
+            Some(outcome) => {
+                let verdict = self.judge(&outcome, now);
+                if verdict == Verdict::Kept {
+                    self.confirmed = outcome.term;
+                }
+                Ok(Some(verdict))
+            }
         }
     }
 
@@ -216,7 +239,10 @@ impl MasterTerm {
                 // Redis forgets a promotion if the replica had never synchronised. The election stays on record.
                 let never_stood =
                     replies.never_stood || self.mutation.is(Mutant::ElectionForgotten);
-                let is_first = never_stood && !replication.was_promoted;
+                // A master that loads a file takes a new replication id, as if it were promoted.
+                let has_loaded =
+                    replies.never_followed || self.mutation.is(Mutant::TakeoverForgotten);
+                let is_first = never_stood && (has_loaded || !replication.was_promoted);
                 let anchors = replies.anchors.iter().filter(|(term, _)| term == id);
                 let ages = anchors.map(|(_, age)| *age).chain(is_first.then_some(replies.uptime));
                 ages.max().unwrap_or_default()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::own_times::{OwnTime, OwnTimes};
 use crate::base::mutex::lock;
-use crate::protocol::{Entry, Names, announced_in, drift_in};
+use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
 
 /// For how many locks a client remembers a longer time.
 const MOST_REMEMBERED: usize = 4_096;
@@ -16,8 +16,9 @@ const MOST_REMEMBERED: usize = 4_096;
 pub struct ReservationTimes {
     /// The parameter `reservation_time` of the URL.
     least: OnceLock<Duration>,
-    /// By the name of a lock, the longest reservation time among its members, if that is not the own one.
+    /// By the name of a lock, the longest time that its members announce, if that is not the own one.
     longest: Mutex<BTreeMap<String, Duration>>,
+    warning: OnceLock<()>,
     own: Mutex<OwnTimes>,
 }
 
@@ -32,26 +33,41 @@ impl ReservationTimes {
 
     /// Notes the time of a lock object before its first claim. The object has to keep the result.
     pub fn add_own(&self, names: &Names, life: Duration) -> OwnTime {
-        lock(&self.own).add(names.channel(), life)
+        lock(&self.own).add(name_of(names), life)
     }
 
-    /// Notes the time that another member of a lock announces in its id.
-    pub(crate) fn meet(&self, names: &Names, own: &Entry, announced: Duration) {
-        let Some(mine) = announced_in(own.id.0) else { return };
-        let Some(more) = announced.checked_sub(mine).filter(|more| !more.is_zero()) else { return };
-        // The parameter of the URL is meant to cover all members, so nothing is added to it.
-        let longer = own.needed + more + drift_in(more);
-        if longer <= self.longest_met(names, own) {
+    /// Notes the time that another member of a lock announces in its id. `own` is the id of the member that has met it.
+    pub fn meet(&self, names: &Names, own: HolderId, announced: Duration) {
+        if announced_in(own.0).is_some_and(|mine| announced <= mine) {
             return;
         }
         let mut longest = lock(&self.longest);
-        let is_first = longest.is_empty();
-        if longest.len() >= MOST_REMEMBERED {
-            longest.pop_first();
+        if let Some(known) = longest.get_mut(name_of(names)) {
+            return *known = announced.max(*known);
         }
-        longest.insert(names.channel().to_owned(), longer);
-        drop(longest);
-        if is_first {
+        if longest.len() >= MOST_REMEMBERED
+            && let Some((least, _)) = longest.iter().min_by_key(|(_, time)| **time)
+        {
+            let least = least.clone();
+            longest.remove(&least);
+        }
+        longest.insert(name_of(names).to_owned(), announced);
+    }
+
+    /// For how long a new master must not make this entry.
+    pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
+        let of_objects = lock(&self.own).longest(name_of(names)).unwrap_or_default();
+        self.longest_met(names, own).unwrap_or(own.life).max(of_objects)
+    }
+
+    /// The reservation time of the members that it has met, if that is longer than the life of this entry.
+    fn longest_met(&self, names: &Names, own: &Entry) -> Option<Duration> {
+        let announced = *lock(&self.longest).get(name_of(names))?;
+        let more = announced.checked_sub(announced_in(own.id.0)?)?;
+        // The parameter of the URL is meant to cover all members, so nothing is added to it.
+        let longer =
+            Some(own.needed + more + drift_in(more)).filter(|longer| *longer > own.life)?;
+        if self.warning.set(()).is_ok() {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();
                 "another member has longer times, which a new client cannot know after a restart or a failover: \
@@ -59,15 +75,11 @@ impl ReservationTimes {
                 longer.as_secs() + 1
             );
         }
+        Some(longer)
     }
+}
 
-    /// For how long a new master must not make this entry.
-    pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
-        let of_objects = lock(&self.own).longest(names.channel()).unwrap_or_default();
-        self.longest_met(names, own).max(of_objects)
-    }
-
-    fn longest_met(&self, names: &Names, own: &Entry) -> Duration {
-        lock(&self.longest).get(names.channel()).map_or(own.life, |longer| own.life.max(*longer))
-    }
+/// The parts of a semaphore have their times in common.
+fn name_of(names: &Names) -> &str {
+    names.size().unwrap_or(names).channel()
 }

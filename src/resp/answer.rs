@@ -127,6 +127,10 @@ pub(crate) enum ClaimPart {
     Elections,
     /// The master's key of another slot.
     Anchor,
+    /// `cluster-node-timeout`.
+    NodeTimeout,
+    /// What stands for the replication id of a server that has none.
+    RunId,
     /// The replication id, which shows whether the script has gone by the right term.
     Term,
 }
@@ -237,13 +241,19 @@ pub(crate) enum Answer {
     Said(Said),
 }
 
-/// A reservation or a period.
+/// A reservation, a period, or a stored pause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListedEntry {
     /// What its holder says of itself.
     pub(crate) pong: String,
     /// Its end, in milliseconds since 1970 by the server's clock.
     pub(crate) expiry_ms: u64,
+}
+
+impl ListedEntry {
+    pub(crate) fn is_pause(&self) -> bool {
+        self.pong.is_empty()
+    }
 }
 
 /// A reply of any kind, reduced to the parts that callers read.

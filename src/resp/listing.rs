@@ -15,12 +15,12 @@ impl Commands {
     }
 }
 
-/// Reads a list. An entry is `<term> <expiry> <pong>`.
+/// Reads a list. An entry is `<term> <expiry> <pong>`. A pause has no pong.
 pub(super) fn entries(reply: &Value) -> Vec<ListedEntry> {
     let entry = |text: String| {
         let mut parts = text.splitn(3, ' ').skip(1);
         let expiry_ms = parts.next()?.parse().unwrap_or(0);
-        Some(ListedEntry { pong: parts.next()?.to_owned(), expiry_ms })
+        Some(ListedEntry { pong: parts.next().unwrap_or_default().to_owned(), expiry_ms })
     };
     reply
         .as_map_iter()

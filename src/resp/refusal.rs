@@ -94,6 +94,12 @@ fn is_of_database(words: &str) -> bool {
         .any(|start| words.starts_with(start))
 }
 
+/// Whether the server will never answer this command to this user.
+pub(super) fn is_forbidden(error: &ServerError) -> bool {
+    let status = status_of(error.code(), details(error));
+    matches!(status, Status::Denied | Status::Unsupported)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! The commands for reservations, and their replies. `docs/internals/protocol.md`, section 6, has the rules.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use redis::{ServerError, Value};
@@ -10,15 +11,22 @@ use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
 use super::look::Looking;
 use super::memory_policy::MemoryPolicy;
+use super::node_timeout::NodeTimeout;
 use super::server::{Kind, Server};
 use super::writer::Word;
 use super::{refusal, rule, script};
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::{Claim, Entry, HolderId, Mode, Name, Names, Verdict, announced_by};
-use crate::reservations::{
-    ANCHOR, AgeSource, AssumedTerm, MasterTerm, Outcome, REMOVE_FIELD, RESERVE, RESERVE_HASH,
-    Replication, Unusable,
+use crate::protocol::hold::EntryTerm;
+use crate::protocol::{
+    Claim, Entry, HolderId, Mode, Mutant, Mutation, Name, Names, Verdict, announced_by,
 };
+use crate::reservations::{
+    ANCHOR, AgeSource, AssumedTerm, MasterTerm, Outcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE,
+    RESERVE_HASH, Replication, Unusable, clock_key,
+};
+
+/// How often a connection with claims asks for `cluster-node-timeout`, at most.
+const SETTING_EVERY: Duration = Duration::from_secs(1);
 
 /// What a connection has learned about reservations at its server.
 #[derive(Debug)]
@@ -31,6 +39,13 @@ pub(crate) struct Support {
     pub(crate) term: Box<MasterTerm>,
     memory_policy: Arc<MemoryPolicy>,
     has_asked_policy: bool,
+    /// See [`Server::way`].
+    way: Option<Box<str>>,
+    node_timeout: Arc<NodeTimeout>,
+    asked_setting: Option<Instant>,
+    needs_run_id: Arc<AtomicBool>,
+    /// The reply to [`ClaimPart::RunId`], until the end of its claim.
+    run_id: Option<Box<str>>,
 }
 
 /// How the next claim names [`RESERVE`].
@@ -47,6 +62,7 @@ enum Sending {
 impl Support {
     pub(super) fn new(server: &Server) -> Self {
         let source = match &server.kind {
+            Kind::Named if server.access.is_fixed => AgeSource::Uptime,
             Kind::Named => AgeSource::Nothing,
             Kind::Master(_) => AgeSource::Sentinels(None),
             Kind::Node(_, anchors) => AgeSource::Node(anchors.clone()),
@@ -58,6 +74,11 @@ impl Support {
             term: Box::new(MasterTerm::new(source)),
             memory_policy: server.access.memory_policy.clone(),
             has_asked_policy: false,
+            way: server.way().map(Box::from),
+            node_timeout: server.access.node_timeout.clone(),
+            asked_setting: None,
+            needs_run_id: server.access.needs_run_id.clone(),
+            run_id: None,
         }
     }
 
@@ -104,11 +125,17 @@ impl Support {
                 return Ok(announced.map_or(Answer::Nothing, Answer::Met));
             }
             (ClaimPart::Uptime, _) => {
-                let seconds =
-                    field(&info(), "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
+                let info = info();
+                let seconds = field(&info, "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
                 // The server subtracts whole seconds.
                 let seconds = seconds.unwrap_or(0).saturating_sub(1);
-                self.term.age_replies().uptime = Duration::from_secs(seconds.into());
+                let replies = self.term.age_replies();
+                replies.uptime = Duration::from_secs(seconds.into());
+                replies.never_followed = never_followed(&info);
+            }
+            (ClaimPart::NodeTimeout, _) => self.node_timeout.read(reply),
+            (ClaimPart::RunId, _) => {
+                self.run_id = Some(hex_field(&info(), "run_id").unwrap_or_default().into());
             }
             (ClaimPart::Elections, _) => {
                 self.term.age_replies().never_stood =
@@ -118,13 +145,32 @@ impl Support {
                 self.term.age_replies().anchors.extend(reply.as_sequence().and_then(term_and_age));
             }
             (ClaimPart::Term, _) => {
-                let verdict = self.term.conclude(replication(&info()), now);
-                if let Some(verdict) = verdict.map_err(|why| describe(why, reply))? {
+                if let Some(verdict) = self.conclude(reply, now)? {
                     return Ok(Answer::Claimed(id, Ok(verdict)));
                 }
             }
         }
         Ok(Answer::Nothing)
+    }
+
+    /// Takes the reply to `INFO replication`.
+    fn conclude(&mut self, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
+        let (info, run_id) = (text_of(reply), self.run_id.take());
+        let id = match (&info, &run_id) {
+            (None, _) => None,
+            (Some(info), _) if hex_field(info, "master_replid").is_some() => {
+                hex_field(info, "master_replid")
+            }
+            _ if self.term.mutation.is(Mutant::RunIdIgnored) => Some("1"),
+            (_, Some(run_id)) => Some(&**run_id).filter(|id| !id.is_empty()),
+            (_, None) => {
+                self.needs_run_id.store(true, Ordering::Relaxed);
+                return Ok(self.term.discard());
+            }
+        };
+        let offset = info.as_ref().and_then(|info| field(info, "second_repl_offset"));
+        let replication = id.map(|id| Replication { id, was_promoted: offset != Some("-1") });
+        self.term.conclude(replication, now).map_err(|why| describe(why, reply))
     }
 
     fn refused(&mut self, error: &ServerError) -> Result<Verdict> {
@@ -178,9 +224,14 @@ impl Commands {
         let expect = |part| Expect::Claimed { id, is_renewal, part };
         let assumed = support.term.assume(now);
         self.need_master = true;
-        self.reserve(expect(ClaimPart::Script), script, run, &assumed, support.declares_all);
+        let common = &run.entry.master_key;
+        let clock = support.way.as_ref().map(|way| clock_key(way, common, support.term.mutation));
+        let keys = (clock.as_deref().unwrap_or(common), support.declares_all);
+        self.reserve(expect(ClaimPart::Script), script, run, &assumed, keys);
+        let in_cluster = matches!(support.term.source(), AgeSource::Node(_));
         if assumed.asks_age {
-            self.push(expect(ClaimPart::Uptime), &["INFO".into(), "server".into()]);
+            let sections = ["INFO", "server", "stats", "commandstats"].map(Word::from);
+            self.push(expect(ClaimPart::Uptime), &sections[..if in_cluster { 4 } else { 2 }]);
             if let AgeSource::Node(anchors) = support.term.source() {
                 self.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
                 for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
@@ -188,6 +239,16 @@ impl Commands {
                     self.push(expect(ClaimPart::Anchor), &eval);
                 }
             }
+        }
+        if in_cluster
+            && support.asked_setting.is_none_or(|at| at + SETTING_EVERY <= now)
+            && support.node_timeout.is_told()
+        {
+            support.asked_setting = Some(now);
+            self.push(expect(ClaimPart::NodeTimeout), &NodeTimeout::QUESTION.map(Word::from));
+        }
+        if support.needs_run_id.load(Ordering::Relaxed) {
+            self.push(expect(ClaimPart::RunId), &["INFO".into(), "server".into()]);
         }
         self.push(expect(ClaimPart::Term), &["INFO".into(), "replication".into()]);
     }
@@ -198,10 +259,11 @@ impl Commands {
         [eval, script]: [&str; 2],
         run: &ClaimArguments<'_>,
         assumed: &AssumedTerm,
-        declares_all: bool,
+        (clock, declares_all): (&str, bool),
     ) {
         let ClaimArguments { names, entry, .. } = *run;
         let (mode, other) = match entry.mode {
+            Mode::Shared if names.is_size() => ("size", Mode::Exclusive),
             Mode::Shared => ("shared", Mode::Exclusive),
             Mode::Exclusive => ("exclusive", Mode::Shared),
         };
@@ -210,26 +272,25 @@ impl Commands {
             Claim::New => "new",
             Claim::Renewal => "renewal",
         };
-        // Clients that do not know of epochs would start the pause again and again in a common key.
-        let epoch_key = (assumed.epoch > 0).then(|| format!("sentinel:{}", entry.master_key));
-        let (id, millis) =
-            (entry.id.hex(), |span: Duration| span.as_nanos().div_ceil(1_000_000) as u64);
+        let id = entry.id.hex();
         let mut words: Vec<Word<'_>> = vec![
             eval.into(),
             script.into(),
-            if declares_all { "3" } else { "1" }.into(),
+            if declares_all { "5" } else { "1" }.into(),
             names.reservation_key(entry.mode).into(),
             names.reservation_key(other).into(),
-            epoch_key.as_deref().unwrap_or(&entry.master_key).into(),
+            clock.into(),
+            entry.master_key.as_str().into(),
+            names.pause_key().into(),
             claim.into(),
             id[..].into(),
             run.pong.into(),
             mode.into(),
-            millis(entry.life).into(),
-            millis(run.pause).into(),
+            in_millis(entry.life).into(),
+            in_millis(run.pause).into(),
             assumed.term.as_str().into(),
             if assumed.is_sure { "sure" } else { "unsure" }.into(),
-            (assumed.proven_age.as_millis() as u64).into(),
+            assumed.proven_age.map_or("".into(), |age| (age.as_millis() as u64).into()),
         ];
         if run.claim == Claim::Early {
             let count = if names.slot().is_some() { "shardnumsub" } else { "numsub" };
@@ -248,13 +309,16 @@ impl Commands {
 
     /// Does the same if nobody knows whether a period is beside the entry, whose key its renewals have prolonged.
     pub(crate) fn unreserve_orphan(&mut self, names: &Names, entry: &Entry) {
-        self.remove_field(
-            Expect::Unreserved(entry.id),
-            names,
-            entry.mode,
-            &entry.id.hex()[..],
-            None,
-        );
+        let (expect, term) =
+            (Expect::Unreserved(entry.id), entry.removable_in(Mutation::default()));
+        self.remove_field(expect, names, entry.mode, &entry.id.hex()[..], term);
+    }
+
+    /// Lets the lock have no pause in this term. The record has to outlast the pauses that have begun, which take `span`.
+    pub(crate) fn end_pause(&mut self, names: &Names, term: &str, span: Duration) {
+        let (key, record) = (names.pause_key(), format!("{term} returned"));
+        self.push(Expect::BestEffort, words!["SET", key, &*record, "PX", in_millis(span)]);
+        self.remove_field(Expect::BestEffort, names, Mode::Exclusive, PAUSE_FIELD, None);
     }
 
     fn remove_entry(&mut self, expect: Expect, names: &Names, entry: &Entry) {
@@ -267,7 +331,7 @@ impl Commands {
         }
     }
 
-    /// Removes a reservation or a period. With `holder`, only one that names this id. The key then lives only as long as the
+    /// Removes a reservation or a period. With `holder`, only one that names this id or term. The key then lives only as long as the
     /// other entries.
     pub(super) fn remove_field<'a>(
         &mut self,
@@ -287,16 +351,15 @@ impl Commands {
     }
 
     /// Runs the scripts of `reconnect` and `fencing_clock` as questions, for a lock that nobody uses. They leave no key.
-    /// Returns the number of questions. The last one is for the replication id.
+    /// Returns the number of questions. The last two are for the run id and the replication id.
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
         let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
         let assumed = AssumedTerm {
             term: "1".to_owned(),
             is_sure: true,
-            proven_age: second,
+            proven_age: Some(second),
             asks_age: false,
-            epoch: 0,
         };
         let readers = [1, 2].map(|id| Entry {
             id: HolderId(id),
@@ -304,17 +367,25 @@ impl Commands {
             life: second,
             needed: second,
             master_key: master_key.clone(),
+            term: EntryTerm::None,
         });
         for entry in &readers {
             let (claim, pause) = (Claim::Early, Duration::ZERO);
             let run = ClaimArguments { names, entry, claim, pong: b"", pause };
-            self.reserve(Expect::Question, ["EVAL", RESERVE], &run, &assumed, declares_all);
+            self.reserve(
+                Expect::Question,
+                ["EVAL", RESERVE],
+                &run,
+                &assumed,
+                (&master_key, declares_all),
+            );
         }
         readers.iter().for_each(|entry| self.remove_entry(Expect::Question, names, entry));
         let counter = names.fence_key().to_string();
         self.question(&["EVAL", DRAW_BY_CLOCK, "1", &counter, "1"]);
         self.question(&["PEXPIRE", &counter, "0"]);
         self.question(&["PEXPIRE", &master_key, "0"]);
+        self.question(&["INFO", "server"]);
         self.question(&["INFO", "replication"]);
         self.asked.len() - before
     }
@@ -349,10 +420,22 @@ fn millis(value: &Value) -> Option<Duration> {
     u64::try_from(number).ok().map(Duration::from_millis)
 }
 
-fn replication(info: &str) -> Option<Replication<'_>> {
-    let is_hex = |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let id = field(info, "master_replid").filter(is_hex)?;
-    Some(Replication { id, was_promoted: field(info, "second_repl_offset") != Some("-1") })
+fn in_millis(span: Duration) -> u64 {
+    span.as_nanos().div_ceil(1_000_000) as u64
+}
+
+fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    field(info, name).filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// Whether the statistics of a node show that it has received nothing from a master, and no command that changes its role. A
+/// reset of the statistics shows in them.
+fn never_followed(info: &str) -> bool {
+    const COMMANDS: [&str; 4] =
+        ["cluster|failover", "cluster|replicate", "cluster|reset", "config|resetstat"];
+    field(info, "total_net_repl_input_bytes") == Some("0")
+        && info.contains("cmdstat_")
+        && !COMMANDS.iter().any(|name| info.contains(&format!("cmdstat_{name}:")))
 }
 
 /// `info` is the reply to `INFO replication`.
@@ -377,7 +460,7 @@ fn without_replication_id(info: &Value) -> Error {
             let rule = if status == Status::Denied { " (missing rule: +info)" } else { "" };
             (status, format!("{}{rule}", refusal::shown(error)))
         }
-        _ => (Status::Unsupported, "INFO replication has no master_replid".to_owned()),
+        _ => (Status::Unsupported, "INFO has neither master_replid nor run_id".to_owned()),
     };
     Error::new(
         status,
@@ -390,12 +473,6 @@ fn other_sending(error: &ServerError) -> Option<Sending> {
     let is_of_hash = refusal::details(error).to_ascii_lowercase().contains("'evalsha'");
     match error.code() {
         "NOSCRIPT" => Some(Sending::First),
-        _ => (is_of_hash && is_forbidden(error)).then_some(Sending::ByText),
+        _ => (is_of_hash && refusal::is_forbidden(error)).then_some(Sending::ByText),
     }
-}
-
-/// Whether the server will never answer this command to this user.
-pub(super) fn is_forbidden(error: &ServerError) -> bool {
-    let status = refusal::status_of(error.code(), refusal::details(error));
-    matches!(status, Status::Denied | Status::Unsupported)
 }

@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
 use super::login::CurrentLogin;
 use super::memory_policy::MemoryPolicy;
+use super::node_timeout::NodeTimeout;
 use super::redirect::{Node, Redirects};
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
@@ -21,6 +23,11 @@ pub(crate) struct Access {
     /// Whether the server is a node of a cluster. Connections can find it out.
     pub(crate) cluster_node: Arc<ClusterNode>,
     pub(crate) memory_policy: Arc<MemoryPolicy>,
+    pub(crate) node_timeout: Arc<NodeTimeout>,
+    /// Whether a server has had no replication id, so that claims also ask for its run id.
+    pub(crate) needs_run_id: Arc<AtomicBool>,
+    /// Whether the URL states that only one process answers at its address, and never as a replica.
+    pub(crate) is_fixed: bool,
 }
 
 impl Access {
@@ -81,6 +88,16 @@ impl Server {
     /// The version of RESP.
     pub(crate) fn version(&self) -> &Arc<RespVersion> {
         &self.access.version
+    }
+
+    /// The way by which the URL leads to the server, for the key of its clock. `None` if there is only one.
+    pub(crate) fn way(&self) -> Option<String> {
+        match (&self.kind, &self.location) {
+            (Kind::Node(..), _) | (_, Location::Local(_)) => None,
+            (Kind::Master(_), _) => Some("sentinel".to_owned()),
+            (Kind::Named, Location::Tcp(..)) => Some(self.location.to_string().to_lowercase()),
+            (Kind::Named, _) => Some(self.location.to_string()),
+        }
     }
 
     /// Whether the server has to be a master.

@@ -9,7 +9,7 @@ use super::session::Session;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Names, Phase, Stop};
+use crate::protocol::{Names, Phase, Stop, Terms, hold};
 use crate::resp::RespStream;
 use crate::transport::Transport;
 
@@ -78,6 +78,21 @@ impl<T: Transport> Session<T> {
     /// Sends a health check for a held lock.
     pub(crate) fn verify(&mut self, names: &Names, now: Instant) {
         self.change(names, now, |channel, stream, _| channel.verify(now, stream));
+        self.write(now);
+    }
+
+    /// Lets the hold of this attempt go by shorter times.
+    pub(crate) fn shorten(
+        &mut self,
+        names: &Names,
+        attempt: AttemptId,
+        terms: Terms,
+        now: Instant,
+    ) {
+        self.shortened = self.shortened.min(terms.certain_for());
+        self.change(names, now, |channel, stream, _| {
+            channel.tell_hold(attempt, hold::Input::Shorten(terms), now, stream);
+        });
         self.write(now);
     }
 

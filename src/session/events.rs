@@ -31,8 +31,8 @@ pub enum RequestEvent {
     },
     /// This number of waiters comes first.
     Queued(usize),
-    /// No member comes first, but an entry on the server does: a reservation, or a period with this end.
-    Blocked(Option<Instant>),
+    /// No member comes first, but an entry on the server does: a reservation, or this one.
+    Blocked(Option<Obstacle>),
     /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.
     Unqueued,
     /// Whether the acquire has found a line of waiters off the lock channel.
@@ -76,6 +76,15 @@ pub enum RequestEvent {
     Unreserved,
 }
 
+/// An entry that keeps a lock without a holder, with its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// A period.
+    Period(Instant),
+    /// A pause that a member has stored.
+    Pause(Instant),
+}
+
 /// Receives the events of requests. It is called while the connection's mutex is locked, and must not call back into
 /// the connection.
 pub(crate) trait RequestObserver: Send + Sync {
@@ -87,14 +96,15 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn holder_info(&self) -> Option<HolderInfo>;
     /// The time of day, in milliseconds since 1970.
     fn unix_ms(&self) -> u64;
-    /// Reports the time that another member announces, to a request with this entry.
-    fn meet(&self, entry: &Entry, announced: Duration);
+    /// Reports the time that another member announces, to the member with this id.
+    fn meet(&self, own: HolderId, announced: Duration);
     /// For how long a new master must not make this entry.
     fn pause(&self, entry: &Entry) -> Duration;
     /// Reports that somebody asks for an eviction. That alone proves no right to it.
     fn asked_to_evict(&self, _eviction: Eviction) {}
-    /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. Unlike the others, it is called
-    /// without the mutex.
+    /// Reports that a setting of the servers may be lower now. It is called without the mutex.
+    fn follow_setting(&self) {}
+    /// Ends the hold of this attempt by an eviction. Returns `false` if it was over. It is called without the mutex too.
     fn evict(&self, _attempt: AttemptId) -> bool {
         false
     }

@@ -28,9 +28,9 @@ mod usage;
 
 pub use attempts::Ask;
 pub use channel::Stopped;
-pub use events::{AttemptId, RequestEvent};
+pub use events::{AttemptId, Obstacle, RequestEvent};
 pub(crate) use events::{Eviction, RequestObserver};
 pub(crate) use membership::Membership;
 pub(crate) use request::Request;
-pub(crate) use session::{Counted, Session};
+pub(crate) use session::{Counted, HoldersKnown, Session};
 pub use usage::{Comeback, Usage};

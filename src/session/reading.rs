@@ -128,6 +128,8 @@ impl<T: Transport> Session<T> {
         let owner = self.stream.as_ref().ok().and_then(|stream| stream.answered_to().cloned());
         if let Some(owner) = owner {
             self.pass_on(&owner, answer, now);
+        } else if let Answer::Said(said) = answer {
+            self.take_said(said);
         } else if let Answer::Followed(followed) = answer
             && let Some(then) = self.counts.pop_front()
         {

@@ -5,7 +5,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::events::{AttemptId, RequestEvent, RequestObserver};
+use super::events::{AttemptId, Obstacle, RequestEvent, RequestObserver};
 use super::fault::Fault;
 use super::usage::Comeback;
 use crate::base::error::{Error, Status};
@@ -51,6 +51,8 @@ struct Listing {
     owed: u32,
     /// The end of the latest period so far, in milliseconds since 1970.
     period_ends: Option<u64>,
+    /// The same for a stored pause.
+    pause_ends: Option<u64>,
 }
 
 /// The member by which a request waits or holds.
@@ -117,6 +119,14 @@ impl Request {
 
     pub(super) fn entry(&self) -> Option<&Entry> {
         self.reserved.as_ref().map(|reserved| &reserved.entry)
+    }
+
+    /// Notes that the master has confirmed its entry in this term.
+    pub(super) fn confirm_in(&mut self, term: &str) {
+        // An answer behind the release says nothing about the term that the release has named.
+        if let Some(reserved) = self.reserved.as_mut().filter(|_| !self.hold.is_releasing()) {
+            reserved.entry.confirm_in(term, self.hold.is_held() || reserved.comeback.is_some());
+        }
     }
 
     pub(super) fn deferred_until(&self) -> Option<Instant> {
@@ -211,11 +221,7 @@ impl Request {
                         .handle(stream.timeline.time(now), hold::Input::Looked(Look::Forbidden));
                 }
                 Output::Claim(claim) => self.claim(claim, member, commands, now, stream),
-                Output::Unreserve => {
-                    if let Some(entry) = self.entry() {
-                        commands.unreserve(names, entry);
-                    }
-                }
+                Output::Unreserve => self.unreserve(member, commands),
                 Output::DrawToken => {
                     if let Some(tokens) = &self.tokens {
                         commands.draw_token(names, **tokens);
@@ -262,6 +268,15 @@ impl Request {
         }
         self.timer = self.hold.next_timer().map(|at| stream.timeline.instant(at));
         None
+    }
+
+    fn unreserve(&self, member: &Member<'_>, commands: &mut Commands) {
+        let Some(entry) = self.entry() else { return };
+        let term = entry.ends_pause_of(member.contender.mutation());
+        if let Some(term) = term.filter(|_| self.hold.is_releasing()) {
+            commands.end_pause(member.names, term, self.observer.pause(entry));
+        }
+        commands.unreserve(member.names, entry);
     }
 
     fn defer(&mut self, until: Instant) {
@@ -340,13 +355,20 @@ impl Request {
         };
         let ends = entries.iter().filter(blocks).map(|entry| entry.expiry_ms);
         listing.period_ends = ends.chain(listing.period_ends).max();
+        let pauses = entries.iter().filter(|entry| entry.is_pause()).map(|entry| entry.expiry_ms);
+        listing.pause_ends = pauses.chain(listing.pause_ends).max();
         listing.owed -= 1;
         if let Some(listing) = self.listing.take_if(|listing| listing.owed == 0)
             && self.hold.is_blocked()
         {
-            let left = listing.period_ends.map(|end| end.saturating_sub(self.observer.unix_ms()));
-            let end = left.and_then(|left| now.checked_add(Duration::from_millis(left)));
-            self.notify(RequestEvent::Blocked(end));
+            let instant = |end: Option<u64>| {
+                now.checked_add(Duration::from_millis(end?.saturating_sub(self.observer.unix_ms())))
+            };
+            let obstacle = match listing.pause_ends > listing.period_ends {
+                true => instant(listing.pause_ends).map(Obstacle::Pause),
+                false => instant(listing.period_ends).map(Obstacle::Period),
+            };
+            self.notify(RequestEvent::Blocked(obstacle));
         }
     }
 }

@@ -14,11 +14,14 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{HealthChecks, Names, SharedConnectionId, Terms, Time};
 use crate::reservations::Quorum;
-use crate::resp::{Commands, ConnectionError, Login, RespStream, Server};
+use crate::resp::{Commands, ConnectionError, Holders, Login, RespStream, Said, Server};
 use crate::transport::Transport;
 
 /// Learns which channels have subscribers. It is called while the connection's mutex is locked.
 pub(crate) type Counted = Box<dyn FnOnce(Vec<bool>) + Send>;
+
+/// Learns of the holders of a semaphore, in the same way.
+pub(crate) type HoldersKnown = Box<dyn FnOnce(Holders) + Send>;
 
 /// The state of one connection.
 pub(crate) struct Session<T> {
@@ -47,6 +50,10 @@ pub(crate) struct Session<T> {
     is_corked: bool,
     /// Who waits for the counts that no membership has asked for, in their order.
     pub(super) counts: VecDeque<Counted>,
+    /// The same for questions about holders, with their answers so far.
+    pub(super) questions: VecDeque<(Vec<Said>, HoldersKnown)>,
+    /// The shortest session that one of its holds has gone over to.
+    pub(super) shortened: Duration,
 }
 
 impl<T: Transport> Session<T> {
@@ -80,6 +87,8 @@ impl<T: Transport> Session<T> {
             unread: None,
             is_corked: false,
             counts: VecDeque::new(),
+            questions: VecDeque::new(),
+            shortened: Duration::MAX,
         }
     }
 

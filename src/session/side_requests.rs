@@ -1,11 +1,11 @@
-//! What a connection does beside the protocol of its locks: it counts channels, begins and ends periods, and passes on requests for an eviction.
+//! What a connection does beside the protocol of its locks: it counts channels, asks for a semaphore's holders, begins and ends periods, and passes on requests for an eviction.
 
 use std::time::{Duration, Instant};
 
 use super::events::{AttemptId, Eviction};
-use super::session::{Counted, Session};
+use super::session::{Counted, HoldersKnown, Session};
 use crate::protocol::{Entry, HolderId, Name, Names, ReplyTo, hold};
-use crate::resp::Commands;
+use crate::resp::{Commands, Holders, Said};
 use crate::transport::Transport;
 
 impl<T: Transport> Session<T> {
@@ -23,6 +23,24 @@ impl<T: Transport> Session<T> {
         stream.queue(&mut commands, now, None);
         self.counts.push_back(then);
         self.write(now);
+    }
+
+    /// Asks for the holders of the semaphore of which this lock is a part.
+    pub(crate) fn ask_holders(&mut self, names: &Names, then: HoldersKnown, now: Instant) {
+        let Ok(stream) = &mut self.stream else { return };
+        stream.queue(&mut Holders::questions(names), now, None);
+        self.questions.push_back((Vec::new(), then));
+        self.write(now);
+    }
+
+    pub(super) fn take_said(&mut self, said: Said) {
+        let Some((answers, _)) = self.questions.front_mut() else { return };
+        answers.push(said);
+        if answers.len() == Holders::ANSWERS
+            && let Some((answers, then)) = self.questions.pop_front()
+        {
+            then(Holders::read(answers));
+        }
     }
 
     /// Sends a period for the hold of this attempt, unless this connection has sent one.

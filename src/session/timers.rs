@@ -36,9 +36,8 @@ impl<T: Transport> Session<T> {
             let is_trying_node =
                 self.usage == Usage::Returning && self.server.is_node() && !stream.is_logged_in();
             let limit = if is_trying_node { limit.min(NODE_LOGIN) } else { limit };
-            return Some(
-                since.max(stream.stepped()) + limit.min(self.checks.terms().certain_for() / 4),
-            );
+            let session = self.checks.terms().certain_for().min(self.shortened);
+            return Some(since.max(stream.stepped()) + limit.min(session / 4));
         }
         (!self.checks.guards_hold()).then(|| since + limit)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::protocol::{Time, Tokens};
+use crate::protocol::{Terms, Time, Tokens};
 
 /// How the locks of a connection are held. All locks of a shared connection have the same usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,6 +14,13 @@ pub enum Usage {
     Reserving,
     /// By holders that return. They must not queue behind waiters of their own process.
     Returning,
+}
+
+impl Usage {
+    /// Writes the times into the id of a member or a connection, and whether it can have a reservation.
+    pub fn announce(self, terms: Terms, id: u128) -> u128 {
+        if self == Self::Plain { terms.announce_unreserved_in(id) } else { terms.announce_in(id) }
+    }
 }
 
 /// What a holder brings along when it returns.

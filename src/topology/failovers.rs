@@ -1,7 +1,7 @@
 //! What reservations have to know about the failovers of a topology.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::cluster::PATIENCE;
 use super::target::{Target, Topology};
@@ -9,7 +9,7 @@ use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Terms, reservation_life};
 use crate::reservations::VOUCHES_FOR;
-use crate::resp::{Commands, Dialogue};
+use crate::resp::{Commands, Dialogue, NodeTimeout};
 use crate::transport::Address;
 
 /// The default of `cluster-node-timeout`. It stands in for that of a node that does not tell.
@@ -27,6 +27,9 @@ const ELECTION: Duration = Duration::from_secs(3);
 /// The shortest time between two renewals for the sake of a failover.
 const BRISK: Duration = Duration::from_secs(1);
 
+/// The longest one for a session that follows a setting. The shortest such session leaves time for one more renewal.
+const ALERT: Duration = Duration::from_secs(3);
+
 impl Target {
     /// The times by which a lock is held. With `reconnect` they need [`knows_overlap`](Self::knows_overlap).
     pub(crate) fn terms(&self, options: &LockOptions) -> Terms {
@@ -34,9 +37,8 @@ impl Target {
         if outage.is_zero() {
             return options.terms();
         }
-        let enough = self.session_for_failover();
-        let terms = options.terms_with_default(enough);
-        let Terms::Session { timeout, grace, every } = terms else { return terms };
+        let (terms, enough) = (terms_for(options, outage), session_for(outage));
+        let timeout = terms.certain_for();
         let is_new = || !self.has_warned.load(Ordering::Relaxed) && self.knows_overlap();
         if timeout < enough && is_new() && !self.has_warned.swap(true, Ordering::Relaxed) {
             log::warn!(
@@ -45,12 +47,20 @@ impl Target {
                 outage.as_millis().div_ceil(1_000), enough.as_secs()
             );
         }
-        // An outage can begin just before a renewal, and then has only the rest of the session.
-        Terms::Session {
-            timeout,
-            grace,
-            every: every.min(BRISK.max(timeout.saturating_sub(outage) / 2)),
-        }
+        terms
+    }
+
+    /// The times by the lowest setting that the servers tell now, if the session follows one. A new client may pause only for those.
+    pub(crate) fn shortest_terms(&self, options: &LockOptions) -> Option<Terms> {
+        let silence = match &self.topology {
+            _ if !options.follows_failovers() => None,
+            Topology::Single(_) => None,
+            Topology::Sentinel(sentinels) => {
+                sentinels.ballot.get().lowest_down_after(Instant::now())
+            }
+            Topology::Cluster(_) => self.access.node_timeout.latest().map(silence_of_node),
+        };
+        Some(terms_for(options, silence?.min(MAX_SPAN) + ELECTION))
     }
 
     /// How long a reservation has to live, and a new master has to make none. The URL may ask for more.
@@ -80,8 +90,7 @@ impl Target {
 
     /// The session timeout that outlasts a failover, in whole seconds.
     pub(crate) fn session_for_failover(&self) -> Duration {
-        Duration::from_secs((self.failover_time() * 4 / 3).as_millis().div_ceil(1_000) as u64)
-            .min(MAX_SPAN)
+        session_for(self.failover_time())
     }
 
     /// For how long after a failover the old master may still make and renew reservations, if no majority of sentinels
@@ -94,10 +103,10 @@ impl Target {
         }
     }
 
-    /// A node asks the others after half of the timeout, and gives up on them after the whole.
     fn node_silence(&self) -> Duration {
-        let told = self.cluster().and_then(|cluster| cluster.node_timeout.get());
-        *told.unwrap_or(&NODE_TIMEOUT) * 3 / 2
+        let first = self.cluster().and_then(|cluster| cluster.node_timeout.get());
+        let latest = self.access.node_timeout.latest().unwrap_or_default();
+        silence_of_node(latest.max(*first.unwrap_or(&NODE_TIMEOUT)))
     }
 
     /// Whether the times of a failover are known, and the sentinels vouch for the known master. If not, the caller has to
@@ -120,14 +129,12 @@ impl Target {
         let (Some(cluster), Some(address)) = (cluster, addresses.first()) else { return Ok(()) };
         let said = Dialogue::hold(&self.at(address), PATIENCE, |mut dialogue| {
             let mut commands = Commands::default();
-            commands.question(&["CONFIG", "GET", "cluster-node-timeout"]);
+            commands.question(&NodeTimeout::QUESTION);
             dialogue.send(commands);
             dialogue.answer()
         })?;
-        let millis = said.pairs().pop().and_then(|(_, value)| value.text()?.parse().ok());
         cluster.node_timeout.get_or_init(|| {
-            let told = millis.map(|millis| Duration::from_millis(millis).min(MAX_SPAN));
-            told.unwrap_or_else(|| {
+            NodeTimeout::in_answer(said).unwrap_or_else(|| {
                 log::warn!(
                     target: "portalock::setup",
                     "the node does not tell its cluster-node-timeout (+config|get): reconnect is safe only up to 15 s"
@@ -137,4 +144,24 @@ impl Target {
         });
         Ok(())
     }
+}
+
+/// A node asks the others after half of the timeout, and gives up on them after the whole.
+fn silence_of_node(timeout: Duration) -> Duration {
+    timeout * 3 / 2
+}
+
+fn session_for(outage: Duration) -> Duration {
+    Duration::from_secs((outage * 4 / 3).as_millis().div_ceil(1_000) as u64).min(MAX_SPAN)
+}
+
+fn terms_for(options: &LockOptions, outage: Duration) -> Terms {
+    let terms = options.terms_with_default(session_for(outage));
+    let Terms::Session { timeout, grace, mut every } = terms else { return terms };
+    if options.follows_failovers() {
+        every = every.min(ALERT);
+    }
+    // An outage can begin just before a renewal, and then has only the rest of the session.
+    let every = every.min(BRISK.max(timeout.saturating_sub(outage) / 2));
+    Terms::Session { timeout, grace, every }
 }

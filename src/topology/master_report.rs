@@ -44,6 +44,7 @@ impl MasterReport {
             epoch: self.epoch,
             asked: self.asked,
             named_for: self.named_for,
+            down_after: self.down_after,
         }
     }
 }

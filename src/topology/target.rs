@@ -17,7 +17,7 @@ use crate::transport::{Address, Location, Tls, Validity};
 pub(crate) struct Target {
     pub(super) topology: Topology,
     pub(super) access: Access,
-    pub(crate) reservation_times: ReservationTimes,
+    pub(crate) reservation_times: Arc<ReservationTimes>,
     addresses: Addresses,
     /// Whether the URL names one server by its host name.
     is_named: bool,
@@ -41,7 +41,7 @@ impl Target {
         Self {
             topology,
             access,
-            reservation_times: ReservationTimes::default(),
+            reservation_times: Arc::default(),
             addresses: Addresses::default(),
             is_named,
             has_warned: AtomicBool::new(false),
@@ -192,6 +192,16 @@ impl Target {
             }
             _ => None,
         }
+    }
+
+    /// Whether the URL has the parameter `fixed_server=yes`.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.access.is_fixed
+    }
+
+    /// Whether it could have that, and has not.
+    pub(crate) fn may_be_fixed(&self) -> bool {
+        matches!(self.topology, Topology::Single(_)) && !self.is_fixed()
     }
 
     /// The cluster, if the URL names one.

@@ -83,6 +83,13 @@ fn command(data: &mut Data<'_>, name: &[u8], words: &[&[u8]]) -> Option<Reply> {
             }
             1
         }
+        (b"GET", [key]) if key.ends_with(b"-pause") => {
+            return Some(Reply::Text(data.reservations.record(key, now).into()));
+        }
+        (b"SET", [key, value, b"px", span]) => {
+            data.reservations.records.insert(key.to_vec(), (value.to_vec(), now + number(span)));
+            1
+        }
         (b"GET", [key]) => return data.keys.get(key).map(|value| text(value as u64)),
         (b"SET", [key, value]) => {
             data.keys.set(key, number(value) as i64);

@@ -14,13 +14,20 @@ use crate::scripts::{Data, Engine, number};
 
 type Name = Vec<u8>;
 
-const USE_KEYS: [&[u8]; 7] =
-    [b"EVAL", b"EVALSHA", b"EXISTS", b"EXPIRE", b"HDEL", b"HGETALL", b"INCR"];
+const USE_KEYS: [&[u8]; 9] =
+    [b"EVAL", b"EVALSHA", b"EXISTS", b"EXPIRE", b"GET", b"HDEL", b"HGETALL", b"INCR", b"SET"];
 
 /// A connection that another client has ended with `CLIENT KILL`.
 pub struct Kill {
     pub by: usize,
     pub whom: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[expect(dead_code)]
+pub enum Shift {
+    LoadedFile,
+    TookOver,
 }
 
 #[derive(Default)]
@@ -46,6 +53,10 @@ pub struct Node {
     pub uptime: u64,
     /// In a cluster, whether it has stood for election. It has forgotten its promotion, as a replica that never synchronised does.
     pub has_stood: Option<bool>,
+    /// How it has got a second replication id, if it has.
+    pub shift: Option<Shift>,
+    /// Whether it tells only a run id, as some providers do.
+    pub hides_replication_id: bool,
     pub refuses_claims: bool,
     /// Whether it reads its data from the disk. Channels work meanwhile, but no keys.
     pub is_loading: bool,
@@ -222,20 +233,18 @@ impl Node {
                 let reply = self.eval(conn, words);
                 self.reply(conn, |out| any(out, &reply));
             }
-            [b"EXISTS" | b"HDEL" | b"HGETALL", ..] => {
+            [b"EXISTS" | b"GET" | b"HDEL" | b"HGETALL" | b"SET" | b"TIME", ..] => {
                 let reply = self
                     .reservations
                     .execute(words, self.keys.now(), |_| 0)
                     .expect("it has its keys");
                 self.reply(conn, |out| any(out, &reply));
             }
-            [b"INFO", _] => {
-                let Self { replication_id, uptime, .. } = self;
-                let info = format!(
-                    "master_replid:{replication_id:040x}\r\nuptime_in_seconds:{uptime}\r\nsecond_repl_offset:-1\r\n"
-                );
+            [b"INFO", sections @ ..] => {
+                let info = self.info(sections);
                 self.reply(conn, |out| bulk(out, info.as_bytes()));
             }
+            [b"CONFIG", ..] => client.out.extend(b"-ERR unknown command\r\n"),
             [b"EXPIRE", key, seconds] => {
                 let exists = self.keys.expire(key, number(seconds));
                 self.reply(conn, |out| int(out, exists.into()));
@@ -246,6 +255,21 @@ impl Node {
             }
             _ => panic!("the simulated node does not know the command {:?}; add it", words.first()),
         }
+    }
+
+    fn info(&self, sections: &[&[u8]]) -> String {
+        let Self { replication_id: id, uptime, .. } = self;
+        let offset = if self.shift.is_some() { 1 } else { -1 };
+        let command = if self.shift == Some(Shift::TookOver) { "cluster|failover" } else { "ping" };
+        let section = |name: &&[u8]| match *name {
+            b"replication" if self.hides_replication_id => "role:master\r\n".to_owned(),
+            b"replication" => format!("master_replid:{id:040x}\r\nsecond_repl_offset:{offset}\r\n"),
+            b"server" => format!("run_id:{id:040x}\r\nuptime_in_seconds:{uptime}\r\n"),
+            b"stats" => "total_net_repl_input_bytes:0\r\n".to_owned(),
+            b"commandstats" => format!("cmdstat_{command}:calls=1\r\n"),
+            _ => String::new(),
+        };
+        sections.iter().map(section).collect()
     }
 
     fn reply(&mut self, conn: usize, write: impl FnOnce(&mut Vec<u8>)) {

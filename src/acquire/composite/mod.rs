@@ -9,6 +9,6 @@ mod part;
 mod recipe;
 mod state;
 
-pub(crate) use part::{Count, Part};
+pub(crate) use part::{Count, Part, Question};
 pub(crate) use recipe::{Granted, Limit, Recipe};
 pub(crate) use state::Composite;

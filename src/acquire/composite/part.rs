@@ -1,29 +1,32 @@
 //! One of the ordinary locks from which a composite is made.
 
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::acquire::alarm::Alarm;
 use crate::acquire::driver::{Caller, Progress, drive};
 use crate::acquire::lock_core::{LockCore, Watcher};
 use crate::acquire::lockable::Lockable;
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::keepalive::Connection;
-use crate::machine::{Job, Release};
+use crate::machine::{Job, Release, pause_error};
 
-/// A question of [`Part::count`].
+/// A question on the connection of a part.
 #[derive(Default)]
-pub(crate) struct Count {
-    answer: Arc<Mutex<Option<Vec<bool>>>>,
+pub(crate) struct Question<T> {
+    answer: Arc<Mutex<Option<T>>>,
     connection: Option<Arc<Connection>>,
 }
 
-impl Count {
+/// A question of [`Part::count`].
+pub(crate) type Count = Question<Vec<bool>>;
+
+impl<T> Question<T> {
     /// Returns the answer once, as soon as it is there.
-    pub(crate) fn take(&self) -> Option<Vec<bool>> {
+    pub(crate) fn take(&self) -> Option<T> {
         lock(&self.answer).take()
     }
 }
@@ -73,16 +76,48 @@ impl Part {
     /// Asks, on the connection of this lock, which of these channels have subscribers. In a cluster they have to
     /// be in its slot. No answer comes if the connection ends.
     pub(crate) fn count(&self, channels: &[String]) -> Count {
-        let count = Count { connection: self.core.connection(), ..Count::default() };
-        let (answer, alarm) = (count.answer.clone(), self.alarm.clone());
-        if let Some(connection) = &count.connection {
-            let then = move |followed| {
-                *lock(&answer) = Some(followed);
+        self.ask(|connection, then| connection.count_channels(&self.core.names, channels, then))
+    }
+
+    /// Reads the reservations of its semaphore's holders, so that the client knows their times. The answer is the time for which
+    /// the semaphore still pauses at a new master. No answer comes if the connection ends.
+    pub(crate) fn meet_holders(&self) -> Question<Duration> {
+        let (names, own) = (self.core.names.clone(), self.core.id());
+        let times = self.core.pool.target().reservation_times.clone();
+        self.ask(|connection, then: Box<dyn FnOnce(Duration) + Send>| {
+            connection.ask_holders(
+                &self.core.names,
+                Box::new(move |holders| {
+                    if let Some((own, time)) = own.zip(holders.longest) {
+                        times.meet(&names, own, time);
+                    }
+                    then(holders.pause);
+                }),
+            );
+        })
+    }
+
+    fn ask<T: Default + Send + 'static>(
+        &self,
+        send: impl FnOnce(&Connection, Box<dyn FnOnce(T) + Send>),
+    ) -> Question<T> {
+        let question = Question { connection: self.core.connection(), ..Question::default() };
+        let (answer, alarm) = (question.answer.clone(), self.alarm.clone());
+        if let Some(connection) = &question.connection {
+            let then = move |said| {
+                *lock(&answer) = Some(said);
                 alarm.wake();
             };
-            connection.count_channels(&self.core.names, channels, Box::new(then));
+            send(connection, Box::new(then));
         }
-        count
+        question
+    }
+
+    /// Logs that its semaphore pauses until this time, and returns the error for an acquire that ends before.
+    pub(crate) fn report_pause(&self, until: Instant) -> Error {
+        self.core.report_pause(until);
+        let left = until.saturating_duration_since(Instant::now());
+        pause_error(left, self.core.pool.target().may_be_fixed())
     }
 
     /// Whether it has another connection by now than the one on which this count was asked, if any.
@@ -108,6 +143,16 @@ impl Part {
     /// Whether another member, or a reservation, is known to come first.
     pub(crate) fn is_queued(&self) -> bool {
         self.core.inner().machine.is_queued()
+    }
+
+    /// How many waiters come first, as far as it knows.
+    pub(crate) fn ahead(&self) -> usize {
+        self.core.inner().machine.ahead().unwrap_or(0)
+    }
+
+    /// Whether it waits for the end of a new master's pause.
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.core.inner().machine.is_deferred(Instant::now())
     }
 
     /// Whether it cannot use its server, and goes on trying.

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
-use crate::protocol::{Entry, HolderId, Names, Stop};
-use crate::session::{Ask, AttemptId, Counted, Membership, Session, Stopped};
+use crate::protocol::{Entry, HolderId, Names, Stop, Terms};
+use crate::session::{Ask, AttemptId, Counted, HoldersKnown, Membership, Session, Stopped};
 use crate::transport::Stream;
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
@@ -101,6 +101,16 @@ impl Connection {
     /// Asks which of these channels have subscribers.
     pub(crate) fn count_channels(&self, names: &Names, channels: &[String], then: Counted) {
         self.send(|session, now| session.count(names, channels, then, now));
+    }
+
+    /// Asks for the holders of the semaphore of which this lock is a part.
+    pub(crate) fn ask_holders(&self, names: &Names, then: HoldersKnown) {
+        self.send(|session, now| session.ask_holders(names, then, now));
+    }
+
+    /// Lets the hold of this attempt go by shorter times.
+    pub(crate) fn shorten(&self, names: &Names, attempt: AttemptId, terms: Terms) {
+        self.send(|session, now| session.shorten(names, attempt, terms, now));
     }
 
     /// Sends a period for the hold of this attempt, unless it has one.

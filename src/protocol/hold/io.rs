@@ -1,7 +1,9 @@
 //! The inputs and outputs of a [`Hold`](super::Hold).
 
+use std::sync::Arc;
+
 use crate::protocol::contender::{self, Phase};
-use crate::protocol::{HolderId, Mode, Terms, Time};
+use crate::protocol::{HolderId, Mode, Mutant, Mutation, Terms, Time};
 
 /// What a hold goes by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -37,6 +39,44 @@ pub struct Entry {
     pub needed: Time,
     /// The key that says since when the server is the master.
     pub master_key: String,
+    /// The terms in which masters have confirmed it.
+    pub term: EntryTerm,
+}
+
+/// In which terms masters have confirmed an entry.
+#[derive(Clone, Debug, Default)]
+pub enum EntryTerm {
+    /// In none yet.
+    #[default]
+    None,
+    /// In one.
+    First(Arc<str>),
+    /// In several. This is the latest one.
+    Later(Arc<str>),
+}
+
+impl Entry {
+    /// Notes that a master has confirmed it in this term. `is_held` says that the program has had the grant before.
+    pub fn confirm_in(&mut self, term: &str, is_held: bool) {
+        self.term = match &self.term {
+            EntryTerm::First(known) | EntryTerm::Later(known) if **known == *term => return,
+            _ if is_held => EntryTerm::Later(term.into()),
+            _ => EntryTerm::First(term.into()),
+        };
+    }
+
+    /// Returns the term in which the lock needs no pause after this hold. A writer that has held it since an earlier term
+    /// proves that nobody else can return.
+    pub fn ends_pause_of(&self, mutation: Mutation) -> Option<&str> {
+        let is_alone = self.mode == Mode::Exclusive || mutation.is(Mutant::ReaderEndsPause);
+        if let (EntryTerm::Later(term), true) = (&self.term, is_alone) { Some(term) } else { None }
+    }
+
+    /// Returns the only term in which another connection may remove it, if there is one. When the pause at the new master
+    /// has ended, the entry at the old one has to outlive that master's authority.
+    pub fn removable_in(&self, mutation: Mutation) -> Option<&str> {
+        self.ends_pause_of(mutation).filter(|_| !mutation.is(Mutant::RemoveAtOldMaster))
+    }
 }
 
 /// One entry among the reservations of a lock.
@@ -92,6 +132,8 @@ pub enum Input {
     PeriodUnused,
     /// The program wants to know whether its reservation still stands.
     Verify,
+    /// The hold has to go by these shorter times from now on.
+    Shorten(Terms),
     /// The time of a timer has come.
     Timer(Timer),
 }
@@ -217,7 +259,7 @@ pub enum Output {
     Blocked,
     /// The grant has to wait for a holder that has returned, or for the end of a pause.
     Withheld,
-    /// A new master makes no reservation for this time.
+    /// A new master makes no reservation for this time, unless it gets evidence.
     Deferred(Time),
     /// The hold has this confirmed time.
     Confirmed(Time),

@@ -17,10 +17,10 @@ mod state;
 
 pub use deadline::{Certainty, Deadline};
 pub use io::{
-    Claim, End, Ending, Entry, Evidence, Failure, Input, Look, Output, Rules, Storage, StoredEntry,
-    Timer, Verdict,
+    Claim, End, Ending, Entry, EntryTerm, Evidence, Failure, Input, Look, Output, Rules, Storage,
+    StoredEntry, Timer, Verdict,
 };
-pub use reservation::reservation_life;
+pub use reservation::{ASK_IN_PAUSE, reservation_life};
 pub use state::Hold;
 
 use self::state::{Proof, State};
@@ -53,6 +53,7 @@ impl Hold {
             Input::BeginPeriod(span) => self.begin_period(span, now),
             Input::PeriodUnused => self.period_ends = Some(now),
             Input::Verify => self.verify(now),
+            Input::Shorten(terms) => self.shorten(terms),
             Input::Timer(timer) if self.due(timer).is_none() => {}
             Input::Timer(Timer::Deadline) => self.fail(Failure::Deadline),
             Input::Timer(Timer::Ask) => self.ask(now),

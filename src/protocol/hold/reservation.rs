@@ -5,6 +5,9 @@ use super::io::{Claim, Look, Verdict};
 use crate::protocol::Time;
 use crate::protocol::terms::{Terms, drift_in};
 
+/// The time between two claims in a pause. A writer that has returned can end it early, and so can an operator.
+pub const ASK_IN_PAUSE: Time = Time::from_secs(1);
+
 /// Returns how long an entry lives, and how long a new master makes none. `overlap` is the time for
 /// which a replaced master may still answer its clients as the master.
 pub fn reservation_life(terms: Terms, overlap: Time) -> Time {

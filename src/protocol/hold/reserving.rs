@@ -1,9 +1,9 @@
 //! What a hold makes of the answers to its claims (section 6).
 
 use super::io::{Claim, End, Failure, Output, Verdict};
-use super::reservation::{AT_ONCE, Question, Reservation, Turn};
+use super::reservation::{ASK_IN_PAUSE, AT_ONCE, Question, Reservation, Turn};
 use super::state::{Guard, Hold, State};
-use crate::protocol::{Mutant, Phase, Time};
+use crate::protocol::{Mutant, Phase, Terms, Time};
 
 impl Hold {
     fn set_reservation(&mut self, reservation: Reservation) {
@@ -52,6 +52,15 @@ impl Hold {
         }
     }
 
+    pub(super) fn shorten(&mut self, terms: Terms) {
+        if let Guard::Reserves(reserving) = &mut self.guard
+            && terms.certain_for() < self.rules.terms.certain_for()
+        {
+            self.rules.terms = terms;
+            reserving.reservation.hurry();
+        }
+    }
+
     pub(super) fn claimed(&mut self, verdict: Verdict, now: Time) {
         let Guard::Reserves(reserving) = &mut self.guard else { return };
         reserving.has_early_token |= matches!(verdict, Verdict::Void | Verdict::TooNew(_))
@@ -86,7 +95,8 @@ impl Hold {
             // The script may have made an entry, so no leave may come between this claim and the next.
             Verdict::Void => self.ask(now),
             Verdict::TooNew(wait) => {
-                self.set_reservation(Reservation::Wanted(Turn::DueAt(now + wait)));
+                let again = now + wait.min(ASK_IN_PAUSE);
+                self.set_reservation(Reservation::Wanted(Turn::DueAt(again)));
                 self.emit(Output::Deferred(wait));
                 self.withhold(Output::Withheld);
             }

@@ -9,7 +9,7 @@ use redis::{ServerErrorKind, Value};
 use super::answer::{Answer, Expect, LookPart, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
-use super::{listing, period, refusal, reservations, rule, script};
+use super::{listing, period, refusal, rule, script};
 use crate::base::error::{Error, Status};
 use crate::protocol::hold::Look;
 use crate::protocol::{Called, Count, Front, Ticket};
@@ -229,10 +229,10 @@ fn read_error(
         Expect::Looked(_) if code == "MOVED" && setting.in_cluster => {
             Ok(Answer::Looked(Err(Box::new(Error::new(Status::Server, refusal::shown(error))))))
         }
-        Expect::Looked(_) if reservations::is_forbidden(error) => {
+        Expect::Looked(_) if refusal::is_forbidden(error) => {
             Ok(Answer::Looked(Ok(Look::Forbidden)))
         }
-        Expect::Entries if reservations::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
+        Expect::Entries if refusal::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
         // A node that is moving the slot still has one of the keys.
         Expect::Looked(_) if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
         // The keys may be at the slot's next node, or in the data that is being loaded.

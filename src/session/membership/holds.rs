@@ -6,7 +6,9 @@ use super::Membership;
 use crate::base::error::Error;
 use crate::protocol;
 use crate::protocol::hold::{Evidence, Input, Look};
-use crate::protocol::{Asker, MemberId, Mutant, Ping, Time, Verdict, announced_in, wire};
+use crate::protocol::{
+    Asker, MemberId, Mutant, Ping, Time, Verdict, announced_in, reserved_in, wire,
+};
 use crate::resp::{Commands, RespStream};
 use crate::session::events::RequestEvent;
 use crate::session::request::{Member, Request};
@@ -162,6 +164,9 @@ impl Membership {
     ) {
         let request = other.as_deref_mut().unwrap_or(&mut self.request);
         request.refusal = verdict.clone().err();
+        if verdict == Ok(Verdict::Kept) {
+            request.confirm_in(stream.reservations.term.confirmed());
+        }
         if let Err(refusal) = &verdict {
             request.notify(RequestEvent::Refused(Error::clone(refusal)));
         }
@@ -175,27 +180,37 @@ impl Membership {
         }
     }
 
-    /// Notes the time that another member announces. A new master has to wait for the longest one.
+    /// Notes the time of another member with a reservation. A new master has to wait for the longest one.
     pub(super) fn meet(&self, announced: Time) {
-        if let Some(entry) = self.request.entry()
-            && !self.mutation().is(Mutant::OwnTimeOnly)
-        {
-            self.request.observer.meet(entry, announced);
+        if self.needs_times() && !self.mutation().is(Mutant::OwnTimeOnly) {
+            let (observer, entry) = (&self.request.observer, self.request.entry());
+            observer.meet(entry.map_or(self.id(), |entry| entry.id), announced);
+            // This warns of the difference now, and not only with the next claim.
+            entry.map(|entry| observer.pause(entry));
         }
+    }
+
+    fn needs_times(&self) -> bool {
+        self.request.entry().is_some() || self.owner.names.size().is_some()
+    }
+
+    /// The time in the id of a member, unless it has no reservation.
+    pub(super) fn time_in(&self, id: u128) -> Option<Time> {
+        if self.mutation().is(Mutant::VisitorsCount) { announced_in(id) } else { reserved_in(id) }
     }
 
     /// Does the same for the member that a message is from.
     pub(in crate::session) fn meet_sender(&self, input: &protocol::Input, payload: &[u8]) {
         use protocol::Input;
         let sender = match input {
-            _ if self.request.entry().is_none() => return,
+            _ if !self.needs_times() => return,
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => MemberId::Hex(*id),
             Input::Pong { record, .. } => record.id.clone(),
             Input::Alive => wire::read_pong(payload, 0).record.id,
             _ => return,
         };
         if let MemberId::Hex(id) = sender
-            && let Some(announced) = announced_in(id.0)
+            && let Some(announced) = self.time_in(id.0)
         {
             self.meet(announced);
         }

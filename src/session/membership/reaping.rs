@@ -48,7 +48,8 @@ impl Membership {
 
     fn end_list(&mut self, list: Option<Vec<Suspect>>) -> Option<Input> {
         // A claim may not have shown the entry of a silent holder: it visits only some, and a deferred join has none.
-        if let Some(longest) = list.iter().flatten().filter_map(Suspect::announced).max() {
+        if let Some(longest) = list.iter().flatten().filter_map(|one| self.time_in(one.id()?)).max()
+        {
             self.meet(longest);
         }
         let lists = &mut self.reaping().lists;

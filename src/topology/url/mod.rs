@@ -74,7 +74,13 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
         _ => None,
     };
     let (kind, rest) = other.unwrap_or((kind, rest));
-    let target = match kind {
+    let is_fixed = parameters.fixed_server()?;
+    if is_fixed && matches!(kind, Kind::Sentinels | Kind::Cluster) {
+        return Err(invalid(
+            "fixed_server is for a single server, and not for sentinels or a cluster",
+        ));
+    }
+    let mut target = match kind {
         Kind::Sentinels => sentinels::parse(&rest, &options),
         Kind::Cluster => cluster::parse(&rest, &options),
         Kind::Memory => server::memory(&format!("memory:{rest}")).map(single),
@@ -87,6 +93,7 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     let mut login = target.login().get();
     parameters.set_login(&mut login, has_db)?;
     target.login().set(login);
+    target.access.is_fixed = is_fixed;
     target.reservation_times.set_least(parameters.reservation_time()?);
     Ok(target)
 }

@@ -11,8 +11,14 @@ use crate::base::error::Result;
 use crate::base::options::{ClientOptions, MAX_SPAN};
 use crate::resp::Login;
 
-const OPTIONS: [&str; 5] =
-    ["prefix", "password_file", "reservation_time", "socket_timeout", "socket_connect_timeout"];
+const OPTIONS: [&str; 6] = [
+    "fixed_server",
+    "prefix",
+    "password_file",
+    "reservation_time",
+    "socket_timeout",
+    "socket_connect_timeout",
+];
 /// The parameters for the login. Some kinds of URLs read them in their own way.
 pub(super) const LOGIN: [&str; 3] = ["db", "username", "password"];
 /// These tune parts of redis-py that locks do not have.
@@ -131,6 +137,14 @@ impl Parameters {
         let span = self.seconds("reservation_time")?.unwrap_or_default();
         let too_long = || invalid("reservation_time in the URL must be at most a year");
         Some(span).filter(|span| *span <= MAX_SPAN).ok_or_else(too_long)
+    }
+
+    pub(super) fn fixed_server(&self) -> Result<bool> {
+        match self.get("fixed_server") {
+            None | Some("no") => Ok(false),
+            Some("yes") => Ok(true),
+            Some(_) => Err(invalid("the URL parameter fixed_server is yes or no")),
+        }
     }
 
     /// `has_db` says that the rest of the URL has decided the database, even if that is 0.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, HolderId, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
     Arrival, AttemptId, Ballot, Input, Join, Machine, Notice, Now, RequestEvent, ReservationTimes,
@@ -303,8 +304,8 @@ impl World {
         session.count_votes(ballot, &address, now);
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
-            let id =
-                self.plan.hosts[host].terms().announce_in(7 << 76 | u128::from(self.dice.word()));
+            let id = usage
+                .announce(self.plan.hosts[host].terms(), 7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
@@ -337,8 +338,14 @@ impl Driver for World {
         let at = open.unwrap_or_else(|| self.open(host, usage));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
         let life = reservation_life(terms, span(overlap));
-        let entry =
-            |id, mode| Entry { id, mode, life, needed: life, master_key: Names::master_key(None) };
+        let entry = |id, mode| Entry {
+            id,
+            mode,
+            life,
+            needed: life,
+            master_key: Names::master_key(None),
+            term: EntryTerm::None,
+        };
         let (clock, now) = (self.arrival(), self.time(actor).instant);
         let Process { lines, threads, times, .. } = &mut self.processes[host];
         let (line, thread) = (&mut lines[at], &mut threads[actor % THREADS]);

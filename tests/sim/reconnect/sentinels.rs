@@ -101,6 +101,7 @@ impl Sentinels {
             master: vec![location(names.address)],
             epoch: names.epoch,
             asked,
+            down_after: None,
             named_for: (asked, span(since.map_or(3_600_000 * MS, |since| now - since))),
         };
         Some((names, vote))

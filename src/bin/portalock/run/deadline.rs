@@ -6,8 +6,8 @@ use portalock::Lock;
 
 /// The shortest and the longest part of the grace that is kept for killed processes to end.
 const MARGIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// The shortest time between two looks at the lock.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
+/// The shortest and the longest time between two looks at the lock. Its session can become shorter.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 /// The lock's grace for this `--grace`. Even a job that is killed at once needs time to end.
 pub fn announced(grace: Duration) -> Duration {
@@ -18,7 +18,7 @@ pub fn announced(grace: Duration) -> Duration {
 pub struct Deadline<'a> {
     lock: &'a Lock,
     grace: Duration,
-    /// The latest deadline that was seen. The true one is not earlier.
+    /// The latest deadline that was seen. The true one is earlier only if the session has just become shorter.
     seen: Instant,
 }
 
@@ -45,7 +45,7 @@ impl<'a> Deadline<'a> {
 
     pub fn next_look(&self) -> Instant {
         let now = Instant::now();
-        now + MIN_PAUSE.max(self.seen.saturating_duration_since(now) / 8)
+        now + (self.seen.saturating_duration_since(now) / 8).clamp(PAUSE.0, PAUSE.1)
     }
 
     /// The last moment at which the job may run.

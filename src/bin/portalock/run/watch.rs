@@ -157,7 +157,8 @@ impl<'a> Watch<'a> {
             return;
         }
         // Others get the lock, or the rest of a set, when the grace from now on is over.
-        if loss.reason == LossReason::Evicted || !self.arguments.is_plain() {
+        let is_at_deadline = self.arguments.reconnect && loss.reason != LossReason::Unreserved;
+        if loss.reason == LossReason::Evicted || !self.arguments.is_plain() || is_at_deadline {
             self.deadline.has_come();
         }
         let (now, limit) = (Instant::now(), self.deadline.limit());
