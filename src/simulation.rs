@@ -180,6 +180,11 @@ impl<P: Transport> Session<P> {
         self.inner.ask_holders(gate, Box::new(then), now);
     }
 
+    /// Returns the reservation of the hold of this attempt.
+    pub fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
+        self.inner.entry_of(names, attempt)
+    }
+
     /// Makes a call of a lock's machine, and returns the answer. Without a session, the connection has ended.
     pub fn call(
         this: Option<&mut Self>,

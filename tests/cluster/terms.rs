@@ -7,7 +7,7 @@ use std::time::Duration;
 use portalock::{LockOptions, Mode, Wait};
 
 use crate::support::cluster::{Cluster, SLOTS, is_up, slot_of};
-use crate::support::reconnect::{options, settle, uptime};
+use crate::support::reconnect::{GRACE, options, settle, uptime};
 use crate::support::{Server, free_port, wait_until};
 use crate::{LONG, client};
 
@@ -126,13 +126,52 @@ fn a_reservation_time_that_is_too_small_does_not_shorten_the_pause() {
             .into_iter()
             .map(|it| redis::from_redis_value::<Vec<String>>(it[3].clone()).unwrap());
         // In a claim the mode comes before the life and the pause.
-        let claim = commands.find(|words| words.get(9).is_some_and(|mode| mode == "exclusive"));
-        claim.unwrap()[11].parse::<u64>().unwrap()
+        let claim = commands.find(|words| words.get(11).is_some_and(|mode| mode == "exclusive"));
+        claim.unwrap()[13].parse::<u64>().unwrap()
     };
     let without = pause_with("");
     assert!(without > 120_000, "{without}");
     assert_eq!(pause_with("?reservation_time=70"), without);
     assert_eq!(pause_with("?reservation_time=200"), 200_000);
+}
+
+#[test]
+fn a_master_that_has_loaded_a_file_counts_from_its_start_unless_its_statistics_were_reset() {
+    let mut node = lone_node();
+    let url = format!("redis-cluster://127.0.0.1:{}", node.port());
+    // A master keeps its replication id in the file if it has had a replica.
+    let mut replica = TcpStream::connect(("127.0.0.1", node.port())).unwrap();
+    replica.write_all(b"PSYNC ? -1\r\n").unwrap();
+    let info = |node: &Server| node.run::<String>(&["INFO", "replication"]);
+    assert!(wait_until(LONG, || info(&node).contains("repl_backlog_active:1")));
+    drop(replica);
+    assert!(wait_until(LONG, || redis::cmd("SAVE").exec(&mut node.connection()).is_ok()));
+    node.restart();
+    assert!(!info(&node).contains("second_repl_offset:-1"));
+    assert!(wait_until(LONG, || is_up(&node) && uptime(&node) > Duration::from_secs(3)));
+    let mut brief = options();
+    brief.session_timeout(Duration::from_secs(1)).unwrap();
+    let attempt = || client(&url).lock("job", brief.clone()).unwrap().acquire(Wait::For(GRACE));
+    attempt().unwrap();
+    node.run::<()>(&["FLUSHALL"]);
+    node.run::<()>(&["CONFIG", "RESETSTAT"]);
+    assert!(attempt().unwrap_err().message().contains("become master"));
+}
+
+#[test]
+fn a_default_session_follows_a_lower_node_timeout() {
+    let node = lone_node();
+    settle(&node);
+    let since: String = node.run(&["GET", "portalock-master"]);
+    node.run::<()>(&["SET", &portalock::protocol::Names::master_key(Some(16_383)), &since]);
+    node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", "600000"]);
+    let own = client(&format!("redis-cluster://127.0.0.1:{}", node.port()));
+    let holder = own.lock("job", LockOptions::new().reconnect(true).clone()).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
+    assert!(holder.certain_for() > Some(Duration::from_secs(600)));
+    node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", "2000"]);
+    assert!(wait_until(LONG, || holder.certain_for() <= Some(Duration::from_secs(8))));
+    holder.verify(LONG).unwrap();
 }
 
 /// A cluster of one node.

@@ -1,13 +1,14 @@
 //! Holds with the option `reconnect` outlive their connections.
 
 mod new_servers;
+mod pauses;
 mod refusals;
 mod terms;
 
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use portalock::{Client, Lock, LockOptions, LossReason, Mode, State, Status, Wait};
+use portalock::{Client, Lock, LockOptions, Loss, LossReason, Mode, State, Status, Wait};
 
 use crate::proxy::Proxy;
 use crate::support::locks::{client, lock, sharing_client, watch};
@@ -29,6 +30,20 @@ fn waiter(client: &Client, options: LockOptions, mode: Mode) -> (Lock, Receiver<
     };
     lock.start_acquire(Some(mode), Wait::Forever, Some(Box::new(done))).unwrap();
     (lock, granted)
+}
+
+/// Times that are far below those of [`options`].
+fn brief() -> LockOptions {
+    let mut options = options();
+    options.session_timeout(ms(500)).unwrap().grace(Duration::ZERO).unwrap();
+    options
+}
+
+/// Checks that the holder has had its grace before the next grant.
+#[track_caller]
+fn is_told_first(losses: &Receiver<(Instant, Loss)>, granted: &Receiver<Instant>) {
+    let (told, _) = losses.recv_timeout(LONG).unwrap();
+    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
 }
 
 fn reset(server: &Server, lock: &Lock) {

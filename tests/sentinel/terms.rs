@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use portalock::{Status, Wait};
+use portalock::{LockOptions, Status, Wait};
 
 use crate::support::locks::{client, watch};
 use crate::support::network::{BOTH_WAYS, Network};
@@ -143,4 +143,34 @@ fn two_of_five_sentinels_that_have_forgotten_the_others_are_no_majority() {
     let error = minority.acquire(Wait::For(Duration::from_secs(3))).unwrap_err();
     assert_eq!(error.status(), Status::Unreachable, "{error}");
     assert!(error.message().contains("3 of the URL's addresses do not answer"), "{error}");
+}
+
+#[test]
+fn exclusion_holds_if_an_operator_lowers_down_after_while_a_job_holds() {
+    let mut estate = Estate::start();
+    settle(&estate.servers[0]);
+    let set = |sentinel: &Sentinel, millis| {
+        sentinel
+            .ask::<()>(&["SENTINEL", "SET", MASTER, "down-after-milliseconds", millis])
+            .unwrap();
+    };
+    estate.sentinels.iter().for_each(|sentinel| set(sentinel, "600000"));
+    let ports: Vec<_> =
+        estate.sentinels.iter().map(Sentinel::port).chain([estate.servers[0].port()]).collect();
+    let network = Network::to(&estate.url(), &ports);
+    let usual = LockOptions::new().reconnect(true).clone();
+    let holder = client(&network.url).lock("job", usual.clone()).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
+    let losses = watch(&holder);
+    assert!(holder.certain_for() > Some(Duration::from_secs(600)));
+
+    // The holder follows the first sentinel, and a new client may ask any.
+    set(&estate.sentinels[2], "1500");
+    assert!(wait_until(LONG, || holder.certain_for() <= Some(Duration::from_secs(6))));
+    holder.verify(LONG).unwrap();
+    network.silence(BOTH_WAYS);
+    estate.servers[0].restart();
+    let next = client(&estate.url_of(&[2, 1, 0])).lock("job", usual).unwrap();
+    next.acquire(Wait::For(LONG)).unwrap();
+    assert!(losses.try_recv().is_ok() && !holder.is_held());
 }

@@ -24,7 +24,6 @@ pub struct Kill {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[expect(dead_code)]
 pub enum Shift {
     LoadedFile,
     TookOver,

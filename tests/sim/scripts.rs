@@ -142,6 +142,25 @@ fn every_lua_file_is_known_here_and_none_calls_info() {
     }
 }
 
+/// No run has a semaphore.
+#[test]
+fn the_size_of_a_semaphore_records_a_pause_and_does_not_wait_for_it() {
+    let (keys, reservations, published) = Default::default();
+    let mut data = Data { keys, reservations, published, count: &|_| 0 };
+    data.keys.advance(std::time::Duration::from_secs(9));
+    let script = SCRIPTS.iter().find(|(its, _)| *its == "reserve").unwrap().1;
+    for (mode, verdict) in [("shared", "too-new"), ("size", "kept")] {
+        let keys =
+            format!("5 {mode}-r {mode}-w portalock-master portalock-master {mode}-lock-hold-pause");
+        let rest = format!("{keys} new 01 {{}} {mode} 1000 3000 ab sure 0");
+        let words: Vec<_> = ["EVAL", script].into_iter().chain(rest.split(' ')).collect();
+        let reply = data.eval(Engine::Both, &Vec::from_iter(words.iter().map(|it| it.as_bytes())));
+        assert!(matches!(reply, Reply::List(items) if items[0] == Reply::Text(verdict.into())));
+        let record = data.reservations.record(format!("{mode}-lock-hold-pause").as_bytes(), 9_000);
+        assert_eq!(record, "ab 10000 12000");
+    }
+}
+
 /// [`lua::run`] checks the keys of all others in the simulated runs.
 #[test]
 fn the_scripts_that_no_run_needs_declare_their_keys() {

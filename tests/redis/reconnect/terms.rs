@@ -1,24 +1,16 @@
 //! How a server proves for how long it has been the master, and for how long it has to pause.
 
 use std::thread;
-use std::time::Duration;
 
 use portalock::protocol::Names;
 use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
-use super::{has_returned, held, keys, settled, waiter};
+use super::{brief, has_returned, held, is_told_first, keys, settled, waiter};
 use crate::proxy::Proxy;
 use crate::support::locks::{census, client, lone_lock, watch};
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle, uptime};
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
-
-/// Times that are far below those of [`options`].
-fn brief() -> LockOptions {
-    let mut options = options();
-    options.session_timeout(ms(500)).unwrap().grace(Duration::ZERO).unwrap();
-    options
-}
 
 #[test]
 fn exclusion_holds_if_the_address_leads_to_a_server_that_has_run_for_long() {
@@ -32,8 +24,7 @@ fn exclusion_holds_if_the_address_leads_to_a_server_that_has_run_for_long() {
         old.kill();
         let _replica = takes_over(&new);
         let (_next, granted) = waiter(&client(&new.url()), options(), Mode::Exclusive);
-        let (told, _) = losses.recv_timeout(LONG).unwrap();
-        assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+        is_told_first(&losses, &granted);
     };
     // A replica that never synchronised forgets its promotion when it gets a replica of its own.
     let promote = |new: &Server| {
@@ -72,8 +63,7 @@ fn exclusion_holds_between_members_with_different_times() {
         }
         let url = format!("redis://127.0.0.1:{}{parameter}", server.port());
         let (_next, granted) = waiter(&client(&url), brief(), Mode::Exclusive);
-        let (told, _) = losses.recv_timeout(LONG).unwrap();
-        assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2, "{parameter}");
+        is_told_first(&losses, &granted);
     };
     thread::scope(|scope| {
         scope.spawn(|| restarts("?reservation_time=2.4"));
@@ -112,8 +102,7 @@ fn exclusion_holds_if_a_waiter_has_seen_only_the_reservation_of_a_holder_with_lo
         assert!(wait_until(LONG, || server.members(&seats) == 1));
         beside.close();
         server.restart();
-        let (told, _) = losses.recv_timeout(LONG).unwrap();
-        assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2, "{mode:?}");
+        is_told_first(&losses, &granted);
     };
     thread::scope(|scope| {
         scope.spawn(|| restarts(Mode::Shared));
@@ -133,8 +122,7 @@ fn exclusion_holds_if_a_client_has_read_beside_a_holder_with_longer_times() {
     proxy.hold();
     server.restart();
     let (_next, granted) = waiter(&own, brief(), Mode::Exclusive);
-    let (told, _) = losses.recv_timeout(LONG).unwrap();
-    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+    is_told_first(&losses, &granted);
 }
 
 #[test]
@@ -153,8 +141,7 @@ fn exclusion_holds_if_only_a_reap_scan_has_shown_a_holder_with_longer_times() {
     // A waiter notes a silent member after it has listed it.
     assert!(wait_until(LONG, || !server.run::<Vec<String>>(&["KEYS", "job-{*"]).is_empty()));
     server.restart();
-    let (told, _) = losses.recv_timeout(LONG).unwrap();
-    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+    is_told_first(&losses, &granted);
 }
 
 #[test]
@@ -194,8 +181,7 @@ fn exclusion_holds_if_a_waiter_in_the_line_has_heard_a_member_with_longer_times(
     server.kill();
     between.iter().for_each(Lock::close);
     server.restart();
-    let (told, _) = losses.recv_timeout(LONG).unwrap();
-    assert!(granted.recv_timeout(LONG).unwrap() > told + GRACE / 2);
+    is_told_first(&losses, &granted);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use portalock::simulation::{
 };
 use portalock::{LockOptions, Wait};
 
-use super::plan::{END, Plan, Setting, TIMEOUT};
+use super::plan::{END, Fault, Plan, Setting, TIMEOUT, Weather};
 use super::programs::{LOCK, Orphan, PAUSE, THREADS};
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
@@ -27,6 +27,8 @@ pub struct Thread {
     entry: Option<HolderId>,
     /// When it got the lock, or came back to it.
     held_since: Moment,
+    /// The server that has granted it.
+    granted_by: usize,
     /// Whether a failure has ended the connection of a hold without a reservation. That looks like a crash to the server.
     pub is_severed: bool,
 }
@@ -78,6 +80,7 @@ impl Thread {
             mode: Mode::Exclusive,
             entry: None,
             held_since: 0,
+            granted_by: 0,
             is_severed: false,
         }
     }
@@ -230,6 +233,9 @@ impl World {
             Way::Confirmed => Release::Confirmed(clock + span(TIMEOUT)),
             Way::After(time) => Release::At(clock + span(time)),
         };
+        if way == Way::Plain {
+            self.release_after_return(actor);
+        }
         let outcome = self.change(actor, |machine, now| machine.release(None, how, now));
         if way == Way::FreedClient {
             self.change(actor, |machine, now| machine.stop_lingering(now.instant));
@@ -251,6 +257,27 @@ impl World {
         self.act(actor);
     }
 
+    /// What follows if a writer releases at another master than that of its grant.
+    fn release_after_return(&mut self, actor: usize) {
+        let Thread { granted_by, attempt, mode, held_since, .. } = *self.thread(actor);
+        let (Some(entry), Some(master)) = (self.entry_of(actor), self.master_of(actor)) else {
+            return;
+        };
+        let is_back =
+            master == self.masters.latest() && self.masters.all[master].up_at <= held_since;
+        if master == granted_by || mode == Mode::Shared || !is_back {
+            return;
+        }
+        // A later failure may have left a silent member.
+        let is_quiet = self.failed_at <= self.masters.all[master].up_at;
+        if is_quiet && self.plan.weather == Weather::Mild && !self.plan.is_varied {
+            self.judge.expects_grant(self.now);
+        }
+        if self.plan.faults.contains(&Fault::StaleRemoval) {
+            self.remove(&Orphan::Reservation(attempt, entry), granted_by);
+        }
+    }
+
     /// After a confirmed release the next holder need not wait.
     fn must_have_no_entry(&mut self, actor: usize) {
         let (hold, entry) = (self.hold_of(actor), self.thread(actor).entry);
@@ -270,7 +297,8 @@ impl World {
         let period = self.plan.hosts[actor / THREADS].period;
         match *event {
             RequestEvent::Granted { id, .. } => {
-                self.thread(actor).entry = Some(id);
+                let thread = self.thread(actor);
+                (thread.entry, thread.granted_by) = (Some(id), master);
                 if period > 0 {
                     self.judge.periods.granted(hold, mode, id, period, self.now);
                 }

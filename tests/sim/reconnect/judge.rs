@@ -12,6 +12,9 @@ use crate::agenda::{MS, Moment};
 /// The longest time for which a lock may lie free without a failure. A reader asks for a reservation every 200 ms.
 const HAND_OVER: Moment = 600 * MS;
 
+/// The same after the end of a pause. A waiter asks each second.
+const AFTER_PAUSE: Moment = 1_300 * MS;
+
 /// A hold that its program has not released.
 struct Belief {
     mode: Mode,
@@ -31,6 +34,8 @@ pub struct Judge {
     busy_at: Moment,
     /// The modes of holds with a timed release, and the times before which the lock must not be free.
     kept: Vec<(Mode, Moment)>,
+    /// When a pause has ended early, until the next grant or failure.
+    unpaused_at: Option<Moment>,
     pub periods: Periods,
     pub returns: u64,
     pub losses: u64,
@@ -49,6 +54,7 @@ impl Judge {
             tokens,
             busy_at: 0,
             kept: Vec::new(),
+            unpaused_at: None,
             periods: Periods::default(),
             returns: 0,
             losses: 0,
@@ -74,6 +80,16 @@ impl Judge {
             self.violates(format!("{attempt} gets the lock at {now}, before a timed release"));
         }
         self.beliefs.insert(attempt, Belief { mode, until: now });
+        self.expects_nothing();
+    }
+
+    /// The pause of the lock has ended early, so a waiter has to get it.
+    pub fn expects_grant(&mut self, now: Moment) {
+        self.unpaused_at = Some(now);
+    }
+
+    pub fn expects_nothing(&mut self) {
+        self.unpaused_at = None;
     }
 
     pub fn token(&mut self, master: usize, token: u64, is_new: bool) {
@@ -108,6 +124,11 @@ impl Judge {
 
     pub fn look(&mut self, is_wanted: bool, now: Moment) {
         let is_kept = self.kept.iter().any(|(_, until)| now < *until) || self.periods.may_run(now);
+        if let Some(at) = self.unpaused_at.take_if(|at| !is_wanted || now > *at + AFTER_PAUSE)
+            && is_wanted
+        {
+            self.violates(format!("the lock still pauses, although that has ended at {at}"));
+        }
         if !is_wanted || is_kept || !self.beliefs.is_empty() {
             self.busy_at = now;
         } else if self.weather == Weather::Calm && now > self.busy_at + HAND_OVER {

@@ -10,7 +10,7 @@ use super::programs::LOCK;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::keys::Keys;
-use crate::node::Node;
+use crate::node::{Node, Shift};
 use crate::scripts::Engine;
 
 /// The time between two states that a replica may have, and how many of them are kept.
@@ -137,6 +137,8 @@ impl Masters {
         (node.engine, node.replication_id) = (self.all[0].node.engine, self.all.len() as u64);
         // Only a server that has just started is a master without an election.
         node.has_stood = self.all[0].node.has_stood.map(|_| started == 0);
+        node.shift = (started > 0).then_some(Shift::LoadedFile);
+        node.hides_replication_id = self.all[0].node.hides_replication_id;
         self.copies.clear();
         let (address, data) = (self.address, self.all.len());
         self.all.push(Server {

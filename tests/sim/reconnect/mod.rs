@@ -1,6 +1,6 @@
 //! Holds with reservations, at servers that forget and fail over. Time goes in steps of a millisecond.
 //!
-//! * [`plan`]: what is simulated. [`world`]: one run, and its network.
+//! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its network.
 //! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
 //! * [`judge`], [`periods`]: the checks.
 
@@ -10,15 +10,18 @@ mod masters;
 mod periods;
 mod plan;
 mod programs;
+mod scenes;
 mod sentinels;
 mod world;
 
 use std::time::{Duration, Instant};
 
 use portalock::protocol::Mutant;
+use portalock::simulation::SCRIPTS;
 
 use self::judge::Judge;
 use self::plan::{Fault, Plan, Slip};
+use self::scenes::Scene;
 use self::world::World;
 use crate::runs::setting;
 
@@ -26,7 +29,7 @@ const SEEDS: u64 = 200;
 
 /// Few seeds show these faults. So the search begins with one that has.
 const RARE: [(Slip, u64); 2] =
-    [(Slip::Client(Mutant::RenewAtArrival), 510), (Slip::Client(Mutant::KeepEarlyEntry), 56)];
+    [(Slip::Client(Mutant::RenewAtArrival), 343), (Slip::Client(Mutant::KeepEarlyEntry), 76)];
 
 /// [`Plan::draw`] or [`Plan::varied`].
 type Draw = fn(u64, Option<&[Fault]>, Option<Slip>) -> Plan;
@@ -93,6 +96,11 @@ fn soak_of_periods_finds_no_violation() {
 
 /// Each fault is looked for among the failures that show it. The same run must be right without it.
 fn are_found(draw: Draw, slips: &[(Slip, &[Fault])]) {
+    for (slip, _) in slips {
+        if let Slip::Lua(right, _) = slip {
+            assert!(SCRIPTS.iter().any(|(_, script)| script.contains(right)), "{right}");
+        }
+    }
     let is_missed = |(slip, faults): &&(Slip, &[Fault])| {
         let violation = |seed, slip| World::run(draw(seed, Some(faults), slip)).judge.violation;
         let known = RARE.iter().filter(|(rare, _)| rare == slip).map(|(_, seed)| *seed);
@@ -157,7 +165,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
     are_found(
         Plan::draw,
         &[
-            (Lua("elseif wait > 0 then", "elseif false then"), &[Restart, Partition]),
+            (Lua("if wait > 0 and mode ~= 'size' then", "if false then"), &[Restart, Partition]),
             (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
             (NoOverlap, &[Failover]),
             (NoOverlap, &[Failback]),
@@ -174,9 +182,32 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
             (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
             (Client(ThreeSentinelsAreAll), &[Failback, RestartOfSentinel, Crash]),
             (Client(VotesNeverAge), &[Failback]),
-            (OwnObjectsIgnored, &[RestartWithOwnTimes]),
-            (Client(OwnTimeOnly), &[RestartWithMixedTimes]),
-            (Lua("wait, announcement}", "wait, 0}"), &[RestartWithMixedTimes]),
+            (Client(OneClockForAll), &[Replacement, Partition]),
+            (Client(TakeoverForgotten), &[Takeover, Partition]),
+            (Client(RunIdIgnored), &[Failover, Partition]),
+        ],
+    );
+}
+
+#[test]
+fn the_simulator_finds_a_fault_for_each_rule_of_pauses() {
+    use Fault::{Failover, Partition, Restart, StaleRemoval};
+    use {Mutant::*, Scene::*, Slip::*};
+    are_found(
+        Plan::draw,
+        &[
+            (OwnObjectsIgnored, &[Fault::Scene(OwnTimes)]),
+            (Client(OwnTimeOnly), &[Fault::Scene(MixedTimes)]),
+            (Lua("wait, announcement}", "wait, 0}"), &[Fault::Scene(MixedTimes)]),
+            (Client(KeepLongSession), &[Fault::Scene(LoweredSetting)]),
+            (HoldersUnasked, &[Fault::Scene(BehindGate)]),
+            (Client(VisitorsCount), &[Fault::Scene(Visitor)]),
+            (ServerNotFixed, &[Fault::Scene(Backup)]),
+            (Lua("if now < stored and", "if false and"), &[Fault::Scene(EndedPause)]),
+            (Lua("text == term .. ' returned'", "false"), &[Failover]),
+            (Lua("text == term .. ' returned'", "text:find('returned')"), &[Failover]),
+            (Client(ReaderEndsPause), &[Restart, Partition]),
+            (Client(RemoveAtOldMaster), &[Failover, StaleRemoval]),
         ],
     );
 }

@@ -4,6 +4,7 @@ use portalock::protocol::{Mutant, Terms};
 use portalock::simulation::Topology;
 use portalock::simulation::VOUCHES_FOR;
 
+use super::scenes::{SCENES, Scene};
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
 use crate::scripts::Engine;
@@ -23,6 +24,10 @@ pub enum Slip {
     NoOverlap,
     /// A client does not know the times of its other lock objects.
     OwnObjectsIgnored,
+    /// A waiter at a gate does not ask for the holders.
+    HoldersUnasked,
+    /// The URL lacks `fixed_server`.
+    ServerNotFixed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +58,11 @@ pub enum Fault {
     /// The sentinels go back to the master before this one, or fail over if there is none.
     Failback,
     RestartOfSentinel,
-    /// The first host has a longer session. It is cut off while it holds, and the server restarts if the other waits.
-    RestartWithMixedTimes,
-    /// The first thread of the only host has a longer session. While it holds, the server restarts without a sign.
-    RestartWithOwnTimes,
+    /// A replica of a cluster that never synchronised is told to take over.
+    Takeover,
+    /// Nothing by itself. A release at a new master seems unanswered, and another connection repeats it at the old one.
+    StaleRemoval,
+    Scene(Scene),
     /// The server starts again with its data, and takes a while to load them.
     Loading,
     /// An operator ends the holds and the periods.
@@ -66,7 +72,7 @@ pub enum Fault {
 /// How much a run demands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weather {
-    /// No failure: the lock never lies free while somebody waits.
+    /// No failure, or none that excuses a pause: the lock never lies free while somebody waits.
     Calm,
     /// Short failures, one at a time: no hold is lost.
     Mild,
@@ -84,6 +90,9 @@ pub struct Plan {
     pub latency: (Moment, Moment),
     pub longest_section: Moment,
     pub is_resp2: bool,
+    /// Whether the URL has `fixed_server=yes`.
+    pub is_fixed: bool,
+    pub hides_replication_id: bool,
     pub topology: Topology,
     pub sentinels: usize,
     pub slip: Option<Slip>,
@@ -141,50 +150,43 @@ impl Plan {
         if !faults.is_empty() && dice.one_in(2) {
             faults.extend([Restart, Failover]);
             faults.extend(dice.pick(&[
-                &[Replacement][..],
-                &[Election],
+                &[Replacement, StaleRemoval][..],
+                &[Election, Takeover, StaleRemoval],
                 &[Failback, RestartOfSentinel],
             ]));
         }
-        if dice.one_in(20) {
-            faults = vec![if seed.is_multiple_of(3) {
-                RestartWithOwnTimes
-            } else {
-                RestartWithMixedTimes
-            }];
+        if dice.one_in(8) {
+            faults = vec![Scene(dice.pick(&SCENES))];
+        } else if seed.is_multiple_of(5) && !faults.is_empty() && !faults.contains(&Restart) {
+            faults.push(Restart);
         }
         let faults = only.map_or(faults, <[Fault]>::to_vec);
         let has_any = |some: &[Fault]| some.iter().any(|fault| faults.contains(fault));
-        let (has_sentinels, is_mixed) =
-            (has_any(&[Failback, RestartOfSentinel]), has_any(&[RestartWithMixedTimes]));
-        let forgets =
-            has_sentinels || is_mixed || has_any(&[Restart, Failover, Replacement, Election]);
-        let topology = match (has_sentinels, has_any(&[Election])) {
+        let has_sentinels = has_any(&[Failback, RestartOfSentinel]);
+        let changes_server = has_sentinels || has_any(&[Failover, Replacement, Election, Takeover]);
+        let forgets = changes_server || has_any(&[Restart]);
+        let topology = match (has_sentinels, has_any(&[Election, Takeover])) {
             (true, _) => Topology::Sentinels,
             (_, true) => Topology::Cluster,
             _ => Topology::Single,
         };
         let weather = match faults[..] {
             [] => Weather::Calm,
-            [RestartWithOwnTimes] => Weather::Storm,
-            _ if is_mixed => Weather::Storm,
             _ if faults.contains(&Flush) => Weather::Mild,
             _ => dice.pick(&[Weather::Mild, Weather::Storm, Weather::Storm]),
         };
-        // A client that has not met the member with the longer times cannot know of them.
-        let reads = if is_mixed { 0 } else { dice.pick(&[0, 0, 3, 6]) };
-        let count = if is_mixed { 2 } else { dice.between(2, 4) };
+        let (reads, count) = (dice.pick(&[0, 0, 3, 6]), dice.between(2, 4));
         let is_resp2 = dice.one_in(5);
         // With RESP2 a reap scan takes so many round trips that a distant waiter would never finish one.
-        let has_far_host = weather == Weather::Storm && !is_resp2 && !is_mixed;
+        let has_far_host = weather == Weather::Storm && !is_resp2;
         let setting = |number| Setting {
             // After a server has forgotten, the promise needs the option on all members.
             reconnects: forgets || number == 0 || dice.one_in(2),
             shares: dice.one_in(2),
-            timeout: if is_mixed && number == 0 { 3 * TIMEOUT } else { TIMEOUT },
-            threads: if is_mixed { 1 } else { dice.between(1, 2) as usize },
+            timeout: TIMEOUT,
+            threads: dice.between(1, 2) as usize,
             reads,
-            begins_at: if is_mixed && number == 1 { dice.pick(&[0, 1_100 * MS]) } else { 0 },
+            begins_at: 0,
             first_timeout: 0,
             fences: true,
             period: 0,
@@ -192,22 +194,12 @@ impl Plan {
             is_command: false,
             distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
-        let mut hosts: Vec<_> = (0..count).map(setting).collect();
-        if faults == [RestartWithOwnTimes] {
-            hosts = vec![Setting {
-                reconnects: true,
-                shares: false,
-                threads: 2,
-                reads: 0,
-                first_timeout: 10 * TIMEOUT,
-                ..hosts[0]
-            }];
-        }
-        Self {
+        let hosts = (0..count).map(setting).collect();
+        let mut plan = Self {
             weather,
             faults,
             hosts,
-            overlap: match (has_sentinels, forgets && !is_mixed) {
+            overlap: match (has_sentinels, forgets) {
                 (true, _) => VOUCHES_FOR.as_micros() as Moment,
                 (_, true) => dice.pick(&[0, 400 * MS, 2 * SECOND]),
                 _ => 0,
@@ -217,6 +209,8 @@ impl Plan {
             latency: dice.pick(&[(0, MS), (MS, 4 * MS), (2 * MS, 10 * MS)]),
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
             is_resp2,
+            is_fixed: !changes_server && seed.is_multiple_of(2),
+            hides_replication_id: seed % 4 == 1,
             slip,
             engine: match slip {
                 Some(Slip::Lua(right, wrong)) => Engine::Mutant(right, wrong),
@@ -224,20 +218,21 @@ impl Plan {
             },
             dice,
             is_varied: false,
+        };
+        if let [Scene(scene)] = plan.faults[..] {
+            scene.set(&mut plan);
         }
+        plan
     }
 
     /// Does the same for programs that use all their means. Most have periods.
     pub fn varied(seed: u64, only: Option<&[Fault]>, slip: Option<Slip>) -> Self {
         let mut plan = Self { is_varied: true, ..Self::draw(seed, only, slip) };
         let (dice, faults) = (&mut plan.dice, &mut plan.faults);
-        let has_periods = only.is_some() || !dice.one_in(4);
-        if only.is_none()
-            && !matches!(
-                faults[..],
-                [] | [Fault::RestartWithMixedTimes | Fault::RestartWithOwnTimes]
-            )
-        {
+        let has_periods = only.is_some()
+            || !dice.one_in(4)
+                && !matches!(faults[..], [Fault::Scene(Scene::EndedPause | Scene::Visitor)]);
+        if only.is_none() && !matches!(faults[..], [] | [Fault::Scene(_)]) {
             faults.extend(dice.one_in(2).then_some(Fault::Evict));
             // The sentinels of this world do not follow a restart.
             let loads = has_periods && plan.topology == Topology::Single && dice.one_in(2);

@@ -241,22 +241,28 @@ impl World {
         if self.is_cut(host) || !now.is_multiple_of(PAUSE) || now < up_at.max(loads_until) {
             return;
         }
-        let (_, script) = SCRIPTS.iter().find(|(name, _)| *name == "remove_field").unwrap();
         let due: Vec<_> =
             self.processes[host].orphans.extract_if(.., |(at, _)| *at <= now).collect();
         for (_, orphan) in due {
-            let (mode, arguments) = match &orphan {
-                Orphan::Reservation(_, entry) => (entry.mode, vec![entry.id.to_string()]),
-                Orphan::Period(id) => (Mode::Exclusive, vec!["period".into(), id.to_string()]),
-            };
-            let key = Names::new(LOCK).unwrap().reservation_key(mode).to_string();
-            let words =
-                ["EVAL", script, "1", &key].into_iter().chain(arguments.iter().map(|it| &**it));
-            self.masters.all[master].node.eval(0, &words.map(str::as_bytes).collect::<Vec<_>>());
+            self.remove(&orphan, master);
             if let Orphan::Reservation(attempt, _) = orphan {
                 self.tell(master, attempt, RequestEvent::Unreserved);
             }
         }
+    }
+
+    pub fn remove(&mut self, orphan: &Orphan, master: usize) {
+        let (mode, field, only) = match orphan {
+            Orphan::Reservation(_, entry) => {
+                let term = entry.removable_in(self.plan.mutant().into());
+                (entry.mode, entry.id.to_string(), term.map(str::to_owned))
+            }
+            Orphan::Period(id) => (Mode::Exclusive, "period".into(), Some(id.to_string())),
+        };
+        let (_, script) = SCRIPTS.iter().find(|(name, _)| *name == "remove_field").unwrap();
+        let key = Names::new(LOCK).unwrap().reservation_key(mode).to_string();
+        let words = ["EVAL", script, "1", &key, &field].into_iter().chain(only.as_deref());
+        self.masters.all[master].node.eval(0, &words.map(str::as_bytes).collect::<Vec<_>>());
     }
 
     /// Passes the events of the connections to the lock objects.
@@ -288,14 +294,27 @@ impl World {
         Some(self.processes[actor / THREADS].line(line)?.master)
     }
 
+    pub fn new_session(&mut self, host: usize, usage: Usage) -> &mut Session<Plug> {
+        let at = self.open(host, usage);
+        &mut self.processes[host].lines[at].session
+    }
+
+    /// The reservation of a thread that holds.
+    pub fn entry_of(&mut self, actor: usize) -> Option<Entry> {
+        let (line, attempt) = (*self.machine(actor).connection()?, self.thread(actor).attempt);
+        let session = &self.processes[actor / THREADS].line(line)?.session;
+        session.entry_of(&Names::new(LOCK).unwrap(), attempt)
+    }
+
     fn open(&mut self, host: usize, usage: Usage) -> usize {
         let (master, clock) = (self.processes[host].master, self.processes[host].clock);
         let plugs = (self.dial(host, master), self.plan.is_resp2.then(|| self.dial(host, master)));
         let sockets =
             std::iter::once(&plugs.0).chain(&plugs.1).map(|plug| plug.0.clone()).collect();
-        let protocol = if self.plan.is_resp2 { "?protocol=resp2" } else { "" };
+        let protocol = if self.plan.is_resp2 { "resp2" } else { "resp3" };
+        let fixed = if self.plan.is_fixed { "yes" } else { "no" };
         let address = location(self.masters.all[master].address);
-        let url = format!("redis://{address}{protocol}");
+        let url = format!("redis://{address}?protocol={protocol}&fixed_server={fixed}");
         let Process { times, ballot, .. } = &self.processes[host];
         let now = clock.instant(self.now);
         let mut session =

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
 
-use portalock::simulation::Topology;
+use portalock::protocol::Names;
+use portalock::simulation::{Topology, clock_key};
 
 use super::judge::Judge;
 use super::masters::Masters;
@@ -16,6 +17,7 @@ use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
 use crate::dice::Dice;
 use crate::net::{End, Lane, Packet, Plug, Socket};
+use crate::node::Shift;
 use crate::runs::setting;
 
 /// By this time after the last failure all acquires must have ended.
@@ -48,6 +50,10 @@ pub struct World {
     /// Until when the packets of each host are held back: to the server, and from it.
     cut_until: Vec<[Moment; 2]>,
     is_traced: bool,
+    /// Whether the waiter of a scene has asked for the holders.
+    pub has_asked: bool,
+    /// The time of the latest failure.
+    pub failed_at: Moment,
 }
 
 impl World {
@@ -72,9 +78,12 @@ impl World {
             conns: Vec::new(),
             cut_until: vec![[0; 2]; plan.hosts.len()],
             is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
+            has_asked: false,
+            failed_at: 0,
             dice,
             plan,
         };
+        world.masters.all[0].node.hides_replication_id = world.plan.hides_replication_id;
         world.trace(|| {
             format!(
                 "{:?} {:?} RESP2: {}",
@@ -86,7 +95,7 @@ impl World {
             && (world.now < END || world.processes.iter().any(Process::is_busy))
         {
             world.masters.advance(world.now);
-            if world.plan.weather != Weather::Calm && (next_fault..END).contains(&world.now) {
+            if !world.plan.faults.is_empty() && (next_fault..END).contains(&world.now) {
                 next_fault = world.now + world.mishap();
             }
             if world.sentinels.advance(world.now) {
@@ -205,7 +214,26 @@ impl World {
         }
     }
 
-    fn replace(&mut self, up_by: Moment, is_old: bool) {
+    pub fn cut_off(&mut self, host: usize, until: Moment) {
+        self.cut_until[host] = [until; 2];
+    }
+
+    /// Ends the connections of a host at the server, and does not tell it.
+    pub fn disconnect(&mut self, host: usize) {
+        self.sever(|conn| conn.host == host, false);
+    }
+
+    /// Lets a client with another address start the clock of the present master, long ago.
+    fn warm_up(&mut self) {
+        let key = clock_key("elsewhere:1", &Names::master_key(None), self.plan.mutant().into());
+        let master = self.masters.latest();
+        let node = &mut self.masters.all[master].node;
+        node.reservations
+            .texts
+            .insert(key.into(), format!("{:040x} 0", node.replication_id).into());
+    }
+
+    pub fn replace(&mut self, up_by: Moment, is_old: bool) {
         let (master, tells) = (self.masters.latest(), self.dice.one_in(2));
         self.sever(|conn| conn.master == master, tells);
         self.masters.all[master].up_at = Moment::MAX;
@@ -251,7 +279,11 @@ impl World {
         self.trace(|| format!("FAULT {fault:?} of host {host} until {} ms", until / MS));
         let cuts_off = [Fault::Crash, Fault::Partition, Fault::Failover, Fault::Failback];
         self.judge.periods.failure(until + self.plan.overlap, cuts_off.contains(&fault));
+        self.judge.expects_nothing();
+        self.failed_at = now;
         match fault {
+            Fault::Scene(scene) => return self.play(scene, until),
+            Fault::StaleRemoval => {}
             Fault::Reset | Fault::HalfClose => {
                 self.sever(|conn| conn.host == host, fault == Fault::Reset);
                 self.severed(host);
@@ -293,25 +325,16 @@ impl World {
                 (0..self.processes.len()).for_each(|host| self.severed(host));
             }
             Fault::RefuseClaims => self.masters.all[master].refuses_until = until,
-            Fault::Restart | Fault::Replacement | Fault::Election => {
-                self.replace(until, fault != Fault::Restart)
+            Fault::Restart | Fault::Election => self.replace(until, fault != Fault::Restart),
+            Fault::Replacement => {
+                self.replace(until, true);
+                self.warm_up();
             }
-            Fault::RestartWithMixedTimes => {
-                if self.processes[0].holds_since(now - 300 * MS) {
-                    self.cut_until[0] = [now + 4 * TIMEOUT; 2];
-                    // Then a waiter that comes later meets only the reservation.
-                    if self.dice.one_in(2) {
-                        self.sever(|conn| conn.host == 0, false);
-                    }
-                    if self.processes[1].waits_since(now - 300 * MS) {
-                        self.replace(until, false);
-                    }
-                }
-            }
-            Fault::RestartWithOwnTimes => {
-                if self.processes[0].threads[0].machine.is_held() {
-                    self.replace(until, false);
-                }
+            Fault::Takeover => {
+                self.replace(until, true);
+                let master = self.masters.latest();
+                let node = &mut self.masters.all[master].node;
+                (node.has_stood, node.shift) = (Some(false), Some(Shift::TookOver));
             }
             Fault::Failover | Fault::Failback => self.fail_over(fault == Fault::Failback),
             Fault::RestartOfSentinel => self.sentinels.restart(&mut self.dice, now),
