@@ -10,6 +10,7 @@ mod hold;
 pub(crate) mod holders;
 pub(crate) mod lock;
 pub(crate) mod log_line;
+mod pause;
 mod period;
 
 pub use client::Client;
@@ -17,6 +18,7 @@ pub use hold::Hold;
 pub use holders::{Candidate, Holder, Member, Reaped, UnknownSubscribers};
 pub use lock::Lock;
 pub use log_line::log_line;
+pub use pause::Pause;
 pub use period::Period;
 
 pub use crate::acquire::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};

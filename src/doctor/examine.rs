@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::finding::{Finding, Severity};
-use super::{ask, certificate, cluster, failover, judge, reservations, rights, sentinels};
+use super::{
+    ask, certificate, cluster, failover, fixed_server, judge, reservations, rights, sentinels,
+};
 use crate::api::{Client, Member, UnknownSubscribers};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
@@ -30,7 +32,9 @@ impl Client {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let examine = |dialogue: &mut Dialogue| {
             let sentinels = failover::hidden_sentinels(dialogue, self.target())?;
+            let objection = fixed_server::objection(dialogue, self.target(), sentinels)?;
             let mut findings = examine_one(dialogue, user, &names, name.is_some())?;
+            findings.extend(objection);
             findings.extend(failover::of_plain_url(sentinels, self.target()));
             Ok(findings)
         };

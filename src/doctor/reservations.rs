@@ -7,7 +7,7 @@ use super::eviction::{FIX, Policy};
 use super::finding::Finding;
 use super::rights::Permission;
 use super::seen::{Reading, number};
-use super::{failover, scripts};
+use super::{failover, fixed_server, pause, scripts};
 use crate::api::Client;
 use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
@@ -42,7 +42,7 @@ const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
 
 impl Client {
     /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond [`examine`](Self::examine): the
-    /// permissions of the user, the settings that end holds, and the times of a failover. It runs the scripts of these
+    /// permissions of the user, the settings that end holds, the times of a failover, and the pause of a new master. It runs the scripts of these
     /// options on keys of its own, and removes those. In a cluster it asks the master of the lock.
     ///
     /// # Errors
@@ -77,6 +77,11 @@ impl Client {
                 let sentinels = failover::hidden_sentinels(dialogue, target)?;
                 findings
                     .extend(failover::of_reservation_time(sentinels, target, options, &holders));
+                findings.extend(fixed_server::objection(dialogue, target, sentinels)?);
+                // A user without the rights cannot see what speaks against it.
+                if missing.is_empty() {
+                    findings.extend(fixed_server::offer(dialogue, target, sentinels)?);
+                }
                 Ok((findings, missing.is_empty(), holders))
             })?;
         // Without a right, the scripts could leave a key behind.
@@ -91,6 +96,14 @@ impl Client {
             findings.push(failover::of_session(target, options, &holders));
             findings.extend(failover::of_majority(target));
         }
+        // An error needs no finding here. If the server cannot be used, another finding says so.
+        let left = || until.saturating_duration_since(Instant::now());
+        if has_rights {
+            let ask = |dialogue: &mut Dialogue| pause::of_master(dialogue, target, &names, options);
+            findings.extend(self.converse(names.slot(), left(), ask).ok().flatten());
+        }
+        let found = named.then(|| self.pause(name, left()).ok()).flatten().flatten();
+        findings.extend(found.and_then(|found| pause::of_lock(name, found)));
         Ok(findings)
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::pauses::Pauses;
 use super::permits::{InUse, in_use};
 use super::question::{accepted, connections, send};
 use super::semaphore_names::SemaphoreNames;
 use super::survey::{Answers, Survey, ping_all};
 use crate::api::holders::LONGEST_REAP;
-use crate::api::{Client, Holder, Reaped};
+use crate::api::{Client, Holder, Pause, Reaped};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::protocol::{HolderId, MemberId, Mode, Names, eviction, wire};
@@ -29,6 +30,9 @@ impl Client {
     /// and no period of [`hold_at_least`](crate::LockOptions::hold_at_least). The name for all holders of a semaphore
     /// also ends the periods of its slots.
     ///
+    /// Then it ends a [stored pause](Pause::is_stored), although the holder for which that was stored may still run. For a
+    /// semaphore without holders, its own name ends all of them. The ordinary pause of a new master stays.
+    ///
     /// The call takes longer than `timeout` in two cases. Members that do not answer are [reaped](Self::reap_silent).
     /// A holder that cannot log in any more is disconnected, and the call keeps others out while it stops.
     ///
@@ -46,40 +50,44 @@ impl Client {
             // No connection has this id. So a user without the right learns it before any holder is asked.
             send(dialogue, &["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
             accepted(dialogue.answer()?, rule::KILL)?;
-            if let Some(in_use) = in_use(dialogue, &semaphore)? {
-                return Err(self.name_slots(&semaphore, &in_use)?);
-            }
-            let slots = self.slots_with_periods(dialogue, names)?;
-            let eviction = Eviction::begin(dialogue, names, timeout);
-            Ok((eviction.run(|| self.reap_silent(name, timeout))?, slots))
+            let (in_use, signs) = in_use(dialogue, &semaphore)?;
+            let slots = match (&in_use, SemaphoreNames::of_size(self, names.channel())) {
+                (Some(in_use), _) => in_use.slots.clone(),
+                (None, Some((whole, size))) => whole.slots(size)?,
+                (None, None) => Vec::new(),
+            };
+            let pauses = match in_use.is_some() || slots.is_empty() {
+                true => signs.follow(dialogue, &semaphore, 0)?,
+                false => Pauses::ask(dialogue, slots.iter().chain([names]).cloned().collect())?,
+            };
+            // In a pause, waiters for a permit hold the gate, or read the size.
+            let only_waiters =
+                pauses.longest().is_some() && !slots.is_empty() && !may_be_held(dialogue, &slots)?;
+            let (mut evicted, slots) = match in_use {
+                Some(_) if only_waiters => Default::default(),
+                Some(in_use) => return Err(self.name_slots(&semaphore, &in_use)?),
+                None if only_waiters && !has_writer(dialogue, names)? => Default::default(),
+                None => {
+                    let slots = slots_with_periods(dialogue, slots)?;
+                    let eviction = Eviction::begin(dialogue, names, timeout);
+                    (eviction.run(|| self.reap_silent(name, timeout))?, slots)
+                }
+            };
+            dialogue.set_deadline(Instant::now() + timeout);
+            (evicted.ended_pause, evicted.pause) =
+                (pauses.end_stored(dialogue)?, pauses.ordinary());
+            Ok((evicted, slots))
         })?;
         // It is not enough to end the period: a permit that was released keeps its slot apart from its size.
         let known = evicted.holders.clone();
         for slot in slots {
-            let Evicted { holders, reaped } =
+            let Evicted { holders, reaped, .. } =
                 self.evict(self.pool.name_in(slot.channel()), timeout)?;
             let is_new = |one: &Holder| !known.iter().any(|other| may_be_same(one, other));
             evicted.holders.extend(holders.into_iter().filter(is_new));
             evicted.reaped += reaped;
         }
         Ok(evicted)
-    }
-
-    /// The slots that have a period, if this is the lock that all holders of a semaphore read.
-    fn slots_with_periods(&self, dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Names>> {
-        let Some((semaphore, size)) = SemaphoreNames::of_size(self, names.channel()) else {
-            return Ok(Vec::new());
-        };
-        let slots = semaphore.slots(size)?;
-        let all = ping_all(dialogue, &Vec::from_iter(&slots), Duration::ZERO)?;
-        all.iter().try_for_each(Answers::check_entries)?;
-        let has_period = |one: &Answers| one.reserved().any(|(pong, ..)| wire::is_period(pong));
-        Ok(slots
-            .into_iter()
-            .zip(all)
-            .filter(|(_, one)| has_period(one))
-            .map(|(slot, _)| slot)
-            .collect())
     }
 
     /// The error for the bare name of a semaphore. Its lock is only the queue.
@@ -97,6 +105,35 @@ impl Client {
     }
 }
 
+/// Keeps the slots that have a period.
+fn slots_with_periods(dialogue: &mut Dialogue, slots: Vec<Names>) -> Result<Vec<Names>> {
+    let all = ping_all(dialogue, &Vec::from_iter(&slots), Duration::ZERO)?;
+    all.iter().try_for_each(Answers::check_entries)?;
+    let has_period = |one: &Answers| one.reserved().any(|(pong, ..)| wire::is_period(pong));
+    Ok(slots
+        .into_iter()
+        .zip(all)
+        .filter(|(_, one)| has_period(one))
+        .map(|(slot, _)| slot)
+        .collect())
+}
+
+/// Whether one of the slots has a holder, a period, or a silent member.
+fn may_be_held(dialogue: &mut Dialogue, slots: &[Names]) -> Result<bool> {
+    let all = ping_all(dialogue, &Vec::from_iter(slots), PATIENCE)?;
+    all.iter().try_for_each(Answers::check_entries)?;
+    Ok(all
+        .iter()
+        .any(|one| one.silent() > 0 || one.holders().chain(one.reserved()).next().is_some()))
+}
+
+/// Whether a writer holds the lock. Then it is a plain one that only has the name of a semaphore's size.
+fn has_writer(dialogue: &mut Dialogue, names: &Names) -> Result<bool> {
+    let all = ping_all(dialogue, &[names], PATIENCE)?;
+    let mut holders = all.iter().flat_map(|one| one.holders().chain(one.reserved()));
+    Ok(holders.any(|(.., holder)| holder.mode == Some(Mode::Exclusive)))
+}
+
 /// The result of [`evict`](Client::evict).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -105,6 +142,10 @@ pub struct Evicted {
     pub holders: Vec<Holder>,
     /// How many silent members were reaped.
     pub reaped: usize,
+    /// The stored pause that was ended.
+    pub ended_pause: Option<Pause>,
+    /// The ordinary pause of a new master, which stays, as it was at the beginning of the call.
+    pub pause: Option<Pause>,
 }
 
 /// Whether these may be one holder. It has another id after a return, and in each of its locks.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::question::{accepted, connections, send};
 use super::semaphore_names::{LOBBY, SemaphoreNames};
 use super::survey::{AT_ONCE, Answers, ping_all};
-use crate::api::{Client, Holder, Period};
+use crate::api::{Client, Holder, Pause, Period};
 use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
 use crate::base::options::MAX_SPAN;
@@ -63,6 +63,8 @@ struct Semaphore {
 
 /// The locks in use, by their channels.
 type Locks = BTreeMap<String, LockInUse>;
+/// The pauses, by the names of their locks. `None` if they are not asked for.
+type Pauses = Option<BTreeMap<String, Pause>>;
 
 impl Client {
     /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all
@@ -78,28 +80,48 @@ impl Client {
     /// * `Server`: a server cannot show periods and reservations now, as while it loads its data.
     /// * Any other status says why a server cannot be used.
     pub fn list(&self, pattern: &str, timeout: Duration) -> Result<Vec<LockInUse>> {
+        Ok(self.list_all(pattern, timeout, false)?.0)
+    }
+
+    /// For the command: the same, and the pauses by name, also of locks that are not in use. A semaphore has those of its
+    /// inner locks.
+    #[doc(hidden)]
+    pub fn list_with_pauses(
+        &self,
+        pattern: &str,
+        timeout: Duration,
+    ) -> Result<(Vec<LockInUse>, BTreeMap<String, Pause>)> {
+        self.list_all(pattern, timeout, true)
+    }
+
+    fn list_all(
+        &self,
+        pattern: &str,
+        timeout: Duration,
+        with_pauses: bool,
+    ) -> Result<(Vec<LockInUse>, BTreeMap<String, Pause>)> {
         self.check_process()?;
         if pattern.is_empty() {
             return Err(Error::new(Status::Invalid, "the pattern is empty; * fits all locks"));
         }
         let timeout = timeout.min(MAX_SPAN);
-        let mut locks = Vec::new();
+        let list = |dialogue: &mut Dialogue| self.list_at(dialogue, pattern, timeout, with_pauses);
+        let (mut locks, mut pauses) = (Vec::new(), BTreeMap::new());
+        let mut add = |(more, their): (Vec<_>, Pauses)| {
+            locks.extend(more);
+            pauses.extend(their.into_iter().flatten());
+        };
         match self.target().cluster() {
-            None => {
-                locks = self
-                    .converse(None, timeout, |dialogue| self.list_at(dialogue, pattern, timeout))?
-            }
+            None => add(self.converse(None, timeout, list)?),
             Some(cluster) => {
                 let nodes = cluster.layout()?.members;
                 for node in nodes.iter().filter(|node| matches!(node.role, Role::Master(_))) {
-                    let list =
-                        |mut dialogue: Dialogue| self.list_at(&mut dialogue, pattern, timeout);
-                    locks.extend(Dialogue::hold(&node.server, timeout, list)?);
+                    add(Dialogue::hold(&node.server, timeout, |mut dialogue| list(&mut dialogue))?);
                 }
             }
         }
         locks.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(locks)
+        Ok((locks, pauses))
     }
 
     fn list_at(
@@ -107,26 +129,50 @@ impl Client {
         dialogue: &mut Dialogue,
         pattern: &str,
         timeout: Duration,
-    ) -> Result<Vec<LockInUse>> {
+        with_pauses: bool,
+    ) -> Result<(Vec<LockInUse>, Pauses)> {
         let Found { fitting, semaphores } = self.find_locks(dialogue, pattern)?;
+        let mut pauses = with_pauses.then(BTreeMap::new);
         let wanted = semaphores.iter().filter(|semaphore| semaphore.fits);
         let inner = wanted.flat_map(|it| it.slots.iter().chain([&it.gate, &it.size]));
         let channels = fitting.iter().chain(inner.filter(|channel| !fitting.contains(*channel)));
         let names =
             |channel: &String| self.names_of(channel.strip_prefix(self.pool.prefix())?).ok();
-        let mut locks = self.ask(dialogue, channels.filter_map(names).collect(), timeout)?;
+        let mut locks =
+            self.ask(dialogue, channels.filter_map(names).collect(), &mut pauses, timeout)?;
+        if let Some(pauses) = &mut pauses {
+            semaphores.iter().filter(|it| it.fits).for_each(|it| self.join_pauses(it, pauses));
+        }
         let wholes: Vec<_> = semaphores.iter().filter_map(|it| self.join(it, &mut locks)).collect();
         locks.retain(|channel, _| fitting.contains(channel));
         locks.extend(wholes);
-        Ok(locks.into_values().collect())
+        Ok((locks.into_values().collect(), pauses))
+    }
+
+    /// Moves the pauses of a semaphore's locks to its name.
+    fn join_pauses(&self, semaphore: &Semaphore, pauses: &mut BTreeMap<String, Pause>) {
+        let channels = semaphore.slots.iter().chain([&semaphore.size, &semaphore.gate]);
+        let all = Pause::of_all(channels.filter_map(|it| pauses.remove(self.pool.name_in(it))));
+        pauses.extend(all.map(|all| (self.pool.name_in(&semaphore.gate).to_owned(), all)));
     }
 
     /// Pings the locks, and those with silent members once more.
-    fn ask(&self, dialogue: &mut Dialogue, locks: Vec<Names>, timeout: Duration) -> Result<Locks> {
+    fn ask(
+        &self,
+        dialogue: &mut Dialogue,
+        locks: Vec<Names>,
+        pauses: &mut Pauses,
+        timeout: Duration,
+    ) -> Result<Locks> {
         let mut open = Vec::new();
         for batch in locks.chunks(AT_ONCE) {
             dialogue.set_deadline(Instant::now() + timeout);
-            open.extend(count_lines(dialogue, batch)?);
+            for (names, in_line, pause) in count_lines(dialogue, batch, pauses.is_some())? {
+                if let Some((pauses, pause)) = pauses.as_mut().zip(pause) {
+                    pauses.insert(self.pool.name_in(names.channel()).to_owned(), pause);
+                }
+                open.push((names, in_line));
+            }
         }
         open.first().into_iter().for_each(|(names, _)| dialogue.observe(names));
         let mut in_use = Locks::new();
@@ -160,7 +206,11 @@ impl Client {
                 part.part_of = Some(name.clone());
             }
         }
-        locks.get(size).filter(|_| *fits)?;
+        // In a pause nobody may read the size, while the holder of the gate waits at the slots.
+        let is_awaited = locks.contains_key(gate) && slots.iter().any(|it| locks.contains_key(it));
+        if !fits || !locks.contains_key(size) && !is_awaited {
+            return None;
+        }
         let (slots, queue) = (slots.iter().filter_map(|slot| locks.get(slot)), locks.get(gate));
         let of_slot = |slot: &LockInUse| slot.holders.clone().into_iter().zip(slot.periods.clone());
         let (holders, periods) = longest_first(slots.clone().flat_map(of_slot));
@@ -257,29 +307,38 @@ fn longest_first(
     holders.into_iter().unzip()
 }
 
-/// Counts the line of each lock, and leaves out those whose channels the user may not use.
-fn count_lines<'a>(dialogue: &mut Dialogue, locks: &'a [Names]) -> Result<Vec<(&'a Names, u64)>> {
+/// Counts the line of each lock, and leaves out those whose channels the user may not use. The questions for their pauses
+/// share the round trip.
+fn count_lines<'a>(
+    dialogue: &mut Dialogue,
+    locks: &'a [Names],
+    with_pauses: bool,
+) -> Result<Vec<(&'a Names, u64, Option<Pause>)>> {
     for names in locks {
         let mut commands = Commands::of(names);
         // Nobody follows this channel of the lock.
         commands.publish_as_question(names.token_channel(0), "");
         commands.count_as_question(names.line());
+        if with_pauses {
+            commands.ask_pause(names);
+        }
         dialogue.send(commands);
     }
     let mut allowed = Vec::new();
     for names in locks {
         let (published, line) = (dialogue.answer()?, dialogue.answer()?.pairs());
+        let pause = if with_pauses { Pause::of(dialogue.pause_left()?) } else { None };
         if matches!(&published, Said::Refused { words, .. } if rule::is_about_names(words)) {
             continue;
         }
         let waiters = line.into_iter().find_map(|(_, count)| count.text()?.parse().ok());
-        allowed.push((names, waiters.unwrap_or(0)));
+        allowed.push((names, waiters.unwrap_or(0), pause));
     }
     Ok(allowed)
 }
 
-/// The channels of the locks that have a reservation: a holder that is away follows no channel. Empty for a user who
-/// may not run `SCAN`.
+/// The channels of the locks that have a reservation or a pause: a holder that is away follows no channel. Empty for a
+/// user who may not run `SCAN`.
 fn reserved_channels(dialogue: &mut Dialogue) -> Result<BTreeSet<String>> {
     let channel_of = |key: String| {
         let stem = key.strip_suffix("-shared").unwrap_or(&key).strip_suffix("lock-hold")?;
@@ -291,7 +350,13 @@ fn reserved_channels(dialogue: &mut Dialogue) -> Result<BTreeSet<String>> {
             dialogue,
             &["SCAN", &cursor, "MATCH", "*lock-hold*", "COUNT", "10000", "TYPE", "hash"],
         );
-        let said = match dialogue.answer()? {
+        let record = "*lock-hold-pause";
+        send(dialogue, &["SCAN", &cursor, "MATCH", record, "COUNT", "10000", "TYPE", "string"]);
+        let said = dialogue.answer()?;
+        let records = dialogue.answer()?.pairs().into_iter().flat_map(|(_, keys)| texts(keys));
+        let keys = records.filter_map(|key| key.strip_suffix("-pause").map(str::to_owned));
+        channels.extend(keys.filter_map(channel_of));
+        let said = match said {
             Said::Refused { code, .. } if code != "LOADING" => break,
             said => accepted(said, "+scan")?,
         };

@@ -10,6 +10,7 @@ mod leader_report;
 mod leader_watch;
 mod list;
 mod lock_set;
+mod pauses;
 mod permits;
 mod question;
 mod semaphore;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::question::{accepted, followed, send};
+use super::pauses::Signs;
+use super::question::{accepted, ask_followed, followed, send};
 use super::semaphore_names::{MAX_PERMITS, SemaphoreNames};
 use super::survey::{Answers, ping_all};
-use crate::api::{Client, Holder, Member, holders};
+use crate::api::{Client, Holder, Member, Pause, holders};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Mode, Names, State};
 use crate::resp::{Dialogue, Said};
@@ -21,6 +22,8 @@ pub struct Permits {
     pub total: Option<u32>,
     /// The holders in the order of their [slots](Member::slot), and then the waiters in theirs.
     pub members: Vec<Member>,
+    /// The pause of a new master, as [`pause`](Client::pause) returns it.
+    pub pause: Option<Pause>,
 }
 
 impl Permits {
@@ -40,32 +43,41 @@ impl Client {
         let semaphore = SemaphoreNames::new(self, name)?;
         self.converse(semaphore.gate.slot(), timeout, |dialogue| {
             dialogue.observe(&semaphore.gate);
-            let Some(InUse { total, slots }) = in_use(dialogue, &semaphore)? else {
+            let (in_use, signs) = in_use(dialogue, &semaphore)?;
+            let Some(InUse { total, slots }) = in_use else {
+                let pause = signs.follow(dialogue, &semaphore, 0)?.longest();
                 let members = holders::members(dialogue, &semaphore.gate)?;
-                return Ok(Permits { total: None, members });
+                return Ok(Permits { total: None, members, pause });
             };
             let mut members = holders_of(dialogue, &slots)?;
+            let pause = signs.follow(dialogue, &semaphore, members.len())?.longest();
             members.extend(holders::members(dialogue, &semaphore.gate)?.into_iter().map(waiting));
-            Ok(Permits { total, members })
+            Ok(Permits { total, members, pause })
         })
     }
 }
 
-/// A semaphore that has holders.
+/// A semaphore that has holders, or waiters in a pause.
 pub(super) struct InUse {
-    /// `None` if slots are only reserved, and nothing says of how many.
+    /// `None` if slots are only reserved or waited for, and nothing says of how many.
     pub(super) total: Option<u32>,
     /// The slots up to the last one that may be held.
     pub(super) slots: Vec<Names>,
 }
 
-/// Finds out whether the name is that of a semaphore with holders.
-pub(super) fn in_use(dialogue: &mut Dialogue, semaphore: &SemaphoreNames) -> Result<Option<InUse>> {
+/// Finds out whether the name is that of a semaphore with holders. The questions for a pause share its first round trip.
+pub(super) fn in_use(
+    dialogue: &mut Dialogue,
+    semaphore: &SemaphoreNames,
+) -> Result<(Option<InUse>, Signs)> {
+    Signs::ask(dialogue, semaphore);
     // Otherwise no semaphore can have this name.
     let (Ok(sizes), Ok(mut slots)) = (semaphore.sizes(), semaphore.slots(MAX_PERMITS)) else {
-        return Ok(None);
+        return Ok((None, Signs::read(dialogue)?));
     };
-    let mut size = followed(dialogue, &sizes)?.iter().position(|is_read| *is_read);
+    ask_followed(dialogue, &sizes);
+    let signs = Signs::read(dialogue)?;
+    let mut size = followed(dialogue)?.iter().position(|is_read| *is_read);
     let mut last_slot = size;
     if size.is_none() && is_reserved(dialogue, &sizes, &slots)? {
         let mut last_reserved = |locks: &[Names]| -> Result<_> {
@@ -76,10 +88,16 @@ pub(super) fn in_use(dialogue: &mut Dialogue, semaphore: &SemaphoreNames) -> Res
         size = last_reserved(&sizes)?;
         last_slot = size.max(last_reserved(&slots)?);
     }
-    Ok(last_slot.map(|last| {
+    // In a pause only the slots show that the holder of the gate waits for a permit.
+    if last_slot.is_none() && signs.may_pause(0) {
+        ask_followed(dialogue, &slots);
+        last_slot = followed(dialogue)?.iter().rposition(|is_wanted| *is_wanted);
+    }
+    let in_use = last_slot.map(|last| {
         slots.truncate(last + 1);
         InUse { total: size.map(|at| at as u32 + 1), slots }
-    }))
+    });
+    Ok((in_use, signs))
 }
 
 /// Whether a holder that is away has one of these locks. A user who may not ask cannot see such holders.

@@ -11,12 +11,16 @@ pub(super) fn send(dialogue: &mut Dialogue, words: &[&str]) {
     dialogue.send(commands);
 }
 
-/// Asks which of these locks have members. In a cluster they have to be in one slot.
-pub(super) fn followed(dialogue: &mut Dialogue, locks: &[Names]) -> Result<Vec<bool>> {
-    let Some(first) = locks.first() else { return Ok(Vec::new()) };
+/// Asks which of these locks have members, without waiting for the reply. In a cluster they have to be in one slot.
+pub(super) fn ask_followed(dialogue: &mut Dialogue, locks: &[Names]) {
+    let Some(first) = locks.first() else { return };
     let mut commands = Commands::of(first);
     commands.which(&locks.iter().map(|names| names.channel().into()).collect::<Vec<_>>());
     dialogue.send(commands);
+}
+
+/// Waits for the reply to [`ask_followed`].
+pub(super) fn followed(dialogue: &mut Dialogue) -> Result<Vec<bool>> {
     while let Some(frame) = dialogue.next()? {
         if let Frame::Answer(Answer::Followed(followed)) = frame {
             return Ok(followed);

@@ -8,6 +8,7 @@
 //! Start with [`Commands`]. Then read [`RespStream`], which sends them and reads one socket in stream order, and
 //! [`Dialogue`], a stream that only the calling thread uses.
 
+mod age;
 mod answer;
 mod backlog;
 mod call;
@@ -62,6 +63,7 @@ pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use holders::Holders;
 pub(crate) use login::{CurrentLogin, Login};
 pub(crate) use node_timeout::NodeTimeout;
+pub(crate) use pause::PauseLeft;
 pub(crate) use redirect::{Redirect, Redirects};
 pub(crate) use reservations::ClaimArguments;
 pub(crate) use resp_stream::RespStream;

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::answer::Said;
+use super::answer::{Expect, Said};
 use super::commands::Commands;
+use super::dialogue::Dialogue;
+use crate::base::error::Result;
 use crate::protocol::{Mode, Names};
 use crate::reservations::PAUSE_FIELD;
 
@@ -14,6 +16,8 @@ pub(crate) struct PauseLeft {
     pub(crate) own: Duration,
     /// By the longer times of a holder that a member has met. It keeps all members out.
     pub(crate) stored: Duration,
+    /// The time of the answer, in milliseconds since 1970 by the server's clock.
+    pub(crate) now_ms: u64,
 }
 
 impl PauseLeft {
@@ -29,7 +33,8 @@ impl PauseLeft {
         };
         let is_pause = |(field, _): &(Said, Said)| *field == Said::Text(PAUSE_FIELD.to_owned());
         let field = entries.pairs().into_iter().find(is_pause);
-        Self { own: left(record.text()), stored: left(field.and_then(|(_, value)| value.text())) }
+        let stored = left(field.and_then(|(_, value)| value.text()));
+        Self { own: left(record.text()), stored, now_ms: now }
     }
 
     /// The time until all members can have the lock.
@@ -38,7 +43,15 @@ impl PauseLeft {
     }
 }
 
-fn millis_of(time: Said) -> Option<u64> {
+impl Dialogue<'_> {
+    /// Waits for the answers to [`Commands::ask_pause`].
+    pub(crate) fn pause_left(&mut self) -> Result<PauseLeft> {
+        Ok(PauseLeft::read([self.answer()?, self.answer()?, self.answer()?]))
+    }
+}
+
+/// Reads the reply to `TIME`.
+pub(super) fn millis_of(time: Said) -> Option<u64> {
     let (seconds, micros) = time.pairs().pop()?;
     let number = |said: Said| said.text()?.parse::<u64>().ok();
     number(seconds)?.checked_mul(1_000)?.checked_add(number(micros)? / 1_000)
@@ -50,5 +63,10 @@ impl Commands {
         self.question(&["TIME"]);
         self.question(&["GET", &names.pause_key().to_string()]);
         self.question(&["HGETALL", &names.reservation_key(Mode::Exclusive).to_string()]);
+    }
+
+    /// Removes the stored pause, as a question. The record stays: by it the members know not to store the pause again.
+    pub(crate) fn end_stored_pause(&mut self, names: &Names) {
+        self.remove_field(Expect::Question, names, Mode::Exclusive, PAUSE_FIELD, None);
     }
 }

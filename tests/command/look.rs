@@ -64,7 +64,10 @@ fn holders_can_be_printed_as_json() {
     assert_eq!((&member["mode"], &member["state"]), (&json!("shared"), &json!("held")));
     assert_eq!(member["id"].as_str().unwrap().len(), 32);
     assert!(member["since_ms"].as_u64().unwrap() > 1_700_000_000_000);
-    let free = json!({"name": "free", "state": "free", "members": [], "error": null, "unknown_subscribers": null});
+    let free = json!({
+        "name": "free", "state": "free", "members": [], "error": null, "unknown_subscribers": null,
+        "pause_ends_ms": null, "pause_stored": false,
+    });
     assert_eq!(found[1], free);
 }
 

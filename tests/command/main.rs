@@ -22,6 +22,7 @@ mod loss;
 mod observers;
 mod orphans;
 mod pages;
+mod pause;
 mod period;
 mod period_faults;
 mod period_views;

@@ -1,5 +1,6 @@
 //! Each test gives the server one problem. The doctor has to find it, and nothing else.
 
+mod pause;
 mod reconnect;
 
 use std::collections::BTreeSet;

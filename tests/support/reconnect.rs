@@ -46,6 +46,15 @@ pub fn settle_cluster(cluster: &Cluster) {
     }
 }
 
+/// Stores a pause of an hour without a record, as release 0.3.0 does. Returns its end.
+pub fn store_pause(server: &Server, name: &str) -> u64 {
+    let (seconds, _): (u64, u64) = server.run(&["TIME"]);
+    let (key, end) = (format!("{name}-lock-hold"), (seconds + 3_600) * 1_000);
+    server.run::<()>(&["HSET", &key, "pause", &format!("0 {end}")]);
+    server.run::<()>(&["PEXPIREAT", &key, &end.to_string()]);
+    end
+}
+
 /// For how long a server has run, in whole seconds.
 pub fn uptime(server: &Server) -> Duration {
     let info: String = server.run(&["INFO", "server"]);

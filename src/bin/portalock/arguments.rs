@@ -88,13 +88,14 @@ pub enum Command {
     /// Show who holds a lock and who waits for it
     ///
     /// Lists the members of each lock: first the holders, then the waiters in the order of the queue. Each member
-    /// describes itself, and its times are by its own clock. This takes no place in the queue.
+    /// describes itself, and its times are by its own clock. This takes no place in the queue. It also shows the
+    /// pause of a new master, once an acquire has met it.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
     /// Show all locks that are in use
     ///
     /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster those of all
-    /// masters. It pings only channels that have the marks of a lock.
+    /// masters. It pings only channels that have the marks of a lock. The table also shows locks that a new master pauses.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
     /// Show who leads an election
@@ -122,6 +123,9 @@ pub enum Command {
     ///
     /// Tells each holder that it has lost the lock. It has its grace before the next client gets the lock, and keeps
     /// its other locks. A holder that does not answer is reaped. The user needs the right to CLIENT KILL.
+    ///
+    /// It also ends a pause that a client has stored for the lock or the semaphore. That pause protects a holder that
+    /// may still run, so first make sure that it has ended. The ordinary pause of a new master stays.
     #[command(after_long_help = pages::EVICT.text())]
     Evict(Evict),
     /// Check a server for problems that endanger locks
@@ -189,7 +193,8 @@ pub struct Run {
     /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
     ///
     /// In return, the next command waits for the session timeout and the grace after a crash of this one, and after
-    /// the start of a server. Give all clients of the lock this option, and the same times.
+    /// the start of a server. It says so when it meets that pause. Give all clients of the lock this option, and the
+    /// same times.
     #[arg(long, help_heading = "Lock")]
     pub reconnect: bool,
     /// A text for clients that ask who holds the lock, up to 256 bytes
@@ -382,7 +387,7 @@ pub struct Doctor {
     /// Also check whether the user may use the channels and keys of this lock
     #[arg(short, long, value_name = "NAME")]
     pub lock: Option<String>,
-    /// Also check what the options reconnect and fencing_clock need
+    /// Also check what the options reconnect and fencing_clock need, and how long the next acquire would wait
     #[arg(long)]
     pub reconnect: bool,
     /// With --reconnect: check that this session timeout outlasts a failover

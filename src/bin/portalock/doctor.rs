@@ -22,7 +22,9 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
             options.session_timeout(timeout)?;
         }
         let name = arguments.lock.as_deref();
-        findings.extend(client.examine_reconnect_with(name, &options, arguments.timeout)?);
+        let mut more = client.examine_reconnect_with(name, &options, arguments.timeout)?;
+        more.retain(|finding| !findings.contains(finding));
+        findings.extend(more);
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     }
     let usage = match arguments.stats {

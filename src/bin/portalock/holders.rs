@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use portalock::{Candidate, Client, Error, Member, Permits, Status, UnknownSubscribers};
+use portalock::{Candidate, Client, Error, Member, Pause, Permits, Status, UnknownSubscribers};
 use serde_json::{Value, json};
 
 use crate::arguments::Holders;
@@ -11,8 +11,8 @@ use crate::exit;
 use crate::failure::{Failure, Outcome, code_of};
 use crate::member::{self, now_ms};
 use crate::output::{CLEAR, plain, print, quote, say, stdout_is_interactive};
-use crate::table;
 use crate::wait::awaits_password;
+use crate::{pause, table};
 
 /// The time between two checks with `--watch`.
 const EVERY: Duration = Duration::from_secs(1);
@@ -23,6 +23,7 @@ pub struct Look<'a> {
     pub members: Result<Vec<Member>, Error>,
     /// If it is a semaphore: how many permits are in use, and of how many.
     pub permits: Option<(usize, Option<u32>)>,
+    pub pause: Option<Pause>,
     /// The subscribers that are no members. They are looked up only if some members do not answer.
     pub unknown_subscribers: Option<UnknownSubscribers>,
 }
@@ -75,9 +76,10 @@ fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Fa
             let is_semaphore = |found: &&Permits| found.total.is_some() || found.in_use() > 0;
             let permits =
                 found.as_ref().ok().filter(is_semaphore).map(|it| (it.in_use(), it.total));
+            let pause = found.as_ref().ok().and_then(|found| found.pause);
             let members = found.map(|found| found.members);
             let unknown_subscribers = unknown_subscribers(client, name, &members, arguments);
-            Ok(Look { name, members, permits, unknown_subscribers })
+            Ok(Look { name, members, permits, pause, unknown_subscribers })
         }
     };
     arguments.names.iter().map(one).collect()
@@ -116,15 +118,19 @@ fn status(looks: &[Look]) -> u8 {
 
 fn as_text(look: &Look) -> String {
     let name = quote(look.name);
+    let paused = look.pause.map(pause::describe);
     match &look.members {
-        Ok(members) if members.is_empty() => format!("{name}: free\n"),
+        Ok(members) if members.is_empty() => {
+            format!("{name}: {}\n", paused.as_deref().unwrap_or("free"))
+        }
         Ok(members) => {
             let permits = look.permits.map(|permits| match permits {
                 (in_use, Some(total)) => format!(" {in_use} of {total} permits in use"),
                 (in_use, None) => format!(" {in_use} of its permits in use"),
             });
             let (permits, table) = (permits.unwrap_or_default(), table::of(members, now_ms()));
-            format!("{name}:{permits}\n{table}{}", of_databases(members))
+            let paused = paused.map(|paused| format!("  {paused}\n")).unwrap_or_default();
+            format!("{name}:{permits}\n{table}{paused}{}", of_databases(members))
         }
         Err(error) => match &look.unknown_subscribers {
             Some(unknown_subscribers) => {
@@ -167,6 +173,7 @@ fn as_json(look: &Look) -> Value {
         "error": error,
         "unknown_subscribers": unknown_subscribers,
     });
+    pause::add_to(&mut fields, look.pause);
     if let Some((in_use, total)) = look.permits {
         (fields["permits"], fields["permits_in_use"]) = (json!(total), json!(in_use));
     }

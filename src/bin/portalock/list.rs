@@ -1,28 +1,44 @@
 //! `portalock list`: shows all locks that are in use.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use portalock::{Client, LockInUse};
+use portalock::{Client, LockInUse, Pause};
 use serde_json::{Value, json};
 
 use crate::arguments::List;
 use crate::failure::Outcome;
 use crate::member::{self, now_ms};
 use crate::output::{plain, print, span};
-use crate::{exit, table};
+use crate::{exit, pause, table};
 
 const HEADINGS: [&str; 5] = ["NAME", "MODE", "FOR", "WAITERS", "HOLDER"];
 
 /// Prints the locks whose names fit the pattern.
 pub fn list(client: &Client, arguments: &List) -> Outcome {
-    let locks = client.list(&arguments.pattern, arguments.timeout)?;
+    let (locks, pauses) = client.list_with_pauses(&arguments.pattern, arguments.timeout)?;
     let now_ms = now_ms();
+    let json = |lock: &LockInUse| {
+        let pause = pauses.get(lock.part_of.as_ref().unwrap_or(&lock.name));
+        as_json(lock, pause.or(pauses.get(&lock.name)).copied(), now_ms)
+    };
     print(&match arguments.json {
-        true => format!("{}\n", Value::from_iter(locks.iter().map(|lock| as_json(lock, now_ms)))),
-        false => table::aligned("", HEADINGS, wholes(&locks).map(|lock| row(lock, now_ms))),
+        true => format!("{}\n", Value::from_iter(locks.iter().map(json))),
+        false => table::aligned("", HEADINGS, rows(&locks, pauses, now_ms).into_iter()),
     })?;
     Ok(exit::OK)
+}
+
+/// The table also has the locks that are only paused. JSON does not, because programs take each object for a lock in use.
+fn rows(locks: &[LockInUse], mut pauses: BTreeMap<String, Pause>, now_ms: u64) -> Vec<[String; 5]> {
+    let paused = |pause| format!("paused until {}", pause::end_of(pause));
+    let in_use = wholes(locks).map(|lock| row(lock, pauses.remove(&lock.name).map(paused), now_ms));
+    let mut rows = Vec::from_iter(in_use);
+    for (name, pause) in pauses {
+        let none = || table::or_none(None);
+        rows.push([plain(&name), none(), none(), "0".to_owned(), paused(pause)]);
+    }
+    rows
 }
 
 /// Leaves out the inner locks of the semaphores that have a row.
@@ -34,7 +50,7 @@ fn wholes(locks: &[LockInUse]) -> impl Iterator<Item = &LockInUse> {
         .filter(move |lock| !lock.part_of.as_ref().is_some_and(|it| semaphores.contains(it)))
 }
 
-fn row(lock: &LockInUse, now_ms: u64) -> [String; 5] {
+fn row(lock: &LockInUse, paused: Option<String>, now_ms: u64) -> [String; 5] {
     let first = lock.holders.first();
     let mode = first.and_then(|first| first.mode).map(|mode| member::mode(mode).to_owned());
     let mode = lock.permits.map(|all| format!("{}/{all} permits", lock.holders.len())).or(mode);
@@ -51,14 +67,15 @@ fn row(lock: &LockInUse, now_ms: u64) -> [String; 5] {
     let period = lock.periods.iter().flatten().min_by_key(|period| period.ends_ms);
     let end = period.map(|period| format!("; period ends {}", member::end_of(*period)));
     let who = (!who.is_empty()).then(|| who.join(" and ") + &end.unwrap_or_default());
+    let who = who.into_iter().chain(paused).reduce(|who, paused| format!("{who}; {paused}"));
     let [mode, age, who] = [mode, age, who].map(table::or_none);
     [plain(&lock.name), mode, age, lock.waiters.to_string(), who]
 }
 
-fn as_json(lock: &LockInUse, now_ms: u64) -> Value {
+fn as_json(lock: &LockInUse, pause: Option<Pause>, now_ms: u64) -> Value {
     let age = lock.holders.first().and_then(|first| member::age(first, now_ms));
     let holders = lock.holders.iter().zip(&lock.periods);
-    json!({
+    let mut fields = json!({
         "name": lock.name,
         "holders": Value::from_iter(holders.map(|(holder, period)| member::as_json(holder, *period))),
         "age_ms": age.map(|age| age.as_millis()),
@@ -66,5 +83,7 @@ fn as_json(lock: &LockInUse, now_ms: u64) -> Value {
         "silent": lock.silent,
         "permits": lock.permits,
         "part_of": lock.part_of,
-    })
+    });
+    pause::add_to(&mut fields, pause);
+    fields
 }

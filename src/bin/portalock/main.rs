@@ -14,6 +14,7 @@ mod news;
 mod obstacles;
 mod output;
 mod pages;
+mod pause;
 mod reap;
 mod run;
 mod secret;
@@ -50,7 +51,7 @@ fn main() {
 }
 
 fn perform(arguments: &Arguments) -> Outcome {
-    logging::start(matches!(&arguments.command, Command::Run(run) if run.verbose));
+    logging::start(matches!(&arguments.command, Command::Run(_)));
     let url = server::url(arguments)?;
     // The process ends after this, and the system closes the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);

@@ -30,6 +30,8 @@ pub enum News {
     Trouble(Error),
     /// The result of a ping of the server after this problem.
     Ping(Error, Result<(), Error>),
+    /// The acquire has met the pause of a new master.
+    Paused,
     /// The members of the lock, and its period.
     Members(Result<Box<Obstacles>, Error>),
 }

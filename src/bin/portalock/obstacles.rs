@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Holder, Member, Mode, Period};
+use portalock::{Client, Error, Holder, Member, Mode, Pause, Period};
 
 use crate::arguments::Run;
 use crate::member;
@@ -44,6 +44,21 @@ impl Wanted {
     /// How many locks a look asks about.
     pub fn count(&self) -> usize {
         self.locks.len()
+    }
+
+    /// Asks for the pause that ends last, within `patience`, and returns it with the name of its lock.
+    pub fn pause(
+        &self,
+        client: &Client,
+        patience: Duration,
+    ) -> Result<Option<(&str, Pause)>, Error> {
+        let until = Instant::now() + patience;
+        let mut pauses = Vec::new();
+        for (name, _) in &self.locks {
+            let found = client.pause(name, until.saturating_duration_since(Instant::now()))?;
+            pauses.extend(found.map(|pause| (name.as_str(), pause)));
+        }
+        Ok(pauses.into_iter().max_by_key(|(_, pause)| pause.ends_ms))
     }
 
     /// Asks as an observer, within `patience`. A lock of a set that cannot be examined is left out.

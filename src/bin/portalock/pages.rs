@@ -130,7 +130,7 @@ pub const RUN: Page = Page {
 /// The page of `portalock holders`.
 pub const HOLDERS: Page = Page {
     exits: &[
-        (exit::OK, "every lock is free"),
+        (exit::OK, "every lock is free, or only paused"),
         (exit::CONFLICT, "a lock is held or waited for"),
         (exit::UNCLEAR, "unclear: some members do not answer"),
     ],
@@ -172,8 +172,8 @@ pub const LEADER: Page = Page {
 /// The page of `portalock evict`.
 pub const EVICT: Page = Page {
     exits: &[
-        (exit::OK, "no hold from before the call is left"),
-        (exit::CONFLICT, "nobody holds the lock"),
+        (exit::OK, "no hold from before the call is left, and no stored pause"),
+        (exit::CONFLICT, "nobody holds the lock, and no pause is stored"),
         (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber stays"),
     ],
     environment: &[URL, LOG],

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use portalock::{Client, Error, Member, Status};
 
 use crate::arguments::Wait;
-use crate::exit;
 use crate::failure::Outcome;
 use crate::output::{quote, say};
+use crate::{exit, pause};
 
 /// The first and the longest pause between two checks. The first ones are short, so that a short wait ends soon.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -27,9 +27,19 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     let mut reached_at = None;
     // Unknown subscribers are reported once for each silence, not with each check.
     let mut is_silent = false;
+    let mut is_paused = false;
     loop {
         let patience = answer_limit(limit, left());
-        let seen = client.permits(&arguments.name, patience).map(|found| found.members);
+        let seen = client.permits(&arguments.name, patience).map(|found| {
+            // A pause delays this wait only by the members that wait for its end.
+            let delay = found.pause.filter(|_| is_paused || !found.members.is_empty());
+            if let (false, Some(delay)) =
+                (std::mem::replace(&mut is_paused, delay.is_some()), delay)
+            {
+                say(&format!("{}: {}", quote(&arguments.name), pause::reason(delay.left)));
+            }
+            found.members
+        });
         let was_silent = std::mem::replace(&mut is_silent, is_unclear(&seen));
         if is_silent && !was_silent {
             report_unknown(client, &arguments.name, answer_limit(limit, left()));

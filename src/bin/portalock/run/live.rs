@@ -11,12 +11,12 @@ use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 use unicode_width::UnicodeWidthChar;
 
+use super::deferral;
 use crate::arguments::Run;
-use crate::member;
 use crate::news::{Inbox, News, Outbox};
 use crate::obstacles::{Obstacles, Wanted};
 use crate::output::{is_interactive, plain, quote, say, span};
-use crate::voice;
+use crate::{member, pause, voice};
 
 /// The line appears after this time, so that a short wait shows nothing.
 const FIRST: Duration = Duration::from_millis(200);
@@ -140,6 +140,11 @@ impl StatusLine<'_> {
         let waited = self.begun.elapsed();
         let names: Vec<_> = self.arguments.names().map(|name| quote(name)).collect();
         let mut parts = vec![format!("waiting for {}", names.join(" and "))];
+        // The pause comes first, because a narrow terminal cuts the end.
+        let paused = deferral::left().map(pause::rounded);
+        parts.extend(
+            paused.iter().map(|left| format!("the server pauses {left} for holders to return")),
+        );
         match &self.members {
             Some(Ok(found)) => {
                 // The members say little about the wait for a semaphore or a set.
@@ -151,7 +156,7 @@ impl StatusLine<'_> {
                 let is_held = members.iter().any(|member| member.state == State::Held);
                 // The period comes first, because a narrow terminal cuts the end.
                 parts.extend(left.iter().map(|left| format!("a period ends in {left}")));
-                if self.arguments.is_plain() && (is_held || left.is_none()) {
+                if self.arguments.is_plain() && (is_held || left.is_none() && paused.is_none()) {
                     parts.push(holder_text(&members, &own, member::now_ms(), less));
                 }
             }
@@ -258,6 +263,11 @@ impl Asker {
                 std::thread::park_timeout(pause);
                 if over.load(Ordering::Acquire) {
                     return;
+                }
+                if deferral::left().is_some()
+                    && let Ok(found) = wanted.pause(&client, PATIENCE)
+                {
+                    deferral::shorten(found.map_or(Duration::ZERO, |(_, pause)| pause.left));
                 }
                 let members = wanted.look(&client, PATIENCE).map(Box::new);
                 let count =

@@ -1,6 +1,7 @@
 //! `portalock run`: waits for a lock, runs a command, and releases the lock.
 
 mod deadline;
+pub mod deferral;
 mod guard;
 mod job;
 mod live;
@@ -55,6 +56,7 @@ pub fn run(
         return Err(Failure::new(exit::USAGE, why));
     }
     let mut inbox = Inbox::open(client)?;
+    deferral::report_to(inbox.outbox());
     loop {
         let lock = Arc::new(lock_of(client, arguments)?);
         match run_once(client, &guard, &lock, &mut inbox, arguments)? {

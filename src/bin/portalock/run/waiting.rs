@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, Error, Lock, Status, Wait};
 use rustix::process::Signal;
 
+use super::deferral;
 use super::job::stop_here;
 use super::live::Live;
 use super::orphans;
@@ -15,12 +16,12 @@ use crate::news::{self, Inbox, News};
 use crate::obstacles::Wanted;
 use crate::output::{quote, say};
 use crate::signals::Notice;
-use crate::voice;
+use crate::{pause, voice};
 
 /// How long the server has to answer a ping after a problem.
 const PING_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a run that is refused looks for a period, with `-v`.
+/// How long a run that is refused looks for a pause, and with `-v` for a period.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
 
 /// How the wait has ended.
@@ -67,6 +68,15 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
     if !matches!(error.status(), Status::Locked | Status::Timeout) {
         return Err(error.into());
     }
+    tell_pause(client, arguments);
+    // Behind another waiter the acquire does not learn of a stored pause. Cron must not skip its job for that in silence.
+    if !arguments.reconnect
+        && deferral::left().is_none()
+        && let Ok(Some((name, found))) = Wanted::of(arguments).pause(client, LOOK_LIMIT)
+        && found.is_stored
+    {
+        say(&format!("{}: {}{}", quote(name), pause::reason(found.left), pause::REMEDY));
+    }
     if arguments.verbose {
         say(error.message());
         // The acquire does not learn the period of a holder that is still there.
@@ -74,6 +84,15 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
         found.and_then(|found| found.period).iter().for_each(|period| say(&period.describe()));
     }
     Ok(WaitEnd::GivenUp(arguments.conflict_exit_code))
+}
+
+/// Tells of the pause that the acquire has met, unless the user knows it.
+fn tell_pause(client: &Client, arguments: &Run) {
+    let Some(left) = deferral::take_new() else { return };
+    let names: Vec<_> = arguments.names().map(|name| quote(name)).collect();
+    // Only a stored pause keeps a run without the option out.
+    let hint = if arguments.reconnect { client.pause_hint() } else { pause::REMEDY };
+    say(&format!("{}: {}{hint}", names.join(" and "), pause::reason(left)));
 }
 
 fn patience(arguments: &Run) -> Wait {
@@ -131,6 +150,10 @@ impl Waiting<'_> {
                 Some(News::Signal(notice)) => self.handle_signal(notice),
                 Some(News::Trouble(error)) => self.ping_server(error, inbox),
                 Some(News::Ping(trouble, answer)) => self.handle_ping(&trouble, answer),
+                Some(News::Paused) => {
+                    self.live.erase();
+                    tell_pause(self.client, self.arguments);
+                }
                 Some(News::Members(members)) => self.live.take(members),
                 Some(News::Lost(_) | News::Released(_)) => {}
                 None => self.live.draw(),

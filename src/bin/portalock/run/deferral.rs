@@ -1,0 +1,60 @@
+//! The pause that the acquire has met. The library reports each one once, in its log and on one of its threads.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::news::{News, Outbox};
+
+/// Observers see a pause only after the acquire's second request, which can come a second after the first.
+const SEEN_AFTER: Duration = Duration::from_secs(3);
+
+static HEARD: Mutex<Heard> =
+    Mutex::new(Heard { at: None, ends: None, is_new: false, outbox: None });
+
+struct Heard {
+    at: Option<Instant>,
+    ends: Option<Instant>,
+    /// Whether the user has yet to be told.
+    is_new: bool,
+    outbox: Option<Outbox>,
+}
+
+fn heard() -> MutexGuard<'static, Heard> {
+    HEARD.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Has [`News::Paused`] sent there for each pause.
+pub fn report_to(outbox: Outbox) {
+    heard().outbox = Some(outbox);
+}
+
+/// Notes a pause with this time left.
+pub fn hear(left: Duration) {
+    let mut heard = heard();
+    let now = Instant::now();
+    (heard.at, heard.ends, heard.is_new) = (Some(now), now.checked_add(left), true);
+    if let Some(outbox) = &heard.outbox {
+        outbox.send(News::Paused);
+    }
+}
+
+/// Notes that an observer sees only this time left. The library does not report that a pause has ended early.
+pub fn shorten(left: Duration) {
+    let mut heard = heard();
+    if heard.at.is_some_and(|at| at.elapsed() < SEEN_AFTER) {
+        return;
+    }
+    heard.ends =
+        heard.ends.map(|ends| Instant::now().checked_add(left).map_or(ends, |it| it.min(ends)));
+}
+
+/// What is left of the pause, if there is one.
+pub fn left() -> Option<Duration> {
+    heard().ends?.checked_duration_since(Instant::now())
+}
+
+/// The same, but only once for each pause.
+pub fn take_new() -> Option<Duration> {
+    let is_new = std::mem::take(&mut heard().is_new);
+    left().filter(|_| is_new)
+}

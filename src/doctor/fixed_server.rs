@@ -1,0 +1,55 @@
+//! Judges the URL parameter `fixed_server=yes`: that only one process answers at the address, and never as a replica.
+
+use super::ask::{info_fields, questions};
+use super::finding::Finding;
+use super::seen::number;
+use crate::base::error::Result;
+use crate::resp::{Dialogue, Said};
+use crate::topology::Target;
+
+const NAME: &str = "fixed_server";
+
+/// Objects to the parameter where the server shows that it is false. `sentinels` is how many watch the server.
+pub(super) fn objection(
+    dialogue: &mut Dialogue,
+    target: &Target,
+    sentinels: i64,
+) -> Result<Option<Finding>> {
+    if !target.is_fixed() {
+        return Ok(None);
+    }
+    Ok(evidence(dialogue, sentinels)?.map(|evidence| {
+        Finding::danger(
+            NAME,
+            format!("the URL has fixed_server=yes, but {evidence}"),
+            "after a failover the new master counts as old, and grants locks with reconnect whose holders still run",
+            "remove fixed_server=yes from the URL of all clients",
+        )
+    }))
+}
+
+/// Names the parameter where the URL lacks it, and the server shows nothing against it.
+pub(super) fn offer(
+    dialogue: &mut Dialogue,
+    target: &Target,
+    sentinels: i64,
+) -> Result<Option<Finding>> {
+    let found = "the server has no replicas and no sentinels; if only this one ever answers at this address, add \
+                 fixed_server=yes to the URL: then its uptime counts towards the pause";
+    let fits = target.may_be_fixed() && evidence(dialogue, sentinels)?.is_none();
+    Ok(fits.then(|| Finding::fine(NAME, found)))
+}
+
+/// What shows that the server is not alone.
+fn evidence(dialogue: &mut Dialogue, sentinels: i64) -> Result<Option<&'static str>> {
+    let answers = questions(dialogue, [&["INFO", "replication"][..], &["INFO", "cluster"]])?;
+    let info = info_fields(&Vec::from_iter(answers.into_iter().filter_map(Said::text)).join("\n"));
+    let has = |name| number(&info, name).is_some_and(|count| count > 0);
+    let signs = [
+        (sentinels > 0, "sentinels watch the server"),
+        (has("cluster_enabled"), "the server is a node of a cluster"),
+        (info.get("role").is_some_and(|role| role != "master"), "the server is a replica"),
+        (has("connected_slaves"), "the server has replicas"),
+    ];
+    Ok(signs.into_iter().find_map(|(is_so, what)| is_so.then_some(what)))
+}
