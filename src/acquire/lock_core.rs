@@ -397,9 +397,9 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
             let waited_ms = waited.map_or(0, |wait| wait.as_millis());
             log::info!(channel, holder:%, state = "held", waited_ms; "acquired");
         }
-        Notice::Shortened(terms) => log::info!(
+        Notice::Shortened(terms) => log::warn!(
             channel, holder:%, state = "held", session_timeout_ms = terms.certain_for().as_millis();
-            "the servers fail over sooner now, so the session is shorter"
+            "a sentinel or the node has a lower timeout now, so this hold has a shorter session"
         ),
         Notice::Verified => log::debug!(channel, holder:%, state = "held"; "a check has come back"),
         Notice::Suspended(cause) => log::warn!(

@@ -209,6 +209,10 @@ impl<C: Clone> Acquire<C> {
                 attempt.deferred_until = Some(until);
                 notices.push(Notice::Deferred(until));
             }
+            RequestEvent::Taken => {
+                attempt.deferred_until = None;
+                self.policy.forget_pause();
+            }
             RequestEvent::Unanswered => (self.has_waited, self.stalled_by) = (true, None),
             RequestEvent::Hindered(what) => attempt.hindrance = Some(what),
             RequestEvent::Freed => attempt.is_hand_over = attempt.ahead.is_some(),

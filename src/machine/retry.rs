@@ -204,6 +204,11 @@ impl RetryPolicy {
         Some(self.postpone(error.clone(), (until + DEFER_SLACK).min(now + ASK_IN_PAUSE)))
     }
 
+    /// Notes that the lock is held, whatever becomes of the pause.
+    pub fn forget_pause(&mut self) {
+        self.pause_ends = None;
+    }
+
     /// The end of the pause that it has been deferred to, unless that is over.
     pub fn pause_ends(&self, now: Instant) -> Option<Instant> {
         self.pause_ends.filter(|end| now < *end)

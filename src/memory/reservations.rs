@@ -346,8 +346,9 @@ impl Reservations {
                 }
                 None
             }
+            (_, 1..) if !claim.is_proven => Some("unproven"),
             _ => {
-                if wait > 0 && claim.is_proven {
+                if wait > 0 {
                     self.share_pause(claim);
                 }
                 claim.wait = wait.max(shared_wait);

@@ -80,7 +80,7 @@ impl Client {
                 .chain(sizes.iter().map(channel))
                 .collect(),
             patience: options.unavailable_timeout,
-            lookout: options.reconnect.then(Lookout::default),
+            lookout: options.reconnect.then(|| Lookout::new(permits as usize)),
             step: Step::Arriving,
             search: Search::from(LOBBY),
         };
@@ -110,8 +110,6 @@ enum Step {
     /// It does not wait for a permit, but others are at the gate. It queues behind them as long as a slot looks free.
     /// It counts the slots at `next`, or waits for the count until then.
     Busy { count: Option<Count>, next: Instant },
-    /// It has found all slots in use at this time, and waits to learn whether their members only wait for the end of a pause.
-    Doubting(Instant),
     /// It waits for a census until this time.
     Counting { count: Count, until: Instant },
     /// It chooses a slot by this census, unless it gets the one that it tries.
@@ -213,7 +211,7 @@ impl Search {
 impl Recipe for Semaphore {
     fn restart(&mut self) {
         (self.step, self.search) = (Step::Arriving, Search::from(LOBBY));
-        self.lookout.iter_mut().for_each(|lookout| *lookout = Lookout::default());
+        self.lookout.iter_mut().for_each(|lookout| *lookout = Lookout::new(self.permits));
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
@@ -265,16 +263,13 @@ impl Semaphore {
                     return Ok(Some(self.counting(parts, is_full)));
                 }
                 match (count.as_ref().map(Count::take), gate.is_due(*next)) {
-                    (Some(Some(used)), _) if used.iter().all(|is_used| *is_used) => {
-                        let (lookout, now) =
-                            (self.lookout.as_mut().ok_or_else(others_wait)?, Instant::now());
-                        if lookout.pause(gate).is_some() {
-                            return Ok(Some(Step::Busy { count: None, next: now + COUNT_EVERY }));
+                    (Some(Some(used)), _) => {
+                        let is_crowded = used.iter().all(|is_used| *is_used);
+                        let are_held =
+                            |it: &mut Lookout| it.are_all_held(is_crowded, gate, self.patience * 2);
+                        if self.lookout.as_mut().map_or(is_crowded, are_held) {
+                            return Err(Error::new(Status::Locked, "others wait for one"));
                         }
-                        lookout.ask(gate);
-                        Ok(Some(Step::Doubting(now)))
-                    }
-                    (Some(Some(_)), _) => {
                         Ok(Some(Step::Busy { count: None, next: Instant::now() + COUNT_EVERY }))
                     }
                     (_, false) => Ok(None),
@@ -283,17 +278,6 @@ impl Semaphore {
                         let count = Some(gate.count(&self.counted[..self.permits]));
                         Ok(Some(Step::Busy { count, next: Instant::now() + self.patience }))
                     }
-                }
-            }
-            Step::Doubting(since) => {
-                let (gate, lookout) =
-                    (&parts[BUSY_GATE], self.lookout.as_mut().ok_or_else(others_wait)?);
-                lookout.attend(gate);
-                match lookout.knows_since(*since) {
-                    true if lookout.pause(gate).is_none() => Err(others_wait()),
-                    true => Ok(Some(Step::Busy { count: None, next: Instant::now() })),
-                    false if gate.is_due(*since + self.patience) => Err(no_answer()),
-                    false => Ok(None),
                 }
             }
             Step::Counting { count, until } => {
@@ -423,10 +407,6 @@ fn first_of(slots: &mut Vec<usize>, parts: &mut [Part], limit: Limit) -> Result<
         }
     }
     Ok(None)
-}
-
-fn others_wait() -> Error {
-    Error::new(Status::Locked, "others wait for one")
 }
 
 fn no_answer() -> Error {

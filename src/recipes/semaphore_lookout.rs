@@ -11,19 +11,39 @@ const EVERY: Duration = Duration::from_secs(1);
 const WAITERS: usize = 4;
 
 /// The questions of one wait at the gate.
-#[derive(Default)]
 pub(super) struct Lookout {
-    open: Option<Question<Duration>>,
+    permits: usize,
+    open: Option<Question<(usize, Duration)>>,
     asked: Option<Instant>,
-    /// When the latest question was sent that has an answer, and the end of the pause by that answer.
-    answered: Option<(Instant, Instant)>,
+    latest: Option<Answer>,
+    /// Since when all slots have had members.
+    crowded_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct Answer {
+    /// When its question was sent.
+    asked: Instant,
+    is_full: bool,
+    /// The end of the latest pause that this wait has seen.
+    pause_ends: Option<Instant>,
 }
 
 impl Lookout {
+    pub(super) fn new(permits: usize) -> Self {
+        Self { permits, open: None, asked: None, latest: None, crowded_since: None }
+    }
+
     /// Reads an answer, and asks again when that is due.
     pub(super) fn attend(&mut self, gate: &Part) {
-        if let Some((asked, pause)) = self.asked.zip(self.open.as_ref().and_then(Question::take)) {
-            (self.open, self.answered) = (None, Some((asked, Instant::now() + pause)));
+        let answer = self.open.as_ref().and_then(Question::take);
+        if let Some((asked, (held, pause))) = self.asked.zip(answer) {
+            let pause_ends = match pause.is_zero() {
+                true => self.latest.and_then(|it| it.pause_ends).map(|end| end.min(asked)),
+                false => Some(Instant::now() + pause),
+            };
+            self.open = None;
+            self.latest = Some(Answer { asked, is_full: held >= self.permits, pause_ends });
             self.pause(gate);
         }
         let gap =
@@ -34,19 +54,35 @@ impl Lookout {
         }
     }
 
-    /// Asks now.
-    pub(super) fn ask(&mut self, gate: &Part) {
+    fn ask(&mut self, gate: &Part) {
         (self.asked, self.open) = (Some(Instant::now()), Some(gate.meet_holders()));
     }
 
-    /// Whether a question from this time or later has its answer.
-    pub(super) fn knows_since(&self, time: Instant) -> bool {
-        self.answered.is_some_and(|(asked, _)| time <= asked)
+    /// Takes a count of the slots, and returns whether all permits are held. Members of a slot need not hold it: in a pause
+    /// the first waiter is a member of all, and needs some `patience` to leave them. Holders may also have no reservation.
+    pub(super) fn are_all_held(
+        &mut self,
+        is_crowded: bool,
+        gate: &Part,
+        patience: Duration,
+    ) -> bool {
+        let now = Instant::now();
+        if !is_crowded {
+            self.crowded_since = None;
+            return false;
+        }
+        let since = *self.crowded_since.get_or_insert(now);
+        if self.asked < Some(since) {
+            self.ask(gate);
+        }
+        self.latest.filter(|answer| since <= answer.asked || answer.is_full).is_some_and(|answer| {
+            answer.is_full || since.max(answer.pause_ends.unwrap_or(since)) + patience < now
+        })
     }
 
-    /// The error for the pause, while there is one.
+    /// The error for the pause, while that is the reason for the wait.
     pub(super) fn pause(&self, gate: &Part) -> Option<Error> {
-        let (_, end) = self.answered.filter(|(_, end)| Instant::now() < *end)?;
-        Some(gate.report_pause(end))
+        let end = self.latest.filter(|answer| !answer.is_full)?.pause_ends;
+        Some(gate.report_pause(end.filter(|end| Instant::now() < *end)?))
     }
 }

@@ -13,7 +13,8 @@ local count, members, readers, line = unpack(words, 15, 18)
 -- `proven` is empty while the client has yet to ask for the age.
 life, pause, proven = tonumber(life), tonumber(pause), tonumber(proven)
 
-local KEPT, TAKEN, GONE, CROWDED, TOO_NEW, NO_TERM = 'kept', 'taken', 'gone', 'crowded', 'too-new', 'no-term'
+local KEPT, TAKEN, GONE, CROWDED, TOO_NEW = 'kept', 'taken', 'gone', 'crowded', 'too-new'
+local NO_TERM, UNPROVEN = 'no-term', 'unproven'
 -- Two fields are not holders: the rest of a least hold, and a pause that is longer than some members know.
 local PERIOD, PAUSE = 'period', 'pause'
 local MOST_VISITED = 64
@@ -110,7 +111,8 @@ local function objection()
     if wait == 0 then return GONE end
     for _, key in ipairs(rivals) do remove_entries(key) end
   else
-    if wait > 0 and proven then share_pause() end
+    if wait > 0 and not proven then return UNPROVEN end
+    if wait > 0 then share_pause() end
     wait = math.max(wait, shared_wait)
     if wait > 0 and mode ~= 'size' then return TOO_NEW end
     if claim == 'early' and is_crowded() then return CROWDED end

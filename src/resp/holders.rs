@@ -12,6 +12,8 @@ use crate::protocol::{HolderId, Mode, Names, announced_in};
 pub(crate) struct Holders {
     /// The longest time that a holder announces.
     pub(crate) longest: Option<Duration>,
+    /// How many permits are certainly held.
+    pub(crate) held: usize,
     /// For how long the semaphore still pauses at a new master.
     pub(crate) pause: Duration,
 }
@@ -29,8 +31,15 @@ impl Holders {
 
     pub(crate) fn read(mut answers: Vec<Said>) -> Self {
         let entries = answers.pop().map(Said::pairs).unwrap_or_default();
-        let time = |(id, _): (Said, Said)| announced_in(HolderId::parse(&id.text()?)?.0);
-        let pause = answers.try_into().map(PauseLeft::read).unwrap_or_default();
-        Self { longest: entries.into_iter().filter_map(time).max(), pause: pause.longest() }
+        // In a pause, entries of earlier terms may be of holders that have released.
+        let record = answers.get(1).cloned().and_then(Said::text).unwrap_or_default();
+        let term = record.split(' ').next().unwrap_or_default();
+        let read = |(id, entry): (Said, Said)| Some((HolderId::parse(&id.text()?)?, entry.text()?));
+        let holders: Vec<_> = entries.into_iter().filter_map(read).collect();
+        Self {
+            longest: holders.iter().filter_map(|(id, _)| announced_in(id.0)).max(),
+            held: holders.iter().filter(|(_, entry)| entry.starts_with(term)).count(),
+            pause: answers.try_into().map(PauseLeft::read).unwrap_or_default().longest(),
+        }
     }
 }

@@ -402,7 +402,7 @@ fn outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
         "gone" => Verdict::Gone,
         "crowded" => Verdict::Skipped,
         "too-new" => Verdict::TooNew(millis(wait)?),
-        "no-term" => Verdict::Void,
+        "no-term" | "unproven" => Verdict::Void,
         _ => return None,
     };
     let (term, age) = term_and_age(master)?;

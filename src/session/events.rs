@@ -60,6 +60,8 @@ pub enum RequestEvent {
     Reaped(Option<HolderId>),
     /// The server makes no reservation before this time, because holders of an earlier master may come back.
     Deferred(Instant),
+    /// Another holder is back, so no pause is the reason for the wait.
+    Taken,
     /// The reservation was confirmed at this time, by the clock of the deadline.
     Renewed(Time),
     /// The server has refused to renew the reservation. The request goes on trying.

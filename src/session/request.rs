@@ -129,6 +129,14 @@ impl Request {
         }
     }
 
+    /// Notes that another holder has the lock at this master.
+    pub(super) fn meet_holder(&mut self) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.deferred_until = None;
+            self.notify(RequestEvent::Taken);
+        }
+    }
+
     pub(super) fn deferred_until(&self) -> Option<Instant> {
         self.reserved.as_ref()?.deferred_until
     }

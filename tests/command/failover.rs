@@ -95,3 +95,27 @@ fn holds_outlast_a_frozen_master_in_a_cluster() {
     assert_advice(&cluster.url(), &format!("{stem}-short"), "24");
     assert_kept(&cluster.url(), &stem, || cluster.nodes[0].stop());
 }
+
+#[test]
+fn exclusion_holds_if_a_lower_setting_puts_the_deadline_of_a_job_into_the_past() {
+    let estate = Estate::start();
+    let set = |after| {
+        for sentinel in &estate.sentinels {
+            let words = ["SENTINEL", "SET", MASTER, "down-after-milliseconds", after];
+            sentinel.ask::<()>(&words).unwrap();
+        }
+    };
+    set("600000");
+    settle(&estate.servers[0]);
+    let job = ["run", "--reconnect", "--grace=2", "job", "-c", "echo in; exec sleep 600"];
+    let running = portalock(&estate.url()).args(&job).start();
+    running.await_out("in");
+    estate.servers[0].stop();
+    // The shortest session, and its grace.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    assert!(!running.err().contains("lost"), "{}", running.err());
+    set("1000");
+    // A new client may have the lock by now, so there is no time to clean up.
+    let is_killed = || running.err().contains("portalock kills the command");
+    assert!(wait_until(crate::process::LONG, is_killed), "{}", running.err());
+}

@@ -79,19 +79,19 @@ impl Part {
         self.ask(|connection, then| connection.count_channels(&self.core.names, channels, then))
     }
 
-    /// Reads the reservations of its semaphore's holders, so that the client knows their times. The answer is the time for which
-    /// the semaphore still pauses at a new master. No answer comes if the connection ends.
-    pub(crate) fn meet_holders(&self) -> Question<Duration> {
+    /// Reads the reservations of its semaphore's holders, so that the client knows their times. The answer has their number, and
+    /// the time for which the semaphore still pauses at a new master. No answer comes if the connection ends.
+    pub(crate) fn meet_holders(&self) -> Question<(usize, Duration)> {
         let (names, own) = (self.core.names.clone(), self.core.id());
         let times = self.core.pool.target().reservation_times.clone();
-        self.ask(|connection, then: Box<dyn FnOnce(Duration) + Send>| {
+        self.ask(|connection, then: Box<dyn FnOnce((usize, Duration)) + Send>| {
             connection.ask_holders(
                 &self.core.names,
                 Box::new(move |holders| {
                     if let Some((own, time)) = own.zip(holders.longest) {
                         times.meet(&names, own, time);
                     }
-                    then(holders.pause);
+                    then((holders.held, holders.pause));
                 }),
             );
         })

@@ -164,8 +164,10 @@ impl Membership {
     ) {
         let request = other.as_deref_mut().unwrap_or(&mut self.request);
         request.refusal = verdict.clone().err();
-        if verdict == Ok(Verdict::Kept) {
-            request.confirm_in(stream.reservations.term.confirmed());
+        match verdict {
+            Ok(Verdict::Kept) => request.confirm_in(stream.reservations.term.confirmed()),
+            Ok(Verdict::Taken) => request.meet_holder(),
+            _ => {}
         }
         if let Err(refusal) = &verdict {
             request.notify(RequestEvent::Refused(Error::clone(refusal)));

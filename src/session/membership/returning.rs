@@ -34,6 +34,9 @@ impl Membership {
             if yields {
                 self.tell(None, Input::Yields, now, stream);
             }
+            if self.wants() == Mode::Exclusive {
+                self.request.meet_holder();
+            }
             self.contender.meet_returned(yields);
         }
     }

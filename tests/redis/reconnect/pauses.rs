@@ -99,7 +99,7 @@ fn the_release_of_a_writer_that_has_returned_ends_the_pause_of_its_lock_alone() 
 }
 
 #[test]
-fn a_single_attempt_in_a_pause_gets_the_lock_when_its_writer_has_come_and_gone() {
+fn a_single_attempt_in_a_pause_is_refused_as_soon_as_the_holder_is_back() {
     let mut server = settled();
     let proxy = Proxy::before(server.port());
     let own = client(&proxy.url());
@@ -114,9 +114,7 @@ fn a_single_attempt_in_a_pause_gets_the_lock_when_its_writer_has_come_and_gone()
     assert!(wait_until(LONG, || server.run(&["EXISTS", "job-lock-hold-pause"])));
     proxy.resume();
     assert!(has_returned(&own, 1));
-    assert!(ended.recv_timeout(ms(1_200)).is_err());
-    writer.release_wait(LONG).unwrap();
-    ended.recv_timeout(LONG).unwrap().unwrap();
+    assert_eq!(failure(ended.recv_timeout(LONG).unwrap()).status(), Status::Locked);
 }
 
 #[test]
@@ -240,6 +238,26 @@ fn a_single_attempt_at_a_semaphore_waits_for_the_end_of_a_pause() {
     first.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
     assert!(wait_until(LONG, || server.members("gpu") == 1));
     assert_eq!(failure(permit(&own).try_acquire()).status(), Status::Locked);
+}
+
+#[test]
+fn a_semaphore_whose_holders_are_back_is_locked_and_not_paused() {
+    let mut server = settled();
+    let own = client(&server.tcp_url());
+    let permit = |client: &Client| client.semaphore("gpu", 1, for_an_hour(options())).unwrap();
+    let holder = permit(&own);
+    holder.try_acquire().unwrap();
+    server.restart();
+    assert!(has_returned(&own, 2));
+    // A waiter that came before the return has left this record.
+    let entry = server.run::<Vec<String>>(&["HVALS", "gpu-permit-0-lock-hold"]).remove(0);
+    let record = format!("{} 0", &entry[..entry.find(" {").unwrap()]);
+    server.run::<()>(&["SET", "gpu-permits-1-lock-hold-pause", &record]);
+    let [first, second] = [(); 2].map(|()| permit(&client(&server.url())));
+    first.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+    assert!(wait_until(LONG, || server.members("gpu") == 1));
+    assert_eq!(failure(second.try_acquire()).status(), Status::Locked);
+    assert_eq!(failure(second.acquire(Wait::For(ms(300)))).status(), Status::Timeout);
 }
 
 /// Returns the URL of a way to the server on which these fields of `INFO` have other names.

@@ -268,8 +268,9 @@ impl World {
         if master == granted_by || mode == Mode::Shared || !is_back {
             return;
         }
-        // A later failure may have left a silent member.
-        let is_quiet = self.failed_at <= self.masters.all[master].up_at;
+        // A later failure may have left a silent member, and a waiter may not know yet that its server is gone.
+        let is_quiet = self.failed_at <= self.masters.all[master].up_at
+            && self.processes.iter().all(|process| process.is_only_at(master));
         if is_quiet && self.plan.weather == Weather::Mild && !self.plan.is_varied {
             self.judge.expects_grant(self.now);
         }

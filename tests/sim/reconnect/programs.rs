@@ -91,6 +91,11 @@ impl Process {
         self.threads.iter().any(|thread| thread.machine.is_held())
     }
 
+    /// Whether all its open connections lead to this server.
+    pub fn is_only_at(&self, master: usize) -> bool {
+        self.lines.iter().all(|line| line.master == master || !line.session.is_open())
+    }
+
     /// Whether a thread has waited from this time on.
     pub fn waits_since(&self, time: Moment) -> bool {
         self.threads

@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use portalock::Lock;
 
+/// The session timeout, unless the user sets one, or a failover needs more.
+pub const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest and the longest part of the grace that is kept for killed processes to end.
 const MARGIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// The shortest and the longest time between two looks at the lock. Its session can become shorter.
@@ -20,11 +22,14 @@ pub struct Deadline<'a> {
     grace: Duration,
     /// The latest deadline that was seen. The true one is earlier only if the session has just become shorter.
     seen: Instant,
+    /// The deadline by the shortest session, if the session can become shorter.
+    earliest: Option<Instant>,
 }
 
 impl<'a> Deadline<'a> {
-    pub fn of(lock: &'a Lock, grace: Duration) -> Self {
-        let mut deadline = Self { lock, grace, seen: Instant::now() };
+    pub fn of(lock: &'a Lock, grace: Duration, may_shorten: bool) -> Self {
+        let now = Instant::now();
+        let mut deadline = Self { lock, grace, seen: now, earliest: may_shorten.then_some(now) };
         deadline.look();
         deadline
     }
@@ -34,7 +39,15 @@ impl<'a> Deadline<'a> {
         // The clock comes first, so that a delay between the two calls makes the result earlier.
         let now = Instant::now();
         let left = self.lock.certain_for().filter(|left| !left.is_zero());
-        self.seen = left.map_or(self.seen, |left| now + left);
+        if let Some((earliest, age)) = self.earliest.as_mut().zip(self.lock.verified_age()) {
+            *earliest = (now + SESSION_TIMEOUT).checked_sub(age).unwrap_or(now);
+        }
+        self.seen = match (left, self.earliest) {
+            (Some(left), _) => now + left,
+            // The hold has ended before its time, so its true deadline may be long past.
+            (None, Some(earliest)) if now + PAUSE.0 < self.seen => earliest.min(self.seen),
+            (None, _) => self.seen,
+        };
         left.is_some()
     }
 

@@ -16,7 +16,7 @@ mod waiting;
 mod watch;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use portalock::{Client, Lock, LockOptions, Mode};
 use rustix::process::Signal;
@@ -36,9 +36,6 @@ use period::Period;
 use release::{release_after_loss, release_lock};
 use waiting::WaitEnd;
 use watch::Watch;
-
-/// The session timeout, unless the user sets one, or a failover needs more.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the command under the lock, and returns the exit status. Each further campaign needs a new guard.
 pub fn run(
@@ -188,7 +185,7 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
     options.reconnect(arguments.reconnect);
     match arguments.session_timeout {
         Some(timeout) => options.session_timeout(timeout)?,
-        None => options.least_session_timeout(SESSION_TIMEOUT),
+        None => options.least_session_timeout(deadline::SESSION_TIMEOUT),
     };
     options.grace(deadline::announced(arguments.grace))?;
     if arguments.hold_at_least.is_some_and(|span| !span.is_zero()) {

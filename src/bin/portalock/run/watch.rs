@@ -57,7 +57,8 @@ pub struct Watch<'a> {
 impl<'a> Watch<'a> {
     /// Starts the job. Fails as [`Job::start`].
     pub fn start(guard: &'a Guard, lock: &'a Lock, arguments: &'a Run) -> Result<Self, Failure> {
-        let deadline = Deadline::of(lock, arguments.grace);
+        let may_shorten = arguments.reconnect && arguments.session_timeout.is_none();
+        let deadline = Deadline::of(lock, arguments.grace, may_shorten);
         if arguments.on_lost != OnLost::Ignore {
             guard.socket.order(Order::RunUntil(Some(deadline.limit())));
         }
@@ -156,9 +157,9 @@ impl<'a> Watch<'a> {
         if std::mem::replace(&mut self.lost, true) {
             return;
         }
+        self.deadline.look();
         // Others get the lock, or the rest of a set, when the grace from now on is over.
-        let is_at_deadline = self.arguments.reconnect && loss.reason != LossReason::Unreserved;
-        if loss.reason == LossReason::Evicted || !self.arguments.is_plain() || is_at_deadline {
+        if loss.reason == LossReason::Evicted || !self.arguments.is_plain() {
             self.deadline.has_come();
         }
         let (now, limit) = (Instant::now(), self.deadline.limit());
