@@ -172,12 +172,18 @@ impl<P: Transport> Session<P> {
     }
 
     /// Does what the waiter with this id does at the gate of a semaphore.
-    pub fn meet_holders(&mut self, gate: &Arc<Names>, own: HolderId, now: Instant) {
+    pub fn meet_holders(
+        &mut self,
+        gate: &Arc<Names>,
+        slots: &[Names],
+        own: HolderId,
+        now: Instant,
+    ) {
         let (names, times) = (gate.clone(), self.times.clone());
         let then = move |holders: Holders| {
             holders.longest.into_iter().for_each(|time| times.meet(&names, own, time));
         };
-        self.inner.ask_holders(gate, Box::new(then), now);
+        self.inner.ask_holders(gate, slots, Box::new(then), now);
     }
 
     /// Returns the reservation of the hold of this attempt.

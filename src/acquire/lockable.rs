@@ -38,8 +38,8 @@ pub(crate) trait Lockable: Send + Sync {
     /// The single locks of the hold. Without a hold, all that can be part of one.
     fn parts(self: Arc<Self>) -> Vec<Arc<LockCore>>;
     fn fencing_token(&self) -> Option<u64>;
-    fn slot(&self) -> Option<u32> {
-        None
+    fn slots(&self) -> Vec<u32> {
+        Vec::new()
     }
 
     /// Removes the periods of a grant whose job has not started, and returns their entries. Without `only`, the lock has to be

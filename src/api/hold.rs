@@ -92,6 +92,11 @@ impl<'a> Hold<'a> {
         self.lock.slot().filter(|_| self.is_latest())
     }
 
+    /// Like [`Lock::slots`], for this hold. Empty after a loss.
+    pub fn slots(&self) -> Vec<u32> {
+        Some(self.lock.slots()).filter(|_| self.is_latest()).unwrap_or_default()
+    }
+
     /// Like [`Lock::check`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn check(&self) -> Result<()> {
         self.lock.check_process()?;

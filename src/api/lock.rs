@@ -296,9 +296,14 @@ impl Lock {
     }
 
     /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than its permits. No
-    /// other holder has the same. `None` if no permit is held.
+    /// other holder has the same. `None` if no permit is held. Of several, it is the lowest.
     pub fn slot(&self) -> Option<u32> {
-        self.core.slot()
+        self.slots().first().copied()
+    }
+
+    /// Returns all slots that are held, in their order. An acquire can [`take`](crate::LockOptions::take) several.
+    pub fn slots(&self) -> Vec<u32> {
+        self.core.slots()
     }
 
     /// Returns the name of the lock.

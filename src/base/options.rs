@@ -222,6 +222,8 @@ pub struct LockOptions {
     pub(crate) reconnect: bool,
     pub(crate) label: Option<String>,
     pub(crate) disclose: bool,
+    pub(crate) resizable: bool,
+    pub(crate) take: u32,
 }
 
 impl Default for LockOptions {
@@ -246,6 +248,8 @@ impl Default for LockOptions {
             reconnect: false,
             label: None,
             disclose: true,
+            resizable: false,
+            take: 1,
         }
     }
 }
@@ -391,12 +395,35 @@ impl LockOptions {
 
     /// Fails if the options contradict each other.
     pub(crate) fn check(&self) -> Result<()> {
+        if self.take > 1 {
+            return Err(invalid("only a semaphore can take several permits"));
+        }
+        self.check_fencing()
+    }
+
+    pub(crate) fn check_fencing(&self) -> Result<()> {
         if !self.fencing_expiry.is_zero() && !self.fencing_clock {
             return Err(invalid(
                 "fencing_expiry needs fencing_clock: without it, tokens would start again",
             ));
         }
         Ok(())
+    }
+
+    /// Sets whether a semaphore accepts holders with another number of permits. The default is no. Each client takes only slots
+    /// below its own number, so the holders never exceed the greatest one in use. Other lock objects ignore this.
+    pub fn resizable(&mut self, yes: bool) -> &mut Self {
+        self.resizable = yes;
+        self
+    }
+
+    /// Sets how many permits of a semaphore each acquire takes, all or none: at least 1, which is the default.
+    pub fn take(&mut self, permits: u32) -> Result<&mut Self> {
+        if permits == 0 {
+            return Err(invalid("take must be at least 1"));
+        }
+        self.take = permits;
+        Ok(self)
     }
 
     /// Sets whether an acquire fails with `Locked` as soon as it sees another holder or waiter, whatever its

@@ -190,6 +190,33 @@ pub extern "C" fn pl_probe_permits(
     })
 }
 
+/// Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
+/// Changes nothing. Blocks.
+///
+/// @param client      the client
+/// @param name        the name of the places
+/// @param places      1 to 256
+/// @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
+/// @param holders     receives the holders in the order of their slots; free the list with `pl_holders_free`
+/// @param error       receives the error; may be `NULL`
+/// @return as `pl_probe_holders`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_probe_places(
+    client: *const pl_client,
+    name: *const c_char,
+    places: u32,
+    timeout_ms: i64,
+    holders: *mut *mut pl_holders,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("holders", holders)?;
+        let (name, timeout) = (text("the name", name)?, span("the timeout", timeout_ms)?);
+        let found = get(client)?.holders_of_places(name, places, timeout)?;
+        put("holders", holders, make(HolderList::new(found)))
+    })
+}
+
 /// Returns the length of a list; 0 for `NULL`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_holders_count(holders: *const pl_holders) -> usize {

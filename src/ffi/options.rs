@@ -443,6 +443,41 @@ pub extern "C" fn pl_lock_options_set_linger(
     })
 }
 
+/// Sets whether a semaphore accepts holders with another number of permits. Each client takes only slots below its own
+/// number, so the holders never exceed the greatest one in use. Other lock objects ignore this.
+///
+/// @param options    the options
+/// @param resizable  the default is false
+/// @param error      receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_resizable(
+    options: *mut pl_lock_options,
+    resizable: bool,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| {
+        options.resizable(resizable);
+        Ok(())
+    })
+}
+
+/// Sets how many permits of a semaphore each acquire takes, all or none. `pl_lock_slot_at` returns their slots. Other lock
+/// objects refuse more than 1.
+///
+/// @param options  the options
+/// @param permits  1 to the permits of the semaphore; the default is 1
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_take(
+    options: *mut pl_lock_options,
+    permits: u32,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| options.take(permits).map(drop))
+}
+
 /// Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
 /// connection of a member. A member that announces a longer time gets that.
 ///

@@ -17,7 +17,8 @@ use crate::protocol::Mode;
 /// this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
 ///
 /// All functions for locks take the object, but not in shared mode. A fencing token is that of the slot. An acquire
-/// fails with `PL_INVALID` if holders have another number of permits. docs/recipes.md has the details.
+/// fails with `PL_INVALID` if holders have another number of permits, unless it is resizable. docs/recipes.md has the
+/// details.
 ///
 /// @param client   the client; may be freed before the lock
 /// @param name     as in `pl_lock_new`, with room for `-permits-256` behind it
@@ -44,11 +45,47 @@ pub extern "C" fn pl_semaphore_new(
 }
 
 /// Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if
-/// no permit is held. Does not block.
+/// no permit is held. Of several, it is the lowest. Does not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_slot(lock: *const pl_lock) -> i32 {
-    let slot = shield(None, || with(lock, |handle| handle.lock.slot()).ok().flatten());
+    pl_lock_slot_at(lock, 0)
+}
+
+/// Returns one of the slots of a semaphore that takes several permits, in their order from `index` 0 on. -1 behind the
+/// last one, or if no permit is held. Does not block.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_slot_at(lock: *const pl_lock, index: usize) -> i32 {
+    let slot = shield(None, || {
+        with(lock, |handle| handle.lock.slots().get(index).copied()).ok().flatten()
+    });
     slot.map_or(-1, u32::cast_signed)
+}
+
+/// Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the plain
+/// lock with this name. With one place, the fencing token is that of the plain lock, and there is no slot. Each waiter
+/// costs the server as much as one for each place, so few should wait.
+///
+/// @param client   the client; may be freed before the lock
+/// @param name     as in `pl_semaphore_new`
+/// @param places   1 to 256
+/// @param options  the settings, or `NULL` for the defaults; copied
+/// @param lock     receives the object; free it with `pl_lock_free`
+/// @param error    receives the error; may be `NULL`
+/// @return as `pl_lock_new`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_places_new(
+    client: *const pl_client,
+    name: *const c_char,
+    places: u32,
+    options: *const pl_lock_options,
+    lock: *mut *mut pl_lock,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("lock", lock)?;
+        let made = get(client)?.places(text("the name", name)?, places, lock_options(options)?)?;
+        put("lock", lock, handle_of(made)?)
+    })
 }
 
 /// Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets

@@ -65,7 +65,7 @@ impl Client {
                 pauses.longest().is_some() && !slots.is_empty() && !may_be_held(dialogue, &slots)?;
             let (mut evicted, slots) = match in_use {
                 Some(_) if only_waiters => Default::default(),
-                Some(in_use) => return Err(self.name_slots(&semaphore, &in_use)?),
+                Some(in_use) => return Err(self.name_slots(&semaphore, &in_use)),
                 None if only_waiters && !has_writer(dialogue, names)? => Default::default(),
                 None => {
                     let slots = slots_with_periods(dialogue, slots)?;
@@ -91,17 +91,16 @@ impl Client {
     }
 
     /// The error for the bare name of a semaphore. Its lock is only the queue.
-    fn name_slots(&self, semaphore: &SemaphoreNames, in_use: &InUse) -> Result<Error> {
+    fn name_slots(&self, semaphore: &SemaphoreNames, in_use: &InUse) -> Error {
         let quoted = |names: &Names| format!("{:?}", self.pool.name_in(names.channel()));
         let slots = match &in_use.slots[..] {
             [first, _, .., last] => format!("{} to {}", quoted(first), quoted(last)),
             few => few.iter().map(quoted).collect::<Vec<_>>().join(" or "),
         };
-        let size = in_use.total.map(|total| semaphore.size(total)).transpose()?;
-        let all = size.map(|size| format!(", or all holders as {}", quoted(&size)));
+        let all = in_use.size.as_ref().map(|size| format!(", or all holders as {}", quoted(size)));
         let (name, all) = (semaphore.name, all.unwrap_or_default());
         let text = format!("{name:?} is a semaphore: evict a slot, {slots}{all}");
-        Ok(Error::new(Status::Invalid, text))
+        Error::new(Status::Invalid, text)
     }
 }
 

@@ -58,6 +58,7 @@ struct Semaphore {
     /// The slots that have members or reservations.
     slots: Vec<String>,
     permits: u32,
+    is_of_places: bool,
     fits: bool,
 }
 
@@ -194,7 +195,7 @@ impl Client {
 
     /// Marks the inner locks of a semaphore. Returns its own entry, if its name fits the pattern.
     fn join(&self, semaphore: &Semaphore, locks: &mut Locks) -> Option<(String, LockInUse)> {
-        let Semaphore { gate, size, slots, permits, fits } = semaphore;
+        let Semaphore { gate, size, slots, permits, fits, is_of_places } = semaphore;
         // A plain lock can have such a name, too.
         let mut readers = locks.get(size).into_iter().flat_map(|size| &size.holders);
         if readers.any(|holder| holder.mode == Some(Mode::Exclusive)) {
@@ -214,12 +215,14 @@ impl Client {
         let (slots, queue) = (slots.iter().filter_map(|slot| locks.get(slot)), locks.get(gate));
         let of_slot = |slot: &LockInUse| slot.holders.clone().into_iter().zip(slot.periods.clone());
         let (holders, periods) = longest_first(slots.clone().flat_map(of_slot));
+        // The holder of the gate is the first waiter, unless the gate belongs to slot 0.
+        let first_waiters =
+            |gate: &LockInUse| if *is_of_places { 0 } else { gate.holders.len() as u64 };
         let whole = LockInUse {
             name,
             holders,
             periods,
-            // The holder of the gate is the first waiter.
-            waiters: queue.map_or(0, |queue| queue.waiters + queue.holders.len() as u64),
+            waiters: queue.map_or(0, |queue| queue.waiters + first_waiters(queue)),
             silent: slots
                 .filter(|slot| slot.holders.is_empty())
                 .chain(queue)
@@ -268,11 +271,21 @@ impl Client {
                     let slots = slots.iter().map(Names::channel).filter(|it| locks.contains(it));
                     let (gate, size) = (semaphore.gate.channel().to_owned(), (*size).to_owned());
                     let (fits, slots) = (fits(&gate), slots.map(str::to_owned).collect());
-                    found.semaphores.push(Semaphore { gate, size, slots, permits, fits });
+                    let is_of_places = semaphore.is_of_places(&size, permits);
+                    found.semaphores.push(Semaphore {
+                        gate,
+                        size,
+                        slots,
+                        permits,
+                        fits,
+                        is_of_places,
+                    });
                 }
                 None => {}
             }
         }
+        // Of several sizes, the last one stands for the whole.
+        found.semaphores.sort_by_key(|semaphore| semaphore.permits);
         Ok(found)
     }
 

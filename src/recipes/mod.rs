@@ -14,7 +14,6 @@ mod pauses;
 mod permits;
 mod question;
 mod semaphore;
-mod semaphore_lookout;
 mod semaphore_names;
 mod survey;
 mod watcher;

@@ -41,7 +41,7 @@ impl Signs {
         commands.ask_pause(&semaphore.gate);
         dialogue.send(commands);
         let writer = |names: &Names| names.reservation_key(Mode::Exclusive).to_string();
-        let (sizes, slots) = (semaphore.sizes(), semaphore.slots(MAX_PERMITS));
+        let (sizes, slots) = (semaphore.all_sizes(), semaphore.slots(MAX_PERMITS));
         let sizes = sizes.iter().flatten().flat_map(|it| [it.pause_key().to_string(), writer(it)]);
         for keys in [Vec::from_iter(sizes), slots.iter().flatten().map(writer).collect()] {
             let words = ["EXISTS"].into_iter().chain(keys.iter().map(String::as_str));
@@ -74,7 +74,7 @@ impl Signs {
         let mut inner = Vec::new();
         if self.may_pause(held) {
             inner.extend(
-                semaphore.sizes().into_iter().chain(semaphore.slots(MAX_PERMITS)).flatten(),
+                semaphore.all_sizes().into_iter().chain(semaphore.slots(MAX_PERMITS)).flatten(),
             );
         }
         let mut pauses = Pauses::ask(dialogue, inner)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::pauses::Signs;
 use super::question::{accepted, ask_followed, followed, send};
-use super::semaphore_names::{MAX_PERMITS, SemaphoreNames};
+use super::semaphore_names::{MAX_PERMITS, SemaphoreNames, check_number};
 use super::survey::{Answers, ping_all};
 use crate::api::{Client, Holder, Member, Pause, holders};
 use crate::base::error::{Error, Result, Status};
@@ -18,7 +18,8 @@ const PATIENCE: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Permits {
-    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one.
+    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one. If they differ, it is
+    /// the greatest number.
     pub total: Option<u32>,
     /// The holders in the order of their [slots](Member::slot), and then the waiters in theirs.
     pub members: Vec<Member>,
@@ -44,15 +45,43 @@ impl Client {
         self.converse(semaphore.gate.slot(), timeout, |dialogue| {
             dialogue.observe(&semaphore.gate);
             let (in_use, signs) = in_use(dialogue, &semaphore)?;
-            let Some(InUse { total, slots }) = in_use else {
+            let Some(InUse { total, slots, is_of_places, .. }) = in_use else {
                 let pause = signs.follow(dialogue, &semaphore, 0)?.longest();
                 let members = holders::members(dialogue, &semaphore.gate)?;
                 return Ok(Permits { total: None, members, pause });
             };
             let mut members = holders_of(dialogue, &slots)?;
             let pause = signs.follow(dialogue, &semaphore, members.len())?.longest();
-            members.extend(holders::members(dialogue, &semaphore.gate)?.into_iter().map(waiting));
+            let queue = holders::members(dialogue, &semaphore.gate)?;
+            match is_of_places {
+                true => add_lock(&mut members, queue),
+                false => members.extend(queue.into_iter().map(waiting)),
+            }
             Ok(Permits { total, members, pause })
+        })
+    }
+
+    /// Returns who holds the first so many [places](Self::places) with this name, in the order of their slots. It costs the
+    /// server much less than [`permits`](Self::permits). Changes nothing.
+    ///
+    /// # Errors
+    /// As [`holders`](Self::holders).
+    pub fn holders_of_places(
+        &self,
+        name: &str,
+        places: u32,
+        timeout: Duration,
+    ) -> Result<Vec<Member>> {
+        let semaphore = SemaphoreNames::new(self, name)?;
+        check_number(places)?;
+        let mut locks = semaphore.slots(places)?;
+        locks.push(semaphore.gate.clone());
+        self.converse(semaphore.gate.slot(), timeout, |dialogue| {
+            dialogue.observe(&semaphore.gate);
+            let mut members = holders_of(dialogue, &locks)?;
+            let of_lock = members.pop_if(|member| member.slot == Some(places));
+            add_lock(&mut members, of_lock);
+            Ok(members)
         })
     }
 }
@@ -61,6 +90,10 @@ impl Client {
 pub(super) struct InUse {
     /// `None` if slots are only reserved or waited for, and nothing says of how many.
     pub(super) total: Option<u32>,
+    /// The lock that the holders with this number read.
+    pub(super) size: Option<Names>,
+    /// Whether the gate belongs to slot 0.
+    pub(super) is_of_places: bool,
     /// The slots up to the last one that may be held.
     pub(super) slots: Vec<Names>,
 }
@@ -72,13 +105,13 @@ pub(super) fn in_use(
 ) -> Result<(Option<InUse>, Signs)> {
     Signs::ask(dialogue, semaphore);
     // Otherwise no semaphore can have this name.
-    let (Ok(sizes), Ok(mut slots)) = (semaphore.sizes(), semaphore.slots(MAX_PERMITS)) else {
+    let (Ok(sizes), Ok(mut slots)) = (semaphore.all_sizes(), semaphore.slots(MAX_PERMITS)) else {
         return Ok((None, Signs::read(dialogue)?));
     };
     ask_followed(dialogue, &sizes);
     let signs = Signs::read(dialogue)?;
-    let mut size = followed(dialogue)?.iter().position(|is_read| *is_read);
-    let mut last_slot = size;
+    let mut size = followed(dialogue)?.iter().rposition(|is_read| *is_read);
+    let mut last_slot = size.map(|at| at / 2);
     if size.is_none() && is_reserved(dialogue, &sizes, &slots)? {
         let mut last_reserved = |locks: &[Names]| -> Result<_> {
             let all = ping_all(dialogue, &Vec::from_iter(locks), Duration::ZERO)?;
@@ -86,7 +119,7 @@ pub(super) fn in_use(
             Ok(all.iter().rposition(|answers| answers.reserved().next().is_some()))
         };
         size = last_reserved(&sizes)?;
-        last_slot = size.max(last_reserved(&slots)?);
+        last_slot = size.map(|at| at / 2).max(last_reserved(&slots)?);
     }
     // In a pause only the slots show that the holder of the gate waits for a permit.
     if last_slot.is_none() && signs.may_pause(0) {
@@ -95,7 +128,9 @@ pub(super) fn in_use(
     }
     let in_use = last_slot.map(|last| {
         slots.truncate(last + 1);
-        InUse { total: size.map(|at| at as u32 + 1), slots }
+        let (total, is_of_places) =
+            (size.map(|at| at as u32 / 2 + 1), size.is_some_and(|at| at % 2 == 1));
+        InUse { total, size: size.map(|at| sizes[at].clone()), is_of_places, slots }
     });
     Ok((in_use, signs))
 }
@@ -135,6 +170,17 @@ fn holder_of(slot: u32, answers: &Answers) -> Option<Member> {
     let member = |seen, away| Member { slot: Some(slot), ..answers.describe(seen, away) };
     let present = answers.holders().next().map(|seen| member(seen, false));
     present.or_else(|| answers.away().next().map(|seen| member(seen, true)))
+}
+
+/// Adds the members of the plain lock to the holders of places. Its holder has slot 0, and mostly shows there already.
+fn add_lock(members: &mut Vec<Member>, of_lock: impl IntoIterator<Item = Member>) {
+    for member in of_lock {
+        if member.holder.state != State::Held {
+            members.push(member);
+        } else if members.first().is_none_or(|first| first.slot != Some(0)) {
+            members.insert(0, Member { slot: Some(0), ..member });
+        }
+    }
 }
 
 /// The holder of the gate is the first waiter for a permit.

@@ -11,6 +11,16 @@ pub const MAX_PERMITS: u32 = 256;
 pub(super) const LOBBY: u32 = 0;
 
 const SIZE_ENDING: &str = "-permits-";
+/// The same for the places of a job.
+const PLACES_ENDING: &str = "-places-";
+
+pub(super) fn check_number(permits: u32) -> Result<()> {
+    if !(1..=MAX_PERMITS).contains(&permits) {
+        let text = format!("a semaphore has 1 to {MAX_PERMITS} permits, not {permits}");
+        return Err(Error::new(Status::Invalid, text));
+    }
+    Ok(())
+}
 
 /// The names of one semaphore.
 pub(super) struct SemaphoreNames<'a> {
@@ -28,12 +38,31 @@ impl<'a> SemaphoreNames<'a> {
     /// The semaphore and the number of permits, if this is the channel of a [size](Self::size).
     pub(super) fn of_size(client: &'a Client, channel: &'a str) -> Option<(Self, u32)> {
         let inner = channel.strip_prefix(client.pool.prefix())?;
-        inner.match_indices(SIZE_ENDING).find_map(|(at, _)| {
-            let size = inner[at + SIZE_ENDING.len()..].split('{').next()?.parse().ok()?;
+        let mut endings =
+            inner.match_indices(SIZE_ENDING).chain(inner.match_indices(PLACES_ENDING));
+        endings.find_map(|(at, ending)| {
+            let size = inner[at + ending.len()..].split('{').next()?.parse().ok()?;
             let semaphore = Self::new(client, &inner[..at]).ok()?;
-            let fits = size <= MAX_PERMITS && semaphore.size(size).ok()?.channel() == channel;
+            let is_size = size <= MAX_PERMITS && (ending == SIZE_ENDING || size > 1);
+            let fits =
+                is_size && semaphore.beside(&format!("{ending}{size}")).ok()?.channel() == channel;
             fits.then_some((semaphore, size))
         })
+    }
+
+    /// The lock that all holders of so many [places](Client::places) read.
+    pub(super) fn size_of_places(&self, places: u32) -> Result<Names> {
+        self.beside(&format!("{PLACES_ENDING}{places}"))
+    }
+
+    /// Whether this is the channel of such a lock.
+    pub(super) fn is_of_places(&self, channel: &str, size: u32) -> bool {
+        self.size_of_places(size).is_ok_and(|names| names.channel() == channel)
+    }
+
+    /// The sizes of both kinds: two for each number, from 1 on.
+    pub(super) fn all_sizes(&self) -> Result<Vec<Names>> {
+        (1..=MAX_PERMITS).flat_map(|size| [self.size(size), self.size_of_places(size)]).collect()
     }
 
     /// The lock that all holders read if there are so many permits.

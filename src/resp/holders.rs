@@ -6,6 +6,7 @@ use super::answer::Said;
 use super::commands::Commands;
 use super::pause::PauseLeft;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
+use crate::reservations::PERIOD_FIELD;
 
 /// The answers.
 #[derive(Debug, Default)]
@@ -19,27 +20,39 @@ pub(crate) struct Holders {
 }
 
 impl Holders {
-    pub(crate) const ANSWERS: usize = PauseLeft::ANSWERS + 1;
-
-    /// The questions for a part of a semaphore.
-    pub(crate) fn questions(names: &Names) -> Commands {
-        let (mut commands, size) = (Commands::of(names), names.size().unwrap_or(names));
-        commands.ask_pause(size);
-        commands.question(&["HGETALL", &size.reservation_key(Mode::Shared).to_string()]);
-        commands
+    /// Returns the questions for a part of a semaphore with these slots, and the number of their answers.
+    pub(crate) fn questions(names: &Names, slots: &[Names]) -> (Commands, usize) {
+        let mut commands = Commands::of(names);
+        // Waiters with another number of permits record the pause at another size.
+        for paused in [names.size(), slots.first()] {
+            commands.ask_pause(paused.unwrap_or(names));
+        }
+        for slot in slots {
+            commands.question(&["HGETALL", &slot.reservation_key(Mode::Exclusive).to_string()]);
+        }
+        (commands, 2 * PauseLeft::ANSWERS + slots.len())
     }
 
     pub(crate) fn read(mut answers: Vec<Said>) -> Self {
-        let entries = answers.pop().map(Said::pairs).unwrap_or_default();
+        let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
         // In a pause, entries of earlier terms may be of holders that have released.
         let record = answers.get(1).cloned().and_then(Said::text).unwrap_or_default();
         let term = record.split(' ').next().unwrap_or_default();
-        let read = |(id, entry): (Said, Said)| Some((HolderId::parse(&id.text()?)?, entry.text()?));
-        let holders: Vec<_> = entries.into_iter().filter_map(read).collect();
-        Self {
-            longest: holders.iter().filter_map(|(id, _)| announced_in(id.0)).max(),
-            held: holders.iter().filter(|(_, entry)| entry.starts_with(term)).count(),
-            pause: answers.try_into().map(PauseLeft::read).unwrap_or_default().longest(),
+        let pauses = answers.as_chunks().0.iter().map(|it| PauseLeft::read(it.clone()).longest());
+        let mut holders = Self { pause: pauses.max().unwrap_or_default(), ..Self::default() };
+        for entries in slots {
+            let mut is_held = false;
+            for (field, entry) in entries.pairs().into_iter().filter_map(texts) {
+                let id = HolderId::parse(&field);
+                holders.longest = holders.longest.max(id.and_then(|id| announced_in(id.0)));
+                is_held |= field == PERIOD_FIELD || id.is_some() && entry.starts_with(term);
+            }
+            holders.held += usize::from(is_held);
         }
+        holders
     }
+}
+
+fn texts((field, entry): (Said, Said)) -> Option<(String, String)> {
+    field.text().zip(entry.text())
 }

@@ -50,8 +50,8 @@ pub(crate) struct Session<T> {
     is_corked: bool,
     /// Who waits for the counts that no membership has asked for, in their order.
     pub(super) counts: VecDeque<Counted>,
-    /// The same for questions about holders, with their answers so far.
-    pub(super) questions: VecDeque<(Vec<Said>, HoldersKnown)>,
+    /// The same for questions about holders, with the number of their answers, and those so far.
+    pub(super) questions: VecDeque<(usize, Vec<Said>, HoldersKnown)>,
     /// The shortest session that one of its holds has gone over to.
     pub(super) shortened: Duration,
 }

@@ -26,18 +26,25 @@ impl<T: Transport> Session<T> {
     }
 
     /// Asks for the holders of the semaphore of which this lock is a part.
-    pub(crate) fn ask_holders(&mut self, names: &Names, then: HoldersKnown, now: Instant) {
+    pub(crate) fn ask_holders(
+        &mut self,
+        names: &Names,
+        slots: &[Names],
+        then: HoldersKnown,
+        now: Instant,
+    ) {
         let Ok(stream) = &mut self.stream else { return };
-        stream.queue(&mut Holders::questions(names), now, None);
-        self.questions.push_back((Vec::new(), then));
+        let (mut questions, count) = Holders::questions(names, slots);
+        stream.queue(&mut questions, now, None);
+        self.questions.push_back((count, Vec::new(), then));
         self.write(now);
     }
 
     pub(super) fn take_said(&mut self, said: Said) {
-        let Some((answers, _)) = self.questions.front_mut() else { return };
+        let Some((count, answers, _)) = self.questions.front_mut() else { return };
         answers.push(said);
-        if answers.len() == Holders::ANSWERS
-            && let Some((answers, then)) = self.questions.pop_front()
+        if answers.len() == *count
+            && let Some((_, answers, then)) = self.questions.pop_front()
         {
             then(Holders::read(answers));
         }

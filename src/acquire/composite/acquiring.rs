@@ -62,7 +62,7 @@ impl Composite {
         }
     }
 
-    fn grant(&self, inner: &mut Inner, Granted { main, slot }: Granted) {
+    fn grant(&self, inner: &mut Inner, Granted { main, slots }: Granted) {
         let token = main.and_then(|main| inner.parts[main].core.fencing_token());
         let held = inner.parts.iter().filter(|part| part.is_granted() || part.loss().is_some());
         let cores: Vec<_> = held.map(|part| part.core.clone()).collect();
@@ -72,7 +72,7 @@ impl Composite {
         }
         inner.granted =
             cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();
-        *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slot }));
+        *lock(&self.grant) = Some(Arc::new(Grant { cores, token, slots }));
         inner.state = State::Held;
         self.handle.acquired(Ok(()));
     }

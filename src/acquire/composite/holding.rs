@@ -119,8 +119,8 @@ impl Lockable for Composite {
         self.held()?.token
     }
 
-    fn slot(&self) -> Option<u32> {
-        self.held()?.slot
+    fn slots(&self) -> Vec<u32> {
+        self.held().map(|grant| grant.slots.clone()).unwrap_or_default()
     }
 
     fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry> {

@@ -13,6 +13,7 @@ use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::keepalive::Connection;
 use crate::machine::{Job, Release, pause_error};
+use crate::protocol::Names;
 
 /// A question on the connection of a part.
 #[derive(Default)]
@@ -81,12 +82,13 @@ impl Part {
 
     /// Reads the reservations of its semaphore's holders, so that the client knows their times. The answer has their number, and
     /// the time for which the semaphore still pauses at a new master. No answer comes if the connection ends.
-    pub(crate) fn meet_holders(&self) -> Question<(usize, Duration)> {
+    pub(crate) fn meet_holders(&self, slots: &[Names]) -> Question<(usize, Duration)> {
         let (names, own) = (self.core.names.clone(), self.core.id());
         let times = self.core.pool.target().reservation_times.clone();
         self.ask(|connection, then: Box<dyn FnOnce((usize, Duration)) + Send>| {
             connection.ask_holders(
                 &self.core.names,
+                slots,
                 Box::new(move |holders| {
                     if let Some((own, time)) = own.zip(holders.longest) {
                         times.meet(&names, own, time);

@@ -16,11 +16,11 @@ pub(crate) trait Recipe: Send {
 }
 
 /// What a hold is, beside its parts.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(crate) struct Granted {
     /// The part whose fencing token is that of the whole.
     pub(crate) main: Option<usize>,
-    pub(crate) slot: Option<u32>,
+    pub(crate) slots: Vec<u32>,
 }
 
 /// The one timeout for all parts.

@@ -48,7 +48,7 @@ pub(super) struct Grant {
     /// The parts that are held.
     pub(super) cores: Vec<Arc<LockCore>>,
     pub(super) token: Option<u64>,
-    pub(super) slot: Option<u32>,
+    pub(super) slots: Vec<u32>,
 }
 
 impl Composite {

@@ -104,8 +104,8 @@ impl Connection {
     }
 
     /// Asks for the holders of the semaphore of which this lock is a part.
-    pub(crate) fn ask_holders(&self, names: &Names, then: HoldersKnown) {
-        self.send(|session, now| session.ask_holders(names, then, now));
+    pub(crate) fn ask_holders(&self, names: &Names, slots: &[Names], then: HoldersKnown) {
+        self.send(|session, now| session.ask_holders(names, slots, then, now));
     }
 
     /// Lets the hold of this attempt go by shorter times.

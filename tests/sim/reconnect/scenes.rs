@@ -50,7 +50,7 @@ impl Scene {
             }
             Self::LoweredSetting | Self::EndedPause => vec![long(6), other],
             Self::BehindGate => {
-                vec![Setting { reads: 8, ..long(3) }, Setting { begins_at: END, ..other }]
+                vec![long(3), Setting { begins_at: END, ..other }]
             }
             Self::Visitor => vec![Setting { reconnects: false, ..long(7_200) }, other],
             Self::Backup => vec![usual, other],
@@ -124,7 +124,12 @@ impl World {
         let gate = Names::new("gate").unwrap().with_size(&Arc::new(Names::new(LOCK).unwrap()));
         let own = HolderId(self.plan.hosts[1].terms().announce_in(1));
         let now = self.processes[1].clock.instant(self.now);
-        self.new_session(1, Usage::Plain).meet_holders(&Arc::new(gate), own, now);
+        self.new_session(1, Usage::Plain).meet_holders(
+            &Arc::new(gate),
+            &[Names::new(LOCK).unwrap()],
+            own,
+            now,
+        );
     }
 
     /// Returns whether there was one.

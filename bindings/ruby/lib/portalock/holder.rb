@@ -49,6 +49,12 @@ module Portalock
         end
       end
 
+      # Does the same for the holders of a job's places.
+      def of_places(client, name, places, seconds)
+        arguments = [client, Arguments.text(name, "the name"), places, Arguments.milliseconds(seconds)]
+        Native.aside { take(Native.fetch(:pl_probe_places, :pointer, *arguments)) }
+      end
+
       # Converts and frees a list of the library.
       def take(list)
         Array.new(Native.pl_holders_count(list)) { |i| from(Native.pl_holders_at(list, i)) }

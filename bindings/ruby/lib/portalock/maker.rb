@@ -23,6 +23,13 @@ module Portalock
         end
       end
 
+      def place(name, places)
+        name = Arguments.text(name, "the name")
+        new(name, :pl_places_new, name, places) do |client, timeout|
+          Holder.of_places(client.pointer, name, places, timeout).size >= places
+        end
+      end
+
       def set(locks)
         raise TypeError, "the locks must be an Array or a Hash, not #{locks.class}" unless locks.is_a?(Enumerable)
 

@@ -139,6 +139,8 @@ module Portalock
 
     fallible :pl_semaphore_new, %i[pointer string uint32 pointer pointer]
     fallible :pl_probe_permits, %i[pointer string int64 pointer pointer], blocking: true
+    fallible :pl_places_new, %i[pointer string uint32 pointer pointer]
+    fallible :pl_probe_places, %i[pointer string uint32 int64 pointer], blocking: true
     attach_function :pl_lock_slot, [:pointer], :int32
     fallible :pl_lockset_new, %i[pointer pointer pointer size_t pointer pointer]
     fallible :pl_lock_fencing_token_of, %i[pointer string pointer]

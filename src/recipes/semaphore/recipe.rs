@@ -2,19 +2,23 @@
 //!
 //! The slots alone limit the holders. The gate gives the order: while anybody is there, only its holder looks for a slot.
 //! Otherwise clients look side by side, from the lobby. Each holder of a slot also reads a lock whose name has the number
-//! of permits, so that the next client sees another number.
+//! of permits, so that the next client sees another number. A request for several slots always takes the gate, so that only
+//! one at a time holds some while it waits for more.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::semaphore_lookout::Lookout;
-use super::semaphore_names::{self, MAX_PERMITS, SemaphoreNames};
+use super::census::Census;
+use super::gathering::{Gathering, Slots, is_taken, of_whole};
+use super::lookout::Lookout;
+use super::turn::{Turn, no_answer};
 use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{LockOptions, Wait};
 use crate::base::random::unique_id;
 use crate::protocol::{Mode, Names};
+use crate::recipes::semaphore_names::{self, SemaphoreNames, check_number};
 
 /// The parts. The gate comes twice: with the program's options, and for an acquire that does not wait for a permit.
 const GATE: usize = 0;
@@ -24,35 +28,28 @@ const LOBBY: usize = 2;
 const SIZE: usize = 3;
 const SLOTS: usize = 4;
 
-/// The time between two counts of an acquire that queues only as long as a slot is free.
-const COUNT_EVERY: Duration = Duration::from_millis(100);
 /// How many slots a search tries one by one. Those of holders that are away look free.
 const MOST_TRIES: usize = 16;
 
 impl Client {
-    /// Makes a lock object for one permit of a semaphore with 1 to [`MAX_PERMITS`]. Sends nothing to the server. At
+    /// Makes a lock object for one permit of a semaphore with 1 to [`MAX_PERMITS`](crate::MAX_PERMITS). Sends nothing to the server. At
     /// most that many objects with this name hold at a time, and each has a [`slot`](Lock::slot) of its own. Waiters
     /// are served in order. A fencing token is that of the slot.
     ///
-    /// An acquire fails with `Invalid` if holders have another number of permits. The semaphores of a client share a
+    /// An acquire fails with `Invalid` if holders have another number of permits, unless it is
+    /// [`resizable`](LockOptions::resizable). It can [`take`](LockOptions::take) several. The semaphores of a client share a
     /// connection, as with [`shared_connection`](crate::ClientOptions::shared_connection).
     ///
     /// # Errors
-    /// * `Invalid`: `permits` is out of range, or the mode of the options is shared.
+    /// * `Invalid`: `permits` is out of range or less than `take`, or the mode of the options is shared.
     /// * As [`lock`](Self::lock), also for the name with `-permits-256` behind it.
     pub fn semaphore(&self, name: &str, permits: u32, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
-        if !(1..=MAX_PERMITS).contains(&permits) {
-            let text = format!("a semaphore has 1 to {MAX_PERMITS} permits, not {permits}");
-            return Err(Error::new(Status::Invalid, text));
-        }
-        if options.mode == Mode::Shared {
-            return Err(Error::new(Status::Invalid, "a semaphore has no shared mode"));
-        }
+        check_permits(permits, &options)?;
         let names = SemaphoreNames::new(self, name)?;
         let (sizes, slots) = (names.sizes()?, names.slots(permits)?);
 
-        options.check()?;
+        options.check_fencing()?;
         let mut unfenced = options.clone();
         unfenced.fencing(false).fencing_clock(false);
         // The gate excludes nobody from a slot. Its reservation would stop the queue after a waiter's crash.
@@ -70,9 +67,11 @@ impl Client {
         }
         let channel = |names: &Names| names.channel().to_owned();
         let beside = [channel(&names.gate), names.gate.line().to_string(), channel(&parts[SIZE].0)];
-        let recipe = Semaphore {
+        let mut recipe = Semaphore {
             name: name.to_owned(),
             permits: permits as usize,
+            take: options.take as usize,
+            is_resizable: options.resizable,
             counted: slots
                 .iter()
                 .map(channel)
@@ -80,18 +79,33 @@ impl Client {
                 .chain(sizes.iter().map(channel))
                 .collect(),
             patience: options.unavailable_timeout,
-            lookout: options.reconnect.then(|| Lookout::new(permits as usize)),
+            lookout: options.reconnect.then(|| Lookout::new(slots.as_slice().into())),
             step: Step::Arriving,
             search: Search::from(LOBBY),
         };
+        recipe.restart();
         let client = (self.sharing_pool(), &self.events);
         Ok(Lock::new(Composite::new(client, name, options, recipe, parts), &self.lingering))
     }
 }
 
+pub(super) fn check_permits(permits: u32, options: &LockOptions) -> Result<()> {
+    check_number(permits)?;
+    if options.mode == Mode::Shared {
+        return Err(Error::new(Status::Invalid, "a semaphore has no shared mode"));
+    }
+    if options.take > permits {
+        let text = format!("an acquire cannot take {} of {permits} permits", options.take);
+        return Err(Error::new(Status::Invalid, text));
+    }
+    Ok(())
+}
+
 struct Semaphore {
     name: String,
     permits: usize,
+    take: usize,
+    is_resizable: bool,
     /// The channels of a [`Census`]: the slots, the gate, its line, the own size, and then all sizes.
     counted: Vec<String>,
     /// How long the server has for a count, and the members of a slot for their answers.
@@ -107,19 +121,18 @@ enum Step {
     Arriving,
     /// It waits for the gate.
     Queued,
-    /// It does not wait for a permit, but others are at the gate. It queues behind them as long as a slot looks free.
-    /// It counts the slots at `next`, or waits for the count until then.
-    Busy { count: Option<Count>, next: Instant },
+    /// It does not wait for a permit, but others are at the gate.
+    Busy(Turn),
     /// It waits for a census until this time.
     Counting { count: Count, until: Instant },
     /// It chooses a slot by this census, unless it gets the one that it tries.
     Choosing(Census),
     /// It has asked for one slot that looks free.
     Trying,
-    /// It holds the gate, and waits for each of these slots.
-    Waiting(Vec<usize>),
-    /// It holds this slot.
-    Seated(usize),
+    /// It holds the gate, and waits for slots.
+    Waiting(Gathering),
+    /// It holds these slots.
+    Seated(Vec<usize>),
 }
 
 /// The search for a free slot.
@@ -132,43 +145,6 @@ struct Search {
     tried: Vec<usize>,
     /// Whether a census of this try has found no queue. Then whoever is at the gate now sees its size.
     precedes_queue: bool,
-}
-
-/// What one count says.
-struct Census {
-    /// The slots without members.
-    free: Vec<usize>,
-    has_queue: bool,
-    /// Whether a client is known to have the same number of permits.
-    knows_own_size: bool,
-    /// For each number of permits, whether a client has it. Empty unless the census is full: they are most of its cost.
-    sizes: Vec<bool>,
-}
-
-impl Census {
-    /// How many channels lie between the slots and the sizes.
-    const BESIDE: usize = 3;
-
-    fn read(followed: &[bool], permits: usize) -> Result<Self> {
-        let Some((slots, [gate, line, own, sizes @ ..])) = followed.split_at_checked(permits)
-        else {
-            return Err(Error::new(Status::Server, "the server has not counted all channels"));
-        };
-        let free = (0..permits).filter(|slot| !slots[*slot]).collect();
-        Ok(Self { free, has_queue: *gate || *line, knows_own_size: *own, sizes: sizes.to_vec() })
-    }
-
-    fn is_full(&self) -> bool {
-        !self.sizes.is_empty()
-    }
-
-    /// Another number of permits that some client has.
-    fn other_size(&self, own: usize) -> Option<usize> {
-        (1..)
-            .zip(&self.sizes)
-            .find(|(size, is_read)| **is_read && *size != own)
-            .map(|(size, _)| size)
-    }
 }
 
 impl Search {
@@ -210,8 +186,11 @@ impl Search {
 
 impl Recipe for Semaphore {
     fn restart(&mut self) {
-        (self.step, self.search) = (Step::Arriving, Search::from(LOBBY));
-        self.lookout.iter_mut().for_each(|lookout| *lookout = Lookout::new(self.permits));
+        (self.step, self.search) = match self.take {
+            1 => (Step::Arriving, Search::from(LOBBY)),
+            _ => (Step::Queued, Search::from(GATE)),
+        };
+        self.lookout.iter_mut().for_each(Lookout::forget);
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
@@ -220,18 +199,21 @@ impl Recipe for Semaphore {
         {
             self.step = step;
         }
-        if let (Step::Queued | Step::Busy { .. }, Some(lookout)) = (&self.step, &mut self.lookout) {
+        if let (Step::Queued | Step::Busy(_), Some(lookout)) = (&self.step, &mut self.lookout) {
             lookout.attend(&parts[self.search.from]);
         }
         if !matches!(self.step, Step::Waiting(_) | Step::Seated(_)) {
             return Ok(None);
         }
         // The gate stays shut until the next one there can see the number.
-        let (Step::Seated(slot), true) = (&self.step, parts[SIZE].acquire(limit.rest())?) else {
+        let (Step::Seated(slots), true) = (&self.step, parts[SIZE].acquire(limit.rest())?) else {
             return Ok(None);
         };
         parts[..SIZE].iter_mut().for_each(Part::give_up);
-        Ok(Some(Granted { main: Some(SLOTS + slot), slot: Some(*slot as u32) }))
+        Ok(Some(Granted {
+            main: Some(SLOTS + slots[0]),
+            slots: slots.iter().map(|slot| *slot as u32).collect(),
+        }))
     }
 }
 
@@ -252,33 +234,17 @@ impl Semaphore {
                 // Others at the gate do not mean that no permit is free.
                 Err(error) if error.status() == Status::Locked => {
                     self.search.from = BUSY_GATE;
-                    Ok(Some(Step::Busy { count: None, next: Instant::now() }))
+                    Ok(Some(Step::Busy(Turn::new(self.take, self.patience))))
                 }
                 is_held => Ok(is_held?.then(|| self.counting(parts, is_full))),
             },
-            Step::Busy { count, next } => {
+            Step::Busy(turn) => {
                 let wait = if let Limit::Once = limit { Wait::Forever } else { limit.rest() };
                 let gate = &mut parts[BUSY_GATE];
                 if gate.acquire(wait)? {
                     return Ok(Some(self.counting(parts, is_full)));
                 }
-                match (count.as_ref().map(Count::take), gate.is_due(*next)) {
-                    (Some(Some(used)), _) => {
-                        let is_crowded = used.iter().all(|is_used| *is_used);
-                        let are_held =
-                            |it: &mut Lookout| it.are_all_held(is_crowded, gate, self.patience * 2);
-                        if self.lookout.as_mut().map_or(is_crowded, are_held) {
-                            return Err(Error::new(Status::Locked, "others wait for one"));
-                        }
-                        Ok(Some(Step::Busy { count: None, next: Instant::now() + COUNT_EVERY }))
-                    }
-                    (_, false) => Ok(None),
-                    (Some(None), true) => Err(no_answer()),
-                    (None, true) => {
-                        let count = Some(gate.count(&self.counted[..self.permits]));
-                        Ok(Some(Step::Busy { count, next: Instant::now() + self.patience }))
-                    }
-                }
+                turn.wait(gate, &self.counted[..self.permits], self.lookout.as_mut()).map(|()| None)
             }
             Step::Counting { count, until } => {
                 let part = &parts[self.search.from];
@@ -310,8 +276,9 @@ impl Semaphore {
             // If the slot is taken, the next census is there by the time that this is known.
             Step::Trying if is_trying && !parts[SIZE].acquire(limit.rest())? => Ok(None),
             Step::Trying => Ok(Some(self.counting(parts, is_full))),
-            Step::Waiting(slots) => {
-                Ok(first_of(slots, &mut parts[SLOTS..], limit)?.map(Step::Seated))
+            Step::Waiting(gathering) => {
+                let slots = Slots { parts: &mut parts[SLOTS..], lock: None };
+                Ok(gathering.advance(slots, limit)?.map(Step::Seated))
             }
             Step::Seated(_) => Ok(None),
         }
@@ -328,8 +295,8 @@ impl Semaphore {
         let (name, own, search) = (&self.name, self.permits, &mut self.search);
         search.precedes_queue |= !census.has_queue;
         let is_new = search.slot.is_none() && search.tried.is_empty();
-        let has_strangers = census.free.len() < own && !census.knows_own_size;
-        match (census.other_size(own), search.from) {
+        let has_strangers = census.free.len() < own && !census.knows_own_size && !self.is_resizable;
+        match (census.other_size(own).filter(|_| !self.is_resizable), search.from) {
             (Some(_), LOBBY) => Ok(self.queue(parts)),
             (None, LOBBY) if is_new && census.has_queue => Ok(self.queue(parts)),
             // The holder of the gate may have counted too early to see this size, and does not count again.
@@ -350,6 +317,9 @@ impl Semaphore {
 
     /// Chooses the lowest slot at first. After that it chooses by chance, so that a crowd spreads.
     fn choose(&mut self, mut free: Vec<usize>, parts: &mut [Part]) -> Step {
+        if self.take > 1 {
+            return Step::Waiting(Gathering::new(self.take, self.permits, free));
+        }
         let Search { from, slot, tried, precedes_queue } = &mut self.search;
         free.retain(|slot| !tried.contains(slot));
         if free.is_empty() || tried.len() >= MOST_TRIES {
@@ -363,7 +333,7 @@ impl Semaphore {
     /// Ends the search. It must not give the slot up any more: that would hide a loss from the composite.
     fn seat(&mut self, slot: usize) -> Step {
         self.search.slot = None;
-        Step::Seated(slot)
+        Step::Seated(vec![slot])
     }
 
     /// Leaves the lobby for the gate.
@@ -374,45 +344,14 @@ impl Semaphore {
     }
 
     fn all_slots(&self) -> Step {
-        Step::Waiting((0..self.permits).collect())
+        Step::Waiting(Gathering::new(1, self.permits, Vec::new()))
     }
 
-    /// The message of a part alone would speak of one lock.
     fn describe(&self, error: Error, parts: &[Part]) -> Error {
-        let (name, is_at_gate) =
-            (&self.name, matches!(self.step, Step::Queued | Step::Busy { .. }));
-        let pause = || self.lookout.as_ref()?.pause(&parts[self.search.from]);
-        let text = match error.status() {
-            Status::Timeout if is_at_gate && pause().is_some() => return pause().unwrap_or(error),
-            Status::Locked => format!("no permit of {name:?} is free"),
-            Status::Timeout => format!("no permit of {name:?} was free in time"),
-            _ => return error,
-        };
-        Error::new(error.status(), format!("{text}: {error}"))
+        let is_at_gate = matches!(self.step, Step::Queued | Step::Busy(_));
+        let lookout =
+            self.lookout.as_ref().filter(|_| is_at_gate && error.status() == Status::Timeout);
+        let pause = lookout.and_then(|lookout| lookout.pause(&parts[self.search.from]));
+        pause.unwrap_or_else(|| of_whole(error, &self.name, self.take))
     }
-}
-
-/// Waits for these slots, and gives up the others when one is held. Fails when the last one has failed.
-fn first_of(slots: &mut Vec<usize>, parts: &mut [Part], limit: Limit) -> Result<Option<usize>> {
-    for slot in slots.clone() {
-        match parts[slot].acquire(limit.rest()) {
-            Ok(true) => {
-                let others = parts.iter_mut().enumerate().filter(|(other, _)| *other != slot);
-                others.for_each(|(_, part)| part.give_up());
-                return Ok(Some(slot));
-            }
-            Ok(false) => {}
-            Err(error) if is_taken(&error) && slots.len() > 1 => slots.retain(|one| *one != slot),
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(None)
-}
-
-fn no_answer() -> Error {
-    Error::new(Status::Unresponsive, "the server does not answer")
-}
-
-fn is_taken(error: &Error) -> bool {
-    matches!(error.status(), Status::Locked | Status::Timeout)
 }

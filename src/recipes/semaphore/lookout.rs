@@ -1,9 +1,11 @@
 //! What a waiter at the gate of a semaphore with reservations learns of the slots: the times of their holders, and a pause.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::acquire::{Part, Question};
 use crate::base::error::Error;
+use crate::protocol::Names;
 
 /// The time between two questions of the first waiters.
 const EVERY: Duration = Duration::from_secs(1);
@@ -12,7 +14,7 @@ const WAITERS: usize = 4;
 
 /// The questions of one wait at the gate.
 pub(super) struct Lookout {
-    permits: usize,
+    slots: Arc<[Names]>,
     open: Option<Question<(usize, Duration)>>,
     asked: Option<Instant>,
     latest: Option<Answer>,
@@ -30,8 +32,13 @@ struct Answer {
 }
 
 impl Lookout {
-    pub(super) fn new(permits: usize) -> Self {
-        Self { permits, open: None, asked: None, latest: None, crowded_since: None }
+    pub(super) fn new(slots: Arc<[Names]>) -> Self {
+        Self { slots, open: None, asked: None, latest: None, crowded_since: None }
+    }
+
+    /// Begins anew, for the next wait.
+    pub(super) fn forget(&mut self) {
+        *self = Self::new(self.slots.clone());
     }
 
     /// Reads an answer, and asks again when that is due.
@@ -43,7 +50,7 @@ impl Lookout {
                 false => Some(Instant::now() + pause),
             };
             self.open = None;
-            self.latest = Some(Answer { asked, is_full: held >= self.permits, pause_ends });
+            self.latest = Some(Answer { asked, is_full: held >= self.slots.len(), pause_ends });
             self.pause(gate);
         }
         let gap =
@@ -55,7 +62,7 @@ impl Lookout {
     }
 
     fn ask(&mut self, gate: &Part) {
-        (self.asked, self.open) = (Some(Instant::now()), Some(gate.meet_holders()));
+        (self.asked, self.open) = (Some(Instant::now()), Some(gate.meet_holders(&self.slots)));
     }
 
     /// Takes a count of the slots, and returns whether all permits are held. Members of a slot need not hold it: in a pause
