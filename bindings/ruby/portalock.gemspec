@@ -15,7 +15,7 @@ Gem::Specification.new do |spec|
   # `./dev package` puts the shared object beside the rest, or the sources that it is built from when the gem is
   # installed. Without either, the gem uses the library of the system.
   spec.files = Dir.chdir(__dir__) do
-    Dir["lib/**/*.rb", "lib/portalock/libportalock.*", "sig/*.rbs", "README.md", "LICENSE", "THIRD-PARTY"]
+    Dir["lib/**/*.{rb,lua}", "lib/portalock/libportalock.*", "sig/*.rbs", "README.md", "LICENSE", "THIRD-PARTY"]
   end
   if File.exist?(File.join(__dir__, "ext/portalock/crate"))
     spec.files += Dir.chdir(__dir__) { Dir["ext/**/*"].select { |path| File.file?(path) } }

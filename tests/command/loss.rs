@@ -41,21 +41,6 @@ fn with_reconnect_the_command_outlives_the_connection() {
 }
 
 #[test]
-fn only_a_verbose_run_says_that_a_new_server_lets_it_wait() {
-    for (words, lines) in [(&["-v"][..], 1), (&["-v", "--permits=4"], 1), (&[], 0)] {
-        let server = Server::with(&[]);
-        let ended = portalock(&server)
-            .args(&["run", "--reconnect", "--session-timeout=2", "--grace=0"])
-            .args(words)
-            .args(&["x", "echo", "ran"])
-            .run();
-        assert_eq!((ended.code(), ended.out.as_str()), (0, "ran\n"));
-        let says_it = |line: &&str| line.contains("waits once") && line.contains("wait_ms=");
-        assert_eq!(ended.err.lines().filter(says_it).count(), lines, "{}", ended.err);
-    }
-}
-
-#[test]
 fn a_signal_ends_the_wait_for_the_removal_of_a_reservation() {
     let server = settled();
     let job = format!("kill -KILL {}; echo done", server.pid());

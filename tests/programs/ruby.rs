@@ -114,6 +114,16 @@ fn jobs_in_killed_and_cut_off_workers_never_hold_beyond_their_limit() {
 }
 
 #[test]
+fn parked_jobs_start_in_their_order_when_a_place_is_free() {
+    passes("test_job_parking.rb");
+}
+
+#[test]
+fn limits_of_jobs_are_checked_and_work_in_the_tests_of_an_application() {
+    passes("test_job_limits.rb");
+}
+
+#[test]
 fn the_examples_run() {
     passes("test_examples.rb");
 }

@@ -1,31 +1,9 @@
 # frozen_string_literal: true
 
-require_relative "helper"
+require_relative "jobs/case"
 
-# Real workers of Sidekiq in a Rails application, in several processes. Each test runs a job of Active Job and a plain
-# one side by side. Each worker has a queue of its own, so the test decides where a job runs.
-class JobsTest < PortalockTest
-  KINDS = %w[RailsJob PlainJob].freeze
-
-  # The process of jobs/application.rb.
-  class Application
-    attr_reader :dir
-
-    def initialize(url)
-      @dir = Dir.mktmpdir("portalock-jobs")
-      command = [*DIE_WITH_PARENT, RbConfig.ruby, "-I", "#{PortalockTest::GEM}/lib", "#{__dir__}/jobs/application.rb"]
-      @io = IO.popen({ "REDIS_URL" => url, "PORTALOCK_URL" => nil }, command, "r+", chdir: @dir, err: %i[child out])
-      Minitest.after_run { @io.close || FileUtils.rm_rf(@dir) }
-    end
-
-    def run(code)
-      @io.puts(code)
-      said = +""
-      Timeout.timeout(120) { said << (@io.gets || raise(said)) until said.match?(/^=> /) }
-      said[/^=> (.*)/, 1]
-    end
-  end
-
+# The limits of jobs, with real workers.
+class JobsTest < JobsCase
   # The way of one worker to the server, which can fall silent. Then not even the end of a connection gets through.
   class Relay
     def initialize(path, target)
@@ -47,71 +25,13 @@ class JobsTest < PortalockTest
     end
   end
 
-  def self.application = (@application ||= Application.new(RedisServer.shared.url))
-
-  def application = self.class.application
-
-  def path(name) = File.join(application.dir, name)
-
-  def setup
-    super
-    @workers = {}
-    FileUtils.rm_f(Dir[path("*Job-*")])
-    %w[journal rails.log].each { |name| File.write(path(name), "") }
-    server.run("FLUSHALL")
-  end
-
-  def teardown
-    @workers.keys.each { |queue| kill(queue) } # rubocop:disable Style/HashEachMethods
-    super
-  end
-
-  # A worker of the last test may still be dying, and would swallow a job of its queue.
-  def own(queue) = "#{queue}-#{name}"
-
-  # Without a URL, the worker finds the server in REDIS_URL.
-  def worker(queue, url = nil)
-    @workers[queue] = application.run("worker(#{own(queue).inspect}, #{url.inspect})").to_i
-  end
-
-  def kill(queue) = Process.kill(:KILL, @workers.delete(queue))
-
-  def enqueue(limit, queue, id, key: name)
-    KINDS.each { |kind| application.run("enqueue(*#{["#{limit}#{kind}", own(queue), key, "#{kind}-#{id}"]})") }
-  end
-
-  def touch(id) = KINDS.each { |kind| FileUtils.touch(path("#{kind}-#{id}")) }
-
-  def journal = File.readlines(path("journal")).map(&:split)
-
-  def lines(verb, id) = journal.select { |line| line[0] == verb && line[1].end_with?("-#{id}") }
-
-  def await(verb, id, times: 1)
-    eventually("#{verb} #{id}") { KINDS.all? { |kind| lines(verb, id).count { _1[1].start_with?(kind) } >= times } }
-    lines(verb, id).sort
-  end
-
-  def await_waiters = KINDS.each { |kind| await_members(2, of: "Waiting#{kind}(#{name})") }
-
-  def log = File.read(path("rails.log"))
-
-  def assert_no_job_has_failed
-    assert_equal([0, 0], %w[retry dead].map { |set| server.run("ZCARD", set) })
-    refute_match(/Discarded \w+ due to/, log)
-  end
-
-  def most_at_once(kind)
-    steps = journal.filter_map { |verb, id| { "begins" => 1, "ends" => -1 }[verb] if id.start_with?(kind) }
-    steps.each_index.map { |last| steps[0..last].sum }.max
-  end
-
   def test_jobs_beyond_the_limit_come_again_without_using_up_a_retry
     queues = %w[a b c].each { |queue| worker(queue) }
     9.times do |id|
       enqueue("Pair", queues[id % 3], id)
       id < 2 ? await("begins", id) : touch(id)
     end
-    await("fetched", 8, times: 3)
+    await_parked(7)
     assert_equal(4, journal.count { |verb,| verb == "begins" })
     2.times { |id| touch(id) }
     9.times { |id| await("ends", id) }
@@ -161,6 +81,104 @@ class JobsTest < PortalockTest
     enqueue("Discarded", "b", 2)
     eventually { log.scan("the job is discarded").size == 2 }
     assert_equal [[], [], 0], [lines("begins", 2), lines("after", 2), server.run("ZCARD", "schedule")]
+    assert_no_job_has_failed
+  end
+
+  def test_a_deployment_discards_no_job_for_its_own_hold
+    worker("old", queue: "a", CLEAN_UP: 1)
+    enqueue("Discarded", "a", 1)
+    await("begins", 1)
+    worker("new", queue: "a")
+    signal("old", :TERM)
+    await("begins", 1, times: 2)
+    touch(1)
+    await("ends", 1)
+    assert_includes log, "the job is put off"
+    refute_includes log, "the job is discarded"
+    assert_no_job_has_failed
+  end
+
+  def test_a_job_is_retried_after_its_own_period_in_which_another_is_discarded
+    worker("a")
+    FileUtils.touch(KINDS.map { |kind| path("#{kind}-1-fails") })
+    open_all
+    enqueue("Periodic", "a", 1)
+    await("fails", 1)
+    enqueue("Periodic", "a", 2)
+    eventually { log.scan("the job is discarded").size == 2 }
+    FileUtils.rm(Dir[path("*-fails")])
+    retry_all(2)
+    await("ends", 1)
+    assert_empty lines("begins", 2)
+  end
+
+  def test_a_conflict_keeps_the_count_of_retries
+    worker("a")
+    FileUtils.touch(KINDS.map { |kind| path("#{kind}-1-fails") })
+    enqueue("Retried", "a", 1)
+    await("fails", 1)
+    enqueue("Retried", "a", 2)
+    await("begins", 2)
+    retry_all(2)
+    await_parked(1)
+    touch(2)
+    eventually { server.run("ZCARD", "dead") == 2 }
+    assert_equal [4, 0], [lines("fails", 1).size, server.run("ZCARD", "retry")]
+  end
+
+  def test_a_job_never_runs_beyond_any_of_its_limits
+    %w[a b].each { |queue| worker(queue, queue: "a") }
+    enqueue("Twice", "a", 0, key: "first")
+    await("begins", 0)
+    [1, 2].each do |id|
+      enqueue("Twice", "a", id, key: "first")
+      await_parked(id)
+    end
+    # The jobs that wait for their key have left the second place of all free.
+    enqueue("Twice", "a", 3, key: "second")
+    await("begins", 3)
+    enqueue("Twice", "a", 4, 5, key: "third")
+    await_parked(4)
+    open_all
+    6.times { |id| await("ends", id) }
+    KINDS.each do |kind|
+      assert_equal [2, [0, 1, 2]], [most_at_once(kind), ids("begins", kind).select { _1 < 3 }]
+    end
+    assert_no_job_has_failed
+  end
+
+  def test_jobs_never_exceed_the_greatest_limit_while_a_deployment_changes_it
+    { "one" => 1, "two" => 2, "three" => 3 }.each { |queue, to| worker(queue, TO: to) }
+    enqueue("Sized", "two", 0, 1)
+    [0, 1].each { |id| await("begins", id) }
+    enqueue("Sized", "three", 2)
+    await("begins", 2)
+    enqueue("Sized", "one", 3)
+    enqueue("Sized", "three", 4)
+    await_parked(2)
+    open_all
+    5.times { |id| await("ends", id) }
+    assert_equal [3, 3], KINDS.map { most_at_once(_1) }
+    assert_no_job_has_failed
+  end
+
+  # Workers of 0.3.0 take a lock for a limit of 1, and a permit of a semaphore for more.
+  def test_the_limit_holds_beside_workers_of_the_last_release
+    { "one" => 1, "two" => 2 }.each { |queue, to| worker(queue, TO: to) }
+    names = KINDS.map { |kind| "Sized#{kind}(#{name})" }
+    locks = names.map { |lock| client.lock(lock).acquire }
+    enqueue("Sized", "two", 0, 1)
+    await_parked(1)
+    assert_equal [1, 1], KINDS.map { most_at_once(_1) }
+    locks.each(&:release)
+    open_all
+    [0, 1].each { |id| await("ends", id) }
+
+    permits = names.flat_map { |lock| Array.new(2) { client.semaphore(lock, 2).acquire } }
+    enqueue("Sized", "one", 2)
+    await_parked(1)
+    permits.each(&:release)
+    await("ends", 2)
     assert_no_job_has_failed
   end
 

@@ -9,7 +9,7 @@ use portalock::{Client, ClientOptions, LockOptions, Mode, Status, Wait};
 use super::{brief, has_returned, held, is_told_first, settled, waiter};
 use crate::proxy::Proxy;
 use crate::support::locks::{census, client, sharing_client, watch};
-use crate::support::reconnect::{GRACE, TIMEOUT, options, settle, uptime};
+use crate::support::reconnect::{GRACE, TIMEOUT, options, uptime};
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
@@ -62,8 +62,7 @@ fn exclusion_holds_for_a_waiter_behind_others_at_a_semaphore() {
 
 #[test]
 fn the_release_of_a_writer_that_has_returned_ends_the_pause_of_its_lock_alone() {
-    let mut server = Server::with_debug();
-    settle(&server);
+    let mut server = settled();
     let (own, other) = (client(&server.tcp_url()), client(&server.tcp_url()));
     let long = for_an_hour(options());
     let writer = own.lock("job", long.clone()).unwrap();
@@ -94,7 +93,9 @@ fn the_release_of_a_writer_that_has_returned_ends_the_pause_of_its_lock_alone() 
     }
     // The evidence is for one term.
     writer.release_wait(LONG).unwrap();
-    server.run::<()>(&["DEBUG", "CHANGE-REPL-ID"]);
+    server.run::<()>(&["SAVE"]);
+    server.restart();
+    assert!(server.run::<String>(&["GET", "job-lock-hold-pause"]).ends_with("returned"));
     assert_eq!(failure(writer.acquire(Wait::For(ms(300)))).status(), Status::Server);
 }
 

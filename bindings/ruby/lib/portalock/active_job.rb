@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 require "active_support"
-require_relative "job_limit"
+require_relative "job_run"
+require_relative "sidekiq" if defined?(Sidekiq::Worker)
 
 module Portalock
   # Limits the concurrency of jobs of Active Job. This file adds it to all job classes.
@@ -13,13 +14,16 @@ module Portalock
   module ActiveJobLimit
     extend ActiveSupport::Concern
 
-    included { class_attribute :portalock_job_limit, instance_writer: false, instance_predicate: false }
+    included { class_attribute :portalock_job_limits, instance_writer: false, instance_predicate: false, default: [] }
 
     # The methods of a job class.
     module ClassMethods
-      # Limits the jobs of this class and its subclasses. The options are those of {JobLimit#initialize}.
+      # Adds a limit for the jobs of this class and its subclasses. The options are those of {JobLimit#initialize}.
       def portalock_limit(**options)
-        self.portalock_job_limit = JobLimit.new(**options)
+        limit = JobLimit.new(**options)
+        own = (@portalock_own_limits ||= [])
+        self.portalock_job_limits = JobLimit.add(limit, portalock_job_limits - own, own)
+        own << limit
         # The first place keeps the other callbacks from running for a job that does not run.
         around_perform :perform_within_portalock_limit, prepend: true
       end
@@ -31,18 +35,56 @@ module Portalock
     private
 
     def perform_within_portalock_limit
-      portalock_job_limit.run(self, arguments, method(:enqueue_after_portalock_conflict)) do |lock|
+      places = portalock_job_limits.map { |limit| limit.place_for(self, arguments) }
+      JobRun.new(ActiveJobExecution.new(self), places).run do |lock|
         @portalock = lock
         yield
       end
     end
+  end
+
+  # A job of Active Job as a {JobRun} sees it.
+  # @api private
+  class ActiveJobExecution
+    def initialize(job)
+      @job = job
+      # A new job of Active Job would forget how often Sidekiq has tried this one.
+      @sidekiq = SidekiqExecution.wrapping(job.job_id) if defined?(SidekiqExecution)
+    end
+
+    def id = @job.job_id
+
+    def title = @job.class.name
+
+    def parking = @sidekiq&.parking
+
+    def awaited? = @job.enqueued_at.nil? || adapter?("Inline")
+
+    def at_once?
+      return @job.queue_adapter.perform_enqueued_at_jobs if adapter?("Test")
+
+      adapter?("Inline") || (adapter?("Sidekiq") && JobTests.sidekiq_inline?)
+    end
+
+    def tested? = adapter?("Test") || (adapter?("Sidekiq") && JobTests.sidekiq?)
+
+    def put_off(seconds) = @sidekiq ? @sidekiq.put_off(seconds) : enqueue(seconds)
+
+    # Rails has this from 7.1 on.
+    def discarded(error)
+      @job.send(:run_after_discard_procs, error) if @job.respond_to?(:run_after_discard_procs, true)
+    end
+
+    private
+
+    def adapter?(name) = @job.queue_adapter.class.name == "ActiveJob::QueueAdapters::#{name}Adapter"
 
     # Active Job has counted this execution already.
-    def enqueue_after_portalock_conflict(seconds)
-      self.executions -= 1
-      enqueue(wait: seconds)
+    def enqueue(seconds)
+      @job.executions -= 1
+      @job.enqueue(wait: seconds)
     ensure
-      self.executions += 1
+      @job.executions += 1
     end
   end
 end

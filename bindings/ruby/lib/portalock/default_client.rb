@@ -65,13 +65,21 @@ module Portalock
     def synchronize(name, permits: nil, **options, &block)
       raise ArgumentError, "Portalock.synchronize needs a block" unless block
 
-      options = @configuration.lock_options.merge(options)
-      lock = permits ? client.semaphore(name, permits, **options).permit : client.lock(name, **options)
+      options = lock_options.merge(options)
+      use(permits ? client.semaphore(name, permits, **options).permit : client.lock(name, **options), &block)
+    end
+
+    # Runs the block under this lock, reports that, and closes the lock.
+    # @api private
+    def use(lock, &block)
       notifications = @configuration.notifications
       notifications ? ReportedUse.new(lock, notifications.instrumenter).run(&block) : lock.synchronize(&block)
     ensure
-      lock&.close
+      lock.close
     end
+
+    # @api private
+    def lock_options = @configuration.lock_options
 
     # {Client#locked?} of the default client.
     def locked?(name, timeout: 1) = client.locked?(name, timeout:)

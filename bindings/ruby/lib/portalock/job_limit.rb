@@ -1,107 +1,88 @@
 # frozen_string_literal: true
 
-require "digest"
 require_relative "../portalock"
+require_relative "job_key"
+require_relative "job_place"
 
 module Portalock
   # How many jobs with the same key may run at a time, and what the others do. Active Job and Sidekiq share it.
   class JobLimit
     CONFLICTS = %i[enqueue wait discard].freeze
-    # For how many seconds a job that does not wait tries to reach the server, before it is enqueued again.
-    PATIENCE = 5
-    # The longest key that is part of a name as it is, in bytes.
-    LONGEST_KEY = 512
-    private_constant :CONFLICTS, :PATIENCE, :LONGEST_KEY
+    private_constant :CONFLICTS
 
-    # @param to [Integer] how many jobs may run at a time: 1 to 256
-    # @param key [Proc, Object, nil] jobs with different keys do not limit each other. A proc runs in the job, with its
-    #   arguments. The key consists of texts, numbers, dates and objects with a global id, also in arrays and hashes
-    # @param group [String, nil] classes with the same group share their limits. The default is the name of the class
+    # @api private
+    attr_reader :group, :on_conflict, :delay, :options
+
+    # Returns the limits of a class that declares one more. It replaces the inherited one of the same group.
+    # @api private
+    def self.add(limit, inherited, own) = inherited.reject { |other| other.group == limit.group } + own + [limit]
+
+    # A proc runs in the job, with its arguments.
+    #
+    # @param to [Integer, Proc] how many jobs may run at a time: 1 to 256
+    # @param key [Proc, Object, nil] jobs with different keys do not limit each other. The key consists of texts,
+    #   numbers, dates and objects with a global id, also in arrays and hashes
+    # @param group [String, Proc, nil] classes with the same group share their limits. The default is the name of the
+    #   class
     # @param on_conflict [Symbol] +:enqueue+ the job again, +:wait+ in its thread, or +:discard+ it
-    # @param delay [Numeric] after how many seconds a job that is enqueued again is due, plus up to a quarter
+    # @param delay [Numeric] after how many seconds a job is due that is enqueued again and not parked, plus up to a
+    #   quarter
     # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again
+    # @raise [ArgumentError]
     def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, delay: 5, **options)
-      raise ArgumentError, "to is 1 to 256, not #{to.inspect}" unless to.is_a?(Integer) && to.between?(1, 256)
       raise ArgumentError, "on_conflict is one of #{CONFLICTS}" unless CONFLICTS.include?(on_conflict)
       raise ArgumentError, "delay must be above 0" unless delay.to_f.positive?
 
+      @to = to
       @key = key
       @group = group
       @on_conflict = on_conflict
       @delay = delay.to_f
-      waits = on_conflict == :wait
-      @options = { timeout: (PATIENCE unless waits), **options, fail_when_locked: !waits, permits: (to if to > 1) }
+      @options = options
+      check
     end
 
-    # Yields the lock under which the job runs, unless the job is put off or discarded.
-    #
-    # @param enqueue [Proc] enqueues the job again for so many seconds later, and returns whether it did
+    # @return [JobPlace] what this job needs
     # @api private
-    def run(job, arguments, enqueue, &block)
-      name = name_of(job, arguments)
-      while (obstacle = attempt(name, &block))
-        return Log.write(:info, "the job is discarded: #{obstacle.message}", :discarded) if discard?(obstacle)
-
-        seconds = @delay * rand(1..1.25)
-        return if put_off(obstacle, seconds, enqueue)
-
-        # The queue is often on the same server, and then this process has the only copy of the job.
-        sleep seconds
-      end
+    def place_for(job, arguments)
+      to, key, group = [@to, @key, @group].map { |it| it.is_a?(Proc) ? job.instance_exec(*arguments, &it) : it }
+      # The parentheses keep a key from ending like the other channels of a lock.
+      JobPlace.new(self, "#{name_of(group) || job.class.name}(#{JobKey.text(key)})", number_of(to))
     end
 
     private
 
-    # Returns why the job has not run, or nil. Errors of the job itself are raised, also those of its other locks.
-    def attempt(name)
-      entered = false
-      Portalock.synchronize(name, **@options) do |lock|
-        entered = true
-        yield lock
+    def check
+      raise ArgumentError, "key is a proc, such as ->(id) { id }, or a text; not #{@key.inspect}" if @key.is_a?(Symbol)
+
+      number_of(@to) unless @to.is_a?(Proc)
+      name_of(@group) unless @group.is_a?(Proc)
+      JobKey.text(@key) unless @key.is_a?(Proc)
+      check_options
+    rescue TypeError, Invalid => e
+      raise ArgumentError, e.message
+    end
+
+    def check_options
+      known = Client.instance_method(:lock).parameters.filter_map { |kind, name| name if kind == :key }
+      unknown = @options.keys - (known - %i[take resizable])
+      raise ArgumentError, "portalock_limit has no option #{unknown.join(", ")}" if unknown.any?
+      raise ArgumentError, "only a limit to 1 can be shared" if @options[:shared] && @to != 1
+
+      Arguments.timeout(@options[:timeout]) unless @options[:timeout] == :default
+      Arguments.options(:lock, @options.except(:shared, :timeout)) { nil }
+    end
+
+    def number_of(to)
+      to.is_a?(Integer) && to.between?(1, 256) ? to : raise(ArgumentError, "to is 1 to 256, not #{to.inspect}")
+    end
+
+    def name_of(group)
+      case group
+      when nil, false then nil
+      when String, Symbol, Module, Integer then group.to_s
+      else raise ArgumentError, "a group is a text, not a #{group.class}"
       end
-      nil
-    rescue Error => e
-      entered || !(e.retryable? || e.is_a?(ConnectionError)) ? raise : e
-    end
-
-    # A timeout may be the silence of the server. Only {Locked} proves that there is another job.
-    def discard?(obstacle) = @on_conflict == :discard && obstacle.is_a?(Locked)
-
-    # Some queues have no jobs for later, and raise NotImplementedError.
-    def put_off(obstacle, seconds, enqueue)
-      Log.write(obstacle.is_a?(Busy) ? :info : :warn, "the job is put off: #{obstacle.message}", obstacle.class)
-      enqueue.call(seconds)
-    rescue StandardError, NotImplementedError => e
-      Log.write(:warn, "the job cannot be enqueued again, and waits in its thread: #{e.class}: #{e.message}", :kept)
-      false
-    end
-
-    # The parentheses keep a key from ending like the other channels of a lock.
-    def name_of(job, arguments)
-      key = @key.is_a?(Proc) ? job.instance_exec(*arguments, &@key) : @key
-      text = words(key).map { |word| escape(word) }.join(",")
-      "#{@group || job.class.name}(#{text.bytesize > LONGEST_KEY ? Digest::SHA256.hexdigest(text) : text})"
-    end
-
-    def words(key)
-      case key
-      when Array then key.flat_map { |part| words(part) }
-      when Hash then key.map { |pair| words(pair) }.sort.flatten
-      when String, Symbol, Numeric, true, false, nil then [key.to_s]
-      else [identity(key)]
-      end
-    end
-
-    # The text of most other objects has their address. Each job would have a lock of its own.
-    def identity(object)
-      method = %i[to_global_id iso8601].find { |name| object.respond_to?(name) }
-      method ? object.public_send(method).to_s : raise(TypeError, "a #{object.class} cannot be in the key of a job")
-    end
-
-    # In a cluster, braces have a meaning.
-    def escape(word)
-      hex = ->(bytes) { bytes.each_byte.map { |byte| format("%%%02X", byte) }.join }
-      word.dup.force_encoding(Encoding::UTF_8).scrub(&hex).gsub(/[,{}[:cntrl:]]/, &hex)
     end
   end
 end

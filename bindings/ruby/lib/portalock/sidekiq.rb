@@ -1,7 +1,8 @@
 # frozen_string_literal: true
 
 require "sidekiq"
-require_relative "job_limit"
+require_relative "job_run"
+require_relative "parking"
 
 module Portalock
   # Limits the concurrency of plain jobs of Sidekiq. This file adds it to all job classes, and adds the middleware to
@@ -17,31 +18,107 @@ module Portalock
     module Job
       # @return [Lock, nil] the lock or permit under which the job runs
       attr_accessor :portalock
+
+      # Yields under the limits of the job, unless it is put off or discarded.
+      # @api private
+      def within_portalock_limits(execution, arguments)
+        places = portalock_job_limits.map { |limit| limit.place_for(self, arguments) }
+        result = nil
+        JobRun.new(execution, places).run do |lock|
+          self.portalock = lock
+          result = yield
+        end
+        result
+      end
     end
 
-    # Limits the jobs of this class and its subclasses. The options are those of {JobLimit#initialize}.
+    # Applies the limits where no middleware runs: in +perform_inline+, and in Sidekiq's test modes.
+    # @api private
+    module Inline
+      ruby2_keywords def perform(*arguments)
+        return super if portalock || !(jid || JobTests.sidekiq? || JobTests.named?)
+
+        begin
+          within_portalock_limits(SidekiqExecution.new(self, arguments:), arguments) { super }
+        ensure
+          self.portalock = nil
+        end
+      end
+    end
+
+    # Each job gets {Inline}. A module before the class would keep RSpec from replacing +perform+.
+    # @api private
+    module Making
+      def new(...) = super(...).extend(Inline)
+    end
+
+    # Adds a limit for the jobs of this class and its subclasses. The options are those of {JobLimit#initialize}.
     def portalock_limit(**options)
       limit = JobLimit.new(**options)
+      own = (@portalock_own_limits ||= [])
+      before = self < Job ? allocate.portalock_job_limits : []
+      limits = JobLimit.add(limit, before - own, own)
+      remove_method(:portalock_job_limits) if own.any?
+      own << limit
       include Job
+      extend Making
       # Not in sidekiq_options, because these are stored with each job, and a key is a proc.
-      define_method(:portalock_job_limit) { limit }
+      define_method(:portalock_job_limits) { limits }
     end
   end
 
-  # The server middleware that applies the limits of {SidekiqLimit}.
-  class SidekiqMiddleware
-    def call(job, payload, _queue)
-      return yield unless job.is_a?(SidekiqLimit::Job)
+  # A job of Sidekiq as a {JobRun} sees it. It has the payload that a queue has delivered, or else the arguments.
+  # @api private
+  class SidekiqExecution
+    # @return [SidekiqExecution, nil] the one of this thread, if it runs the job of Active Job with this id
+    def self.wrapping(job_id) = Thread.current[:portalock_sidekiq]&.then { |own| own if own.wraps?(job_id) }
 
-      # The payload keeps its id and its count of retries.
-      enqueue = ->(seconds) { ::Sidekiq::Client.push(payload.merge("at" => Time.now.to_f + seconds)) }
-      job.portalock_job_limit.run(job, payload["args"], enqueue) do |lock|
-        job.portalock = lock
-        yield
-      end
+    def initialize(job, payload: nil, arguments: nil)
+      @job = job
+      @payload = payload
+      @arguments = arguments
+    end
+
+    def id = (@id ||= @job.jid || SecureRandom.hex(12))
+
+    def title = @job.class.name
+
+    def parking = (@parking ||= Parking.new(@payload) if @payload && !tested?)
+
+    def awaited? = !@payload
+
+    def at_once? = JobTests.sidekiq_inline?
+
+    def tested? = JobTests.sidekiq?
+
+    def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
+
+    # The payload keeps its id and its count of retries.
+    def put_off(seconds)
+      return @job.class.perform_in(seconds, *@arguments) unless @payload
+
+      ::Sidekiq::Client.push(@payload.merge("at" => Time.now.to_f + seconds))
+    end
+
+    # Sidekiq has no callback for that.
+    def discarded(_error) = nil
+  end
+
+  # The server middleware that applies the limits of {SidekiqLimit}, and lets those of Active Job park their jobs.
+  class SidekiqMiddleware
+    def call(job, payload, _queue, &block)
+      before = Thread.current[:portalock_sidekiq]
+      Thread.current[:portalock_sidekiq] = execution = SidekiqExecution.new(job, payload:)
+      job.is_a?(SidekiqLimit::Job) ? job.within_portalock_limits(execution, payload["args"], &block) : yield
+    ensure
+      Thread.current[:portalock_sidekiq] = before
     end
   end
 end
 
 Sidekiq::Worker::ClassMethods.include(Portalock::SidekiqLimit)
-Sidekiq.configure_server { |config| config.server_middleware { |chain| chain.add(Portalock::SidekiqMiddleware) } }
+Sidekiq.configure_server do |config|
+  config.server_middleware { |chain| chain.add(Portalock::SidekiqMiddleware) }
+  config.on(:startup) { Portalock::ParkingWatch.start }
+  config.on(:shutdown) { Portalock::ParkingWatch.stop }
+end

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# A Rails application with Sidekiq, for test_jobs.rb. It runs each line of its input as code, and prints the result.
+# A Rails application with Sidekiq, for case.rb. It runs each line of its input as code, and prints the result.
 # Workers are forks of it, because a start takes seconds.
 
 require "logger"
@@ -27,20 +27,33 @@ ActiveSupport::Notifications.subscribe(/\.portalock\z/) do |event|
   note(event.name, event.payload[:name], event.payload[:acquired], event.duration.round)
 end
 
+# The one error for which Sidekiq retries these jobs.
+class Failure < StandardError; end
+
 # What all jobs do: they work until their file exists, or until they lose their lock.
 module Work
   def perform(_key, id)
     note("begins", id, portalock.fencing_token, tries)
-    sleep 0.01 while portalock.held? && !File.exist?(id)
+    fail_once(id) if File.exist?("#{id}-fails")
+    sleep 0.01 while portalock.held? && !File.exist?(id) && !File.exist?("open")
     note(portalock.held? ? "ends" : "loses", id)
+  ensure
+    sleep ENV["CLEAN_UP"].to_f
+  end
+
+  def fail_once(id)
+    note("fails", id)
+    raise Failure
   end
 end
 
 # A job of Active Job.
 class RailsJob < ActiveJob::Base
   include Work
+  include Sidekiq::Worker::Options unless respond_to?(:sidekiq_options)
   after_perform { note("after", arguments.last) }
   discard_on StandardError
+  rescue_from(Failure) { |error| raise error }
   def tries = executions
 end
 
@@ -58,12 +71,17 @@ KEY = lambda do |key, id|
   key
 end
 
-[RailsJob, PlainJob].each do |base|
-  { Pair: { to: 2 }, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 } }
-    .each do |name, options|
-    job = Object.const_set("#{name}#{base}", Class.new(base))
-    job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
-  end
+LIMITS = {
+  Pair: { to: 2 }, Single: {}, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 },
+  Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
+  Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }
+}.freeze
+
+[RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
+  job = Object.const_set("#{name}#{base}", Class.new(base))
+  job.sidekiq_options(retry: 1) if %i[Periodic Retried].include?(name)
+  job.portalock_limit(to: 2, group: ->(*) { "all of #{self.class}" }) if name == :Twice
+  job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
 end
 
 def enqueue(name, queue, *arguments)
@@ -73,15 +91,18 @@ end
 
 # Otherwise a worker first looks for due jobs after some seconds.
 Sidekiq::Scheduled::Poller.define_method(:initial_wait) { nil }
-Sidekiq.options[:poll_interval_average] = 0.1
+(Sidekiq.respond_to?(:default_configuration) ? Sidekiq.default_configuration : Sidekiq.options)
+  .then { |options| options[:poll_interval_average] = 0.1 }
 
-def worker(queue, url)
+def worker(queue, env)
   parent = Process.pid
   pid = fork do
     [$stdout, $stderr].each { |stream| stream.reopen("workers.log", "a") }
     Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
-    ENV["PORTALOCK_URL"] = url
-    Sidekiq::CLI.instance.tap { |cli| cli.parse(["-r", File.expand_path(__FILE__), "-q", queue, "-c", "3"]) }.run
+    ENV.update(env)
+    # With less time to stop, a thread that still waits for a job takes one along.
+    words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
+    Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run
   end
   Process.detach(pid).pid
 end

@@ -1,0 +1,26 @@
+# frozen_string_literal: true
+
+require "delegate"
+
+module Portalock
+  # The locks of a job with several limits. It stands for the last one, and is held as long as all are.
+  class JobLocks < SimpleDelegator
+    # @api private
+    def initialize(locks)
+      super(locks.last)
+      @locks = locks
+    end
+
+    # @return [Boolean] whether all locks are held
+    def held? = @locks.all?(&:held?)
+
+    # {Lock#verify} for all locks.
+    def verify(...) = @locks.map { |lock| lock.verify(...) }.last
+
+    # {Lock#certain_for} of the lock that is certain for the shortest time.
+    def certain_for = @locks.map(&:certain_for).then { |times| times.min if times.all? }
+
+    # {Lock#on_lost} for all locks.
+    def on_lost(...) = tap { @locks.each { |lock| lock.on_lost(...) } }
+  end
+end

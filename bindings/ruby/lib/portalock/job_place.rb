@@ -1,0 +1,68 @@
+# frozen_string_literal: true
+
+require "securerandom"
+
+module Portalock
+  # What one job needs under one {JobLimit}: one of so many places with a name.
+  # @api private
+  class JobPlace
+    # For how many seconds a job that does not wait tries to reach the server, before it is enqueued again.
+    PATIENCE = 5
+    # The end of the label by which others know the job that has a place.
+    JOB = /\bjob (\S+)\z/
+    private_constant :PATIENCE, :JOB
+
+    attr_reader :limit, :name, :to
+
+    def initialize(limit, name, to, **options)
+      @limit = limit
+      @name = name
+      @to = to
+      # The server keeps a period. A lock that lingers would look like a job that runs.
+      @options = { linger: false, **Portalock.lock_options, **limit.options, **options }
+    end
+
+    def waits? = limit.on_conflict == :wait
+
+    def discards? = limit.on_conflict == :discard
+
+    # @return [Numeric] for how many seconds it stays taken after the start of its job, at least
+    def period = @options[:hold_at_least] || 0
+
+    # @return [JobPlace] one that no other job has, and that has no period
+    def substitute = JobPlace.new(limit, "#{name}#{SecureRandom.hex(8)}", 1, hold_at_least: 0)
+
+    # @param wait [Numeric, Boolean] for how many seconds to wait for other jobs; true for the time of the limit
+    # @return [Lock] a lock that is not held yet
+    def lock(client, job, wait)
+      options = { **@options, **timing(wait), label: label(job) }
+      client.lock(options[:shared] ? name : Maker.place(name, to), **options)
+    end
+
+    # @return [Array<Holder>] nobody if the server or a member does not tell
+    def holders(client)
+      Holder.of_places(client.pointer, name, to, 1)
+    rescue Error
+      []
+    end
+
+    # @return [Boolean] whether these holders are known to be other jobs, and have all places
+    def taken_by_others?(holders, job)
+      holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(holder.label&.slice(JOB, 1)) }
+    end
+
+    private
+
+    def timing(wait)
+      return { timeout: wait, fail_when_locked: false } if wait.is_a?(Numeric)
+
+      timeout = limit.options.fetch(:timeout) { PATIENCE unless wait }
+      { timeout: waits? && !wait ? PATIENCE : timeout, fail_when_locked: !wait }
+    end
+
+    def label(job)
+      ending = " job #{job.id}"
+      "#{(@options[:label] || job.title).to_s.byteslice(0, 256 - ending.bytesize).scrub("")}#{ending}"
+    end
+  end
+end

@@ -1,0 +1,71 @@
+# frozen_string_literal: true
+
+require "digest"
+
+module Portalock
+  # The jobs of Sidekiq that are parked for the places of one name, in Sidekiq's own Redis. parking.lua has the rules.
+  # @api private
+  class ParkingLine
+    SCRIPT = File.read(File.join(__dir__, "parking.lua")).gsub(/^ *--.*\n/, "").freeze
+    HASH = Digest::SHA1.hexdigest(SCRIPT).freeze
+    # After how many seconds a parked job is due by itself, in case its line is lost or no worker knows of lines.
+    FALLBACK = 600
+    private_constant :SCRIPT, :HASH, :FALLBACK
+
+    # Claims a line that has to be looked at.
+    # @return [ParkingLine, Boolean] the line, or whether there are any
+    def self.due
+      name = new("", 0).run("due")
+      name.is_a?(String) ? new(name, 0) : name == 1
+    end
+
+    attr_reader :name
+
+    def initialize(name, places)
+      @name = name
+      @places = places
+    end
+
+    # @return [Boolean] whether this line has called the job with this turn
+    def arrive(turn) = run("arrive", turn) == 1
+
+    # @param behind_others [Boolean] park it only if others come first
+    # @return [Integer, nil] how many parked jobs come first. nil if it is not parked
+    def park(payload, turn, delay, behind_others:)
+      json = ::Sidekiq.dump_json(payload)
+      ahead = run("park", turn, payload["queue"], json, [FALLBACK, delay].max, behind_others ? "behind" : "")
+      ahead unless ahead.negative?
+    end
+
+    def leave(turn) = run("leave", turn)
+
+    # Moves so many jobs into their queues. With the +version+ of {#review}, that is the number of free places.
+    def call(count, version = nil) = run("call", count, enqueued_at, version)
+
+    # Forgets calls that have come to nothing.
+    # @return [Array(Integer, Integer), nil] the number of places and the version, if a job can be called
+    def review = run("review").then { |state| state.map(&:to_i) if state.any? }
+
+    def run(step, *words)
+      line = %w[jobs called state].map { |part| "portalock:line:#{part}:#{name}" }
+      # A namespace goes before each key, so the beginning of the queues is one too.
+      keys = ["schedule", "queue:", "portalock:lines", "portalock:turn", *line]
+      words = [step, name, @places, *words].map(&:to_s)
+      ::Sidekiq.redis do |redis|
+        send_script(redis, :evalsha, HASH, keys, words)
+      rescue StandardError => e
+        e.message.include?("NOSCRIPT") ? send_script(redis, :eval, SCRIPT, keys, words) : raise
+      end
+    end
+
+    private
+
+    def major = ::Sidekiq::VERSION.to_i
+
+    def enqueued_at = major < 8 ? Time.now.to_f : (Time.now.to_f * 1000).to_i
+
+    def send_script(redis, command, script, keys, words)
+      major < 7 ? redis.public_send(command, script, keys, words) : redis.call(command, script, keys.size, *keys, *words)
+    end
+  end
+end

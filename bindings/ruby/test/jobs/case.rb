@@ -1,0 +1,107 @@
+# frozen_string_literal: true
+
+require_relative "../helper"
+
+# Real workers of Sidekiq in a Rails application, in several processes. Each test runs a job of Active Job and a plain
+# one side by side. Each worker has a queue of its own, so the test decides where a job runs.
+class JobsCase < PortalockTest
+  KINDS = %w[RailsJob PlainJob].freeze
+
+  # The process of application.rb.
+  class Application
+    attr_reader :dir
+
+    def initialize(url)
+      @dir = Dir.mktmpdir("portalock-jobs")
+      command = [*DIE_WITH_PARENT, RbConfig.ruby, "-I", "#{PortalockTest::GEM}/lib", "#{__dir__}/application.rb"]
+      @io = IO.popen({ "REDIS_URL" => url, "PORTALOCK_URL" => nil }, command, "r+", chdir: @dir, err: %i[child out])
+      Minitest.after_run { @io.close || FileUtils.rm_rf(@dir) }
+    end
+
+    def run(code)
+      @io.puts(code)
+      said = +""
+      Timeout.timeout(120) { said << (@io.gets || raise(said)) until said.match?(/^=> /) }
+      said[/^=> (.*)/, 1]
+    end
+  end
+
+  def self.application = (@application ||= Application.new(RedisServer.shared.url))
+
+  def application = self.class.application
+
+  def path(name) = File.join(application.dir, name)
+
+  def setup
+    super
+    @workers = {}
+    FileUtils.rm_f(Dir[path("*Job-*"), path("open")])
+    %w[journal rails.log].each { |name| File.write(path(name), "") }
+    server.run("FLUSHALL")
+  end
+
+  def teardown
+    @workers.keys.each { |queue| kill(queue) } # rubocop:disable Style/HashEachMethods
+    super
+  end
+
+  # A worker of the last test may still be dying, and would swallow a job of its queue.
+  def own(queue) = "#{queue}-#{name}"
+
+  # Without a URL, the worker finds the server in REDIS_URL.
+  def worker(name, url = nil, queue: name, **env)
+    env = { PORTALOCK_URL: url, **env }.to_h { |key, value| [key.to_s, value&.to_s] }
+    @workers[name] = application.run("worker(#{own(queue).inspect}, #{env})").to_i
+  end
+
+  def signal(name, signal) = Process.kill(signal, @workers.fetch(name))
+
+  def kill(name)
+    Process.kill(:KILL, @workers.delete(name))
+  rescue Errno::ESRCH
+    nil # It has stopped.
+  end
+
+  def enqueue(limit, queue, *ids, key: name)
+    jobs = ids.product(KINDS).map { |id, kind| ["#{limit}#{kind}", own(queue), key, "#{kind}-#{id}"] }
+    application.run("#{jobs}.each { enqueue(*_1) }.size")
+  end
+
+  # Lets all jobs end as soon as they have begun.
+  def open_all = FileUtils.touch(path("open"))
+
+  # Spares the test the time before a retry.
+  def retry_all(count)
+    eventually("#{count} to retry") { server.run("ZCARD", "retry") == count }
+    server.run("ZRANGE", "retry", 0, -1).each { |job| server.run("ZADD", "retry", "XX", 0, job) }
+  end
+
+  def await_parked(count) = eventually("#{count} parked") { server.run("ZCARD", "schedule") == count * KINDS.size }
+
+  def ids(verb, kind) = journal.filter_map { |its, id| id[/\A#{kind}-(\d+)/, 1]&.to_i if its == verb }
+
+  def touch(id) = KINDS.each { |kind| FileUtils.touch(path("#{kind}-#{id}")) }
+
+  def journal = File.readlines(path("journal")).map(&:split)
+
+  def lines(verb, id) = journal.select { |line| line[0] == verb && line[1].end_with?("-#{id}") }
+
+  def await(verb, id, times: 1)
+    eventually("#{verb} #{id}") { KINDS.all? { |kind| lines(verb, id).count { _1[1].start_with?(kind) } >= times } }
+    lines(verb, id).sort
+  end
+
+  def await_waiters = KINDS.each { |kind| await_members(2, of: "Waiting#{kind}(#{name})") }
+
+  def log = File.read(path("rails.log"))
+
+  def assert_no_job_has_failed
+    assert_equal([0, 0], %w[retry dead].map { |set| server.run("ZCARD", set) })
+    refute_match(/Discarded \w+ due to/, log)
+  end
+
+  def most_at_once(kind)
+    steps = journal.filter_map { |verb, id| { "begins" => 1, "ends" => -1 }[verb] if id.start_with?(kind) }
+    steps.each_index.map { |last| steps[0..last].sum }.max
+  end
+end

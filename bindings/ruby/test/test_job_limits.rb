@@ -1,0 +1,155 @@
+# frozen_string_literal: true
+
+require_relative "helper"
+require "date"
+require "logger"
+require "sidekiq"
+require "active_job"
+require "active_support/time"
+require "portalock/active_job"
+require "sidekiq/testing"
+
+ActiveJob::Base.logger = Logger.new(nil)
+Sidekiq::Testing.disable!
+
+# How limits are declared and named, and what they do without a worker.
+class JobLimitsTest < PortalockTest
+  # What the jobs of these tests do: they note their page, and enqueue the next one.
+  module Pages
+    def self.done = (@done ||= [])
+
+    def perform(page)
+      Pages.done << [page, portalock.held?]
+      self.class.public_send(is_a?(ActiveJob::Base) ? :perform_later : :perform_async, page + 1) if page < 3
+    end
+  end
+
+  ALL_PAGES = [[1, true], [2, true], [3, true]].freeze
+
+  def setup
+    super
+    Pages.done.clear
+    Portalock.logger = Logger.new(@log = StringIO.new, level: :warn)
+    use(server.url)
+  end
+
+  def teardown
+    ENV.delete("RAILS_ENV")
+    super
+  end
+
+  def use(url) = Portalock.configure { |config| config.url = url }
+
+  def named(job) = self.class.const_set("Job#{self.class.constants.size}", job.include(Pages))
+
+  def active(adapter, **limit)
+    named(Class.new(ActiveJob::Base)).tap do |job|
+      job.queue_adapter = adapter
+      job.portalock_limit(**limit)
+    end
+  end
+
+  def plain(**limit) = named(Class.new { include Sidekiq::Job }).tap { |job| job.portalock_limit(**limit) }
+
+  def at_once(job) = job.tap { job.queue_adapter.tap { _1.perform_enqueued_jobs = _1.perform_enqueued_at_jobs = true } }
+
+  def key(value) = Portalock::JobLimit.new(key: ->(*) { value }, group: "g").place_for(self, []).name
+
+  def test_a_wrong_option_is_refused_when_the_class_loads
+    wrong = [{ duration: 5 }, { key: :account_id }, { key: Object.new }, { group: Object.new }, { to: 0 }, { to: "2" },
+             { session_timeout: "long" }, { timeout: -1 }, { permits: 2 }, { take: 2 }, { to: 2, shared: true }]
+    wrong.each do |options|
+      assert_raises(ArgumentError, options.inspect) { active(:test, **options) }
+      assert_raises(ArgumentError, options.inspect) { plain(**options) }
+    end
+  end
+
+  def test_ordinary_keys_keep_their_names
+    names = { nil => "", 7 => "7", "a,{b}" => "a%2C%7Bb%7D", [1, :a] => "1,a", { b: 1, a: 2 } => "a,2,b,1",
+              [1, { force: true }] => "1,force,true", Date.new(2026, 1, 2) => "2026-01-02",
+              Time.utc(2026, 1, 2, 3) => "2026-01-02T03:00:00Z", "x" * 513 => Digest::SHA256.hexdigest("x" * 513) }
+    names.each { |value, text| assert_equal "g(#{text})", key(value) }
+  end
+
+  def test_keys_are_equal_only_if_their_values_are
+    nested = [[[1, 2], [3]], [[1], [2, 3]], [[1, 2], 3], [1, [2, 3]], [1, 2, 3], { a: [1, 2], b: [] },
+              { a: [1], b: [2] }, [{ a: 1 }, { b: 2 }], [{ a: 1, b: 2 }, {}]]
+    assert_equal nested.size, nested.map { key(_1) }.uniq.size
+    instant = Time.utc(2026, 1, 2, 3)
+    zones = [instant, instant.getlocal("+09:00"), instant.in_time_zone("Berlin"), instant.to_datetime.new_offset("-5")]
+    assert_equal 1, zones.map { key(_1) }.uniq.size
+  end
+
+  def test_a_subclass_replaces_only_the_limit_of_the_same_group
+    [active(:test, to: 2), plain(to: 2)].each do |parent|
+      parent.portalock_limit(group: "all", to: 9)
+      child = named(Class.new(parent)).tap { |job| job.portalock_limit(to: 3) }
+      limits = [parent, child].map { |job| job.new.portalock_job_limits.map { _1.place_for(job.new, []).to } }
+      assert_equal [[2, 9], [9, 3]], limits
+    end
+  end
+
+  def test_a_job_with_two_limits_gives_the_period_of_the_first_back_if_the_second_is_taken
+    job = active(:test, group: "first", hold_at_least: 60, on_conflict: :discard)
+    job.portalock_limit(group: "second")
+    client.lock("second()") { job.perform_now(3) }
+    assert_equal [[], 1], [Pages.done, job.queue_adapter.enqueued_jobs.size]
+    assert client.lock("first()").try_acquire
+  end
+
+  def test_only_another_job_is_a_duplicate_and_its_discard_is_reported
+    job = active(:test, group: name, on_conflict: :discard)
+    errors = []
+    # Rails 7.1 has the callback, which this method runs.
+    job.respond_to?(:after_discard) ? job.after_discard { |_, error| errors << error } : report_discards(job, errors)
+    own = job.new(3)
+    [nil, "a program", "Import job #{own.job_id}", "Import job 17"].each do |label|
+      client.lock("#{name}()", label:) { own.perform_now }
+    end
+    assert_equal [3, [Portalock::Locked], []], [job.queue_adapter.enqueued_jobs.size, errors.map(&:class), Pages.done]
+  end
+
+  def report_discards(job, errors) = job.define_method(:run_after_discard_procs) { |error| errors << error }
+
+  def test_perform_inline_has_the_limit
+    job = plain(group: name)
+    later = []
+    job.define_singleton_method(:perform_in) { |_, *arguments| later << arguments }
+    client.lock("#{name}()") { job.perform_inline(3) }
+    assert_equal [[], [[3]]], [Pages.done, later]
+    assert_includes @log.string, "the job is put off"
+    job.perform_inline(3)
+    assert_equal [[3, true]], Pages.done
+  end
+
+  def test_a_job_that_enqueues_its_next_page_runs_in_tests_with_and_without_a_server
+    ["memory://#{name}", "unix:///nowhere"].product([{}, { to: 2, hold_at_least: 600 }]) do |url, limit|
+      use(url)
+      ways = [-> { at_once(active(:test, **limit)).then { |job| 2.times { job.perform_later(1) } } },
+              -> { Sidekiq::Testing.inline! { plain(**limit).then { |job| 2.times { job.perform_async(1) } } } },
+              -> { Sidekiq::Testing.fake! { plain(**limit).then { |job| 2.times { job.new.perform(1) && job.drain } } } }]
+      ways.each do |way|
+        Timeout.timeout(LONG) { way.call }
+        assert_equal ALL_PAGES * 2, Pages.done.slice!(0..), "#{url} #{limit}"
+      end
+    end
+    assert_equal 2, @log.string.scan("only within this process").size
+  end
+
+  def test_the_inline_adapter_runs_the_next_page_within_the_place_of_the_first
+    Timeout.timeout(LONG) { active(:inline).perform_later(1) }
+    assert_equal ALL_PAGES, Pages.done
+  end
+
+  def test_without_a_server_perform_now_runs_in_tests_and_raises_elsewhere
+    use("unix:///nowhere")
+    job = active(:async, timeout: 0.1)
+    assert_raises(Portalock::Unreachable) { job.perform_now(3) }
+    ENV["RAILS_ENV"] = "production"
+    assert_raises(Portalock::Unreachable) { active(:test, timeout: 0.1).perform_now(3) }
+    assert_empty Pages.done
+    ENV["RAILS_ENV"] = "test"
+    job.perform_now(3)
+    assert_equal [[3, true]], Pages.done
+  end
+end

@@ -1,0 +1,105 @@
+# frozen_string_literal: true
+
+require_relative "jobs/case"
+
+# Jobs that wait for a place in Sidekiq's schedule, with real workers.
+class JobParkingTest < JobsCase
+  def await_no_lines = eventually("no lines") { server.run("KEYS", "portalock:line*").empty? }
+
+  def test_a_backlog_runs_in_its_order_with_few_fetches_and_takes_no_thread
+    worker("a", THREADS: 3)
+    enqueue("Single", "a", 0)
+    await("begins", 0)
+    # Only one thread is left, so the jobs are parked in the order of the queue.
+    enqueue("Single", "a", *1..60)
+    await_parked(60)
+    touch(99)
+    enqueue("Single", "a", 99, key: "another")
+    await("ends", 99)
+    worker("b", queue: "a")
+    open_all
+    await("ends", 60)
+    KINDS.each do |kind|
+      assert_equal [*0..60], ids("begins", kind) - [99]
+      assert_equal 1, (ids("begins", kind) - [99]).tally.values.max
+      assert_operator ids("fetched", kind).tally.values.max, :<=, 3
+    end
+    await_no_lines
+    assert_no_job_has_failed
+  end
+
+  def test_a_line_that_has_all_threads_lets_other_jobs_through
+    worker("a", THREADS: 3)
+    enqueue("Single", "a", 0)
+    await("begins", 0)
+    enqueue("Single", "a", *1..30)
+    await_parked(30)
+    kill("a")
+    open_all
+    worker("b", queue: "a", THREADS: 1, CLEAN_UP: 0.02)
+    await("ends", 2)
+    enqueue("Single", "a", 99, key: "another")
+    await("ends", 99)
+    assert_empty lines("begins", 30)
+    await("ends", 30)
+  end
+
+  def test_parked_jobs_outlive_all_workers_and_an_operator_can_delete_one
+    worker("a")
+    enqueue("Single", "a", 0)
+    await("begins", 0)
+    enqueue("Single", "a", *1..3)
+    await_parked(3)
+    kill("a")
+    application.run('Sidekiq::ScheduledSet.new.select { _1.value.include?("Job-2") }.each(&:delete).size')
+    open_all
+    worker("b", queue: "a")
+    [1, 3].each { |id| await("ends", id) }
+    await_no_lines
+    assert_equal [[1, 3]] * 2, KINDS.map { ids("ends", _1).sort }
+  end
+
+  def test_the_next_job_starts_after_a_killed_and_after_a_stopped_worker
+    %w[a b c].each { |queue| worker(queue) }
+    enqueue("Single", "a", 0)
+    await("begins", 0)
+    { "b" => 1, "c" => 2 }.each do |queue, id|
+      enqueue("Single", queue, id)
+      await_parked(id)
+    end
+    # The session timeout is 4 s.
+    assert_operator seconds { kill("a") && await("begins", 1) }, :<, 3
+    signal("b", :STOP)
+    await("begins", 2)
+  end
+
+  def test_a_call_that_is_lost_with_its_worker_or_stuck_in_a_queue_holds_up_nobody
+    %w[a b c d].each { |queue| worker(queue) }
+    enqueue("Single", "a", 0)
+    await("begins", 0)
+    { "b" => 1, "c" => 2, "d" => 3 }.each do |queue, id|
+      enqueue("Single", queue, id)
+      await_parked(id)
+    end
+    kill("c")
+    touch("1-stalls")
+    open_all
+    await("fetched", 1, times: 2)
+    kill("b")
+    await("ends", 3)
+    worker("c")
+    await("ends", 2)
+  end
+
+  def test_permits_with_a_period_are_a_rate_limit
+    worker("a")
+    open_all
+    took = seconds do
+      enqueue("Rated", "a", *0..5)
+      6.times { |id| await("ends", id) }
+    end
+    assert_operator took, :>, 2
+    KINDS.each { |kind| assert_equal [*0..5], ids("ends", kind).sort }
+    assert_no_job_has_failed
+  end
+end
