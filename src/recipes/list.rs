@@ -58,7 +58,8 @@ struct Semaphore {
     /// The slots that have members or reservations.
     slots: Vec<String>,
     permits: u32,
-    is_of_places: bool,
+    /// Slot 0, if these are places. The gate then belongs to it.
+    first_place: Option<String>,
     fits: bool,
 }
 
@@ -145,9 +146,22 @@ impl Client {
             semaphores.iter().filter(|it| it.fits).for_each(|it| self.join_pauses(it, pauses));
         }
         let wholes: Vec<_> = semaphores.iter().filter_map(|it| self.join(it, &mut locks)).collect();
+        self.mark_single_places(&mut locks);
         locks.retain(|channel, _| fitting.contains(channel));
         locks.extend(wholes);
         Ok((locks.into_values().collect(), pauses))
+    }
+
+    /// Marks slot 0 as an inner lock if its holder also has the plain lock: that is a job with one place.
+    fn mark_single_places(&self, locks: &mut Locks) {
+        let process = |lock: &LockInUse| lock.holders.first().map(|it| (it.host.clone(), it.pid));
+        let whole_of = |(channel, slot): (&String, &LockInUse)| {
+            let whole = locks.get(SemaphoreNames::of_first_slot(self, channel)?.gate.channel())?;
+            (process(whole)? == process(slot)?).then(|| (channel.clone(), whole.name.clone()))
+        };
+        for (channel, name) in Vec::from_iter(locks.iter().filter_map(whole_of)) {
+            locks.entry(channel).and_modify(|slot| slot.part_of = Some(name));
+        }
     }
 
     /// Moves the pauses of a semaphore's locks to its name.
@@ -195,7 +209,7 @@ impl Client {
 
     /// Marks the inner locks of a semaphore. Returns its own entry, if its name fits the pattern.
     fn join(&self, semaphore: &Semaphore, locks: &mut Locks) -> Option<(String, LockInUse)> {
-        let Semaphore { gate, size, slots, permits, fits, is_of_places } = semaphore;
+        let Semaphore { gate, size, slots, permits, fits, first_place } = semaphore;
         // A plain lock can have such a name, too.
         let mut readers = locks.get(size).into_iter().flat_map(|size| &size.holders);
         if readers.any(|holder| holder.mode == Some(Mode::Exclusive)) {
@@ -214,10 +228,12 @@ impl Client {
         }
         let (slots, queue) = (slots.iter().filter_map(|slot| locks.get(slot)), locks.get(gate));
         let of_slot = |slot: &LockInUse| slot.holders.clone().into_iter().zip(slot.periods.clone());
-        let (holders, periods) = longest_first(slots.clone().flat_map(of_slot));
-        // The holder of the gate is the first waiter, unless the gate belongs to slot 0.
+        // The holder of the gate is the first waiter. Of places it has slot 0, and mostly shows there already.
+        let is_vacant = |slot: &String| locks.get(slot).is_none_or(|it| it.holders.is_empty());
+        let plain = queue.filter(|_| first_place.as_ref().is_some_and(is_vacant));
+        let (holders, periods) = longest_first(slots.clone().chain(plain).flat_map(of_slot));
         let first_waiters =
-            |gate: &LockInUse| if *is_of_places { 0 } else { gate.holders.len() as u64 };
+            |gate: &LockInUse| if first_place.is_some() { 0 } else { gate.holders.len() as u64 };
         let whole = LockInUse {
             name,
             holders,
@@ -268,17 +284,18 @@ impl Client {
                 Some((_, LOBBY)) => drop(found.fitting.remove(*size)),
                 Some((semaphore, permits)) => {
                     let slots = semaphore.slots(permits).unwrap_or_default();
+                    let first = slots.first().filter(|_| semaphore.is_of_places(size, permits));
+                    let first_place = first.map(|slot| slot.channel().to_owned());
                     let slots = slots.iter().map(Names::channel).filter(|it| locks.contains(it));
                     let (gate, size) = (semaphore.gate.channel().to_owned(), (*size).to_owned());
                     let (fits, slots) = (fits(&gate), slots.map(str::to_owned).collect());
-                    let is_of_places = semaphore.is_of_places(&size, permits);
                     found.semaphores.push(Semaphore {
                         gate,
                         size,
                         slots,
                         permits,
                         fits,
-                        is_of_places,
+                        first_place,
                     });
                 }
                 None => {}

@@ -90,7 +90,7 @@ impl Client {
 pub(super) struct InUse {
     /// `None` if slots are only reserved or waited for, and nothing says of how many.
     pub(super) total: Option<u32>,
-    /// The lock that the holders with this number read.
+    /// The lock that all holders read, if there is one.
     pub(super) size: Option<Names>,
     /// Whether the gate belongs to slot 0.
     pub(super) is_of_places: bool,
@@ -110,16 +110,28 @@ pub(super) fn in_use(
     };
     ask_followed(dialogue, &sizes);
     let signs = Signs::read(dialogue)?;
-    let mut size = followed(dialogue)?.iter().rposition(|is_read| *is_read);
+    let read = followed(dialogue)?;
+    let mut size = read.iter().rposition(|is_read| *is_read);
+    let mut are_alike = read.iter().filter(|is_read| **is_read).count() <= 1;
     let mut last_slot = size.map(|at| at / 2);
-    if size.is_none() && is_reserved(dialogue, &sizes, &slots)? {
-        let mut last_reserved = |locks: &[Names]| -> Result<_> {
-            let all = ping_all(dialogue, &Vec::from_iter(locks), Duration::ZERO)?;
+    // Holders that are away may have more permits than those that are there.
+    let seen = last_slot.map_or(0, |last| last + 1);
+    if seen < slots.len() && is_reserved(dialogue, &sizes[seen * 2..], &slots[seen..])? {
+        let mut reserved = |locks: &[Names], from: usize| -> Result<Vec<usize>> {
+            let all = ping_all(dialogue, &Vec::from_iter(&locks[from..]), Duration::ZERO)?;
             all.iter().try_for_each(Answers::check_entries)?;
-            Ok(all.iter().rposition(|answers| answers.reserved().next().is_some()))
+            let found = (from..).zip(&all).filter(|(_, one)| one.reserved().next().is_some());
+            Ok(found.map(|(at, _)| at).collect())
         };
-        size = last_reserved(&sizes)?;
-        last_slot = size.map(|at| at / 2).max(last_reserved(&slots)?);
+        let greater = reserved(&sizes, seen * 2)?;
+        are_alike &= greater.len() + usize::from(size.is_some()) <= 1;
+        size = greater.last().copied().or(size);
+        last_slot = size.map(|at| at / 2).max(reserved(&slots, seen)?.pop());
+        // The gate of a semaphore has no entries. So this is a job with one place, which counts as the plain lock.
+        let gate = std::slice::from_ref(&semaphore.gate);
+        if (size, last_slot) == (None, Some(0)) && is_reserved(dialogue, &[], gate)? {
+            return Ok((None, signs));
+        }
     }
     // In a pause only the slots show that the holder of the gate waits for a permit.
     if last_slot.is_none() && signs.may_pause(0) {
@@ -130,7 +142,8 @@ pub(super) fn in_use(
         slots.truncate(last + 1);
         let (total, is_of_places) =
             (size.map(|at| at as u32 / 2 + 1), size.is_some_and(|at| at % 2 == 1));
-        InUse { total, size: size.map(|at| sizes[at].clone()), is_of_places, slots }
+        let size = size.filter(|_| are_alike && !is_of_places).map(|at| sizes[at].clone());
+        InUse { total, size, is_of_places, slots }
     });
     Ok((in_use, signs))
 }

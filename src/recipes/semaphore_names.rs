@@ -50,6 +50,15 @@ impl<'a> SemaphoreNames<'a> {
         })
     }
 
+    /// The semaphore, if this is the channel of its slot 0.
+    pub(super) fn of_first_slot(client: &'a Client, channel: &'a str) -> Option<Self> {
+        let inner = channel.strip_prefix(client.pool.prefix())?;
+        inner.match_indices("-permit-0").find_map(|(at, ending)| {
+            let semaphore = Self::new(client, &inner[..at]).ok()?;
+            (semaphore.beside(ending).ok()?.channel() == channel).then_some(semaphore)
+        })
+    }
+
     /// The lock that all holders of so many [places](Client::places) read.
     pub(super) fn size_of_places(&self, places: u32) -> Result<Names> {
         self.beside(&format!("{PLACES_ENDING}{places}"))

@@ -5,8 +5,11 @@ mod elections;
 mod evictions;
 mod faults;
 mod observing;
+mod places;
 mod races;
 mod reconnect;
+mod resizing;
+mod taking;
 mod watching;
 
 use std::pin::pin;
@@ -16,7 +19,7 @@ use std::task::{Context, Waker};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use portalock::{EventKind, Lock, LockOptions, LossReason, Mode, Status, Term, Wait};
+use portalock::{Client, EventKind, Lock, LockOptions, LossReason, Mode, Status, Term, Wait};
 
 use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{census, watch};
@@ -28,6 +31,26 @@ fn held(lock: portalock::Result<Lock>) -> Lock {
     let lock = lock.unwrap();
     lock.acquire(Wait::For(LONG)).unwrap();
     lock
+}
+
+/// Begins an acquire without a limit, and does not wait for it.
+fn waiting(lock: portalock::Result<Lock>) -> Lock {
+    let lock = lock.unwrap();
+    lock.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+    lock
+}
+
+/// The number of permits, the slots in use, and the number of waiters. `permits` and `list` have to agree on them.
+fn await_view(client: &Client, name: &str, total: u32, slots: &[u32], waiters: usize) {
+    let view = || {
+        let (found, listed) =
+            (client.permits(name, LONG).unwrap(), client.list(name, LONG).unwrap());
+        let held: Vec<_> = found.members.iter().filter_map(|member| member.slot).collect();
+        let whole = listed.first().map(|it| (it.permits, it.holders.len(), it.waiters as usize));
+        (found.total, found.members.len() - held.len(), held, whole)
+    };
+    let right = (Some(total), waiters, slots.to_vec(), Some((Some(total), slots.len(), waiters)));
+    assert!(wait_until(LONG, || view() == right), "{:?}, not {right:?}", view());
 }
 
 fn far_from(server: &Server, round_trip: Duration) -> Proxy {
@@ -53,6 +76,7 @@ fn wrong_arguments_are_refused_with_their_cause() {
     let plain = LockOptions::new;
     let names = |count| (0..count).map(|number| (format!("{number}"), Mode::Shared));
     let shared = plain().mode(Mode::Shared).clone();
+    let two = plain().take(2).unwrap().clone();
     for (error, cause) in [
         (failure(client.semaphore("a", 0, plain())), "not 0"),
         (failure(client.semaphore("a", 257, plain())), "not 257"),
@@ -60,6 +84,13 @@ fn wrong_arguments_are_refused_with_their_cause() {
         (failure(client.semaphore(&"a".repeat(1020), 1, plain())), "-permits-1 behind"),
         (failure(client.semaphore("a", 1, shared.clone())), "shared"),
         (failure(semaphore(&client, "a", 1).try_acquire_shared()), "shared"),
+        (failure(plain().take(0)), "at least 1"),
+        (failure(client.semaphore("a", 1, two.clone())), "2 of 1"),
+        (failure(client.lock("a", two.clone())), "only a semaphore"),
+        (failure(client.lock_set(names(1), two.clone())), "only a semaphore"),
+        (failure(client.places("a", 2, two)), "only a semaphore"),
+        (failure(client.places("a", 0, plain())), "not 0"),
+        (failure(client.holders_of_places("a", 257, LONG)), "not 257"),
         (failure(client.lock_set(names(0), plain())), "at least one"),
         (failure(client.lock_set(names(257), plain())), "at most 256"),
         (failure(client.lock_set(names(1), shared.clone())), "mode"),
@@ -106,6 +137,44 @@ fn simultaneous_single_attempts_get_all_permits_and_keep_exclusion() {
     let mut slots: Vec<_> = permits.iter().filter_map(Lock::slot).collect();
     slots.sort_unstable();
     assert_eq!(slots, [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_single_attempt_behind_a_plain_lock_ends() {
+    let server = Server::start();
+    let _plain = held(client(&server.url()).lock("gpu", options("plain")));
+    let mut quick = options("permit");
+    quick.unavailable_timeout(ms(300)).unwrap();
+    for take in [1, 2] {
+        let permit = client(&server.url()).semaphore("gpu", 4, quick.take(take).unwrap().clone());
+        let begun = Instant::now();
+        let error = failure(permit.unwrap().try_acquire());
+        assert!(error.status() == Status::Locked && error.message().contains("plain"), "{error}");
+        assert!(begun.elapsed() < LONG / 2);
+    }
+}
+
+/// The example of docs/recipes.md, with a shorter time.
+#[test]
+fn permits_with_a_period_limit_the_rate() {
+    let (server, period) = (Server::start(), ms(400));
+    let (begun, (started, starts)) = (Instant::now(), channel());
+    let limited = options("call").hold_at_least(period).unwrap().clone();
+    thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| {
+                let own = client(&server.url());
+                for _ in 0..3 {
+                    let permit = held(own.semaphore("api", 3, limited.clone()));
+                    started.send(begun.elapsed()).unwrap();
+                    permit.release().unwrap();
+                }
+            });
+        }
+    });
+    let mut starts: Vec<_> = starts.try_iter().collect();
+    starts.sort_unstable();
+    assert!((0..).zip(&starts).all(|(number, at)| *at >= period * (number / 3)), "{starts:?}");
 }
 
 #[test]
@@ -317,7 +386,7 @@ fn a_campaign_ends_with_its_timeout_and_a_watch_with_its_close() {
 fn the_list_stays_within_the_prefix() {
     let server = Server::start();
     let prefixed = portalock::ClientOptions::new().prefix("st*ge:").unwrap().clone();
-    let inside = portalock::Client::new(&server.url(), prefixed).unwrap();
+    let inside = Client::new(&server.url(), prefixed).unwrap();
     let locks = [lock(&inside, "a b"), lone_lock(&server.url(), "stage:c")];
     locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
     assert!(inside.list("*", LONG).unwrap().iter().map(|lock| &lock.name).eq(["a b"]));

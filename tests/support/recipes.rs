@@ -103,6 +103,7 @@ impl Judge {
 /// All names begin with `jobs`. A cluster has them at several masters.
 pub fn check_all(url: &str) {
     check_semaphore(url);
+    check_mixed_requests(url, &options("mixed"));
     check_view_of_semaphore(url);
     check_sets(url);
     check_election(url);
@@ -138,6 +139,30 @@ fn check_semaphore(url: &str) {
     three.release_wait(LONG).unwrap();
     two.acquire(Wait::For(LONG)).unwrap();
     two.release_wait(LONG).unwrap();
+}
+
+/// Clients with different numbers of permits take one or several. Each gets its turn.
+pub fn check_mixed_requests(url: &str, options: &LockOptions) {
+    let judge = Judge::default();
+    thread::scope(|scope| {
+        for (permits, take) in [(2, 1), (2, 2), (3, 1), (3, 2), (5, 1), (5, 1), (5, 3), (5, 5)] {
+            let options = options.clone().resizable(true).take(take).unwrap().clone();
+            let (permit, judge) = (client(url).semaphore("jobs-mix", permits, options), &judge);
+            scope.spawn(move || {
+                let permit = permit.unwrap();
+                for _ in 0..3 {
+                    let hold = permit.hold(Wait::For(LONG)).unwrap();
+                    let slots = hold.slots();
+                    assert!(slots.len() == take as usize && slots.is_sorted_by(|a, b| a < b));
+                    assert!(slots.last() < Some(&permits) && hold.slot() == Some(slots[0]));
+                    let slots: Vec<_> = slots.iter().map(u32::to_string).collect();
+                    judge.hold(&slots, || sleep(Duration::from_millis(10)));
+                    hold.release_wait(LONG).unwrap();
+                }
+            });
+        }
+    });
+    assert_eq!(judge.most_at_once(), 5);
 }
 
 fn check_view_of_semaphore(url: &str) {

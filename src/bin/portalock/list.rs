@@ -41,13 +41,10 @@ fn rows(locks: &[LockInUse], mut pauses: BTreeMap<String, Pause>, now_ms: u64) -
     rows
 }
 
-/// Leaves out the inner locks of the semaphores that have a row.
+/// Leaves out the inner locks of what has a row itself.
 fn wholes(locks: &[LockInUse]) -> impl Iterator<Item = &LockInUse> {
-    let semaphores: HashSet<_> =
-        locks.iter().filter(|lock| lock.permits.is_some()).map(|lock| &lock.name).collect();
-    locks
-        .iter()
-        .filter(move |lock| !lock.part_of.as_ref().is_some_and(|it| semaphores.contains(it)))
+    let names: HashSet<_> = locks.iter().map(|lock| &lock.name).collect();
+    locks.iter().filter(move |lock| !lock.part_of.as_ref().is_some_and(|it| names.contains(it)))
 }
 
 fn row(lock: &LockInUse, paused: Option<String>, now_ms: u64) -> [String; 5] {

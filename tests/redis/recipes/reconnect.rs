@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use portalock::{LockOptions, LossReason, Mode, Status, Wait};
 
-use super::{held, reset};
+use super::{await_view, held, reset};
 use crate::proxy::Proxy;
 use crate::support::locks::watch;
-use crate::support::recipes::await_leader;
+use crate::support::recipes::{await_leader, check_mixed_requests};
 use crate::support::reconnect::{GRACE, options, settled};
 use crate::support::wait_until;
 use crate::{LONG, client, lock, ms, status};
@@ -52,6 +52,48 @@ fn holders_that_are_away_are_shown_and_keep_exclusion() {
     second.acquire(Wait::For(LONG)).unwrap();
     assert_eq!(second.slot(), Some(1));
     assert_eq!(status(third.try_acquire()), Status::Locked);
+}
+
+#[test]
+fn requests_of_several_sizes_keep_exclusion() {
+    let server = settled();
+    check_mixed_requests(&server.url(), &patient("mixed"));
+}
+
+#[test]
+fn several_permits_return_and_keep_exclusion_beside_a_smaller_number() {
+    let server = settled();
+    let proxy = Proxy::before(server.port());
+    let (far, own) = (client(&proxy.url()), client(&server.url()));
+    let taking = |take| patient("gpu").resizable(true).take(take).unwrap().clone();
+    let small = held(own.semaphore("gpu", 2, taking(1)));
+    let large = held(far.semaphore("gpu", 4, taking(3)));
+    proxy.hold();
+    reset(&server);
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 2));
+    let found = own.permits("gpu", LONG).unwrap();
+    assert!(found.members.iter().map(|member| member.away).eq([false, true, true, true]));
+    await_view(&own, "gpu", 4, &[0, 1, 2, 3], 0);
+
+    small.release_wait(LONG).unwrap();
+    let next = own.semaphore("gpu", 4, taking(2)).unwrap();
+    assert_eq!(status(next.try_acquire()), Status::Locked);
+    proxy.resume();
+    assert!(wait_until(LONG, || far.stats().unwrap().returns == 4));
+    assert_eq!(large.slots(), [1, 2, 3]);
+    large.release_wait(LONG).unwrap();
+    next.acquire(Wait::For(LONG)).unwrap();
+}
+
+#[test]
+fn one_place_with_a_reservation_shows_as_the_plain_lock() {
+    let server = settled();
+    let own = client(&server.url());
+    let place = held(client(&server.url()).places("job", 1, options()));
+    let (found, losses) = (own.permits("job", LONG).unwrap(), watch(&place));
+    assert_eq!((found.total, found.in_use(), found.members.len()), (None, 0, 1));
+    assert_eq!(own.evict("job", LONG).unwrap().holders.len(), 1);
+    assert_eq!(losses.recv_timeout(LONG).unwrap().1.reason, LossReason::Evicted);
 }
 
 #[test]
