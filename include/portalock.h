@@ -1262,6 +1262,25 @@ pl_status pl_probe_permits(const struct pl_client *client,
                            struct pl_error **error);
 
 /**
+ * Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
+ * Changes nothing. Blocks.
+ *
+ * @param client      the client
+ * @param name        the name of the places
+ * @param places      1 to 256
+ * @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
+ * @param holders     receives the holders in the order of their slots; free the list with `pl_holders_free`
+ * @param error       receives the error; may be `NULL`
+ * @return as `pl_probe_holders`
+ */
+pl_status pl_probe_places(const struct pl_client *client,
+                          const char *name,
+                          uint32_t places,
+                          int64_t timeout_ms,
+                          struct pl_holders **holders,
+                          struct pl_error **error);
+
+/**
  * Returns the length of a list; 0 for `NULL`.
  */
 size_t pl_holders_count(const struct pl_holders *holders);
@@ -2020,6 +2039,32 @@ pl_status pl_lock_options_set_linger(struct pl_lock_options *options,
                                      struct pl_error **error);
 
 /**
+ * Sets whether a semaphore accepts holders with another number of permits. Each client takes only slots below its own
+ * number, so the holders never exceed the greatest one in use. Other lock objects ignore this.
+ *
+ * @param options    the options
+ * @param resizable  the default is false
+ * @param error      receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_resizable(struct pl_lock_options *options,
+                                        bool resizable,
+                                        struct pl_error **error);
+
+/**
+ * Sets how many permits of a semaphore each acquire takes, all or none. `pl_lock_slot_at` returns their slots. Other lock
+ * objects refuse more than 1.
+ *
+ * @param options  the options
+ * @param permits  1 to the permits of the semaphore; the default is 1
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_take(struct pl_lock_options *options,
+                                   uint32_t permits,
+                                   struct pl_error **error);
+
+/**
  * Sets how often a waiter asks the holder for a sign of life, and the least silence after which it ends the
  * connection of a member. A member that announces a longer time gets that.
  *
@@ -2155,7 +2200,8 @@ void pl_lock_options_free(struct pl_lock_options *options);
  * this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
  *
  * All functions for locks take the object, but not in shared mode. A fencing token is that of the slot. An acquire
- * fails with `PL_INVALID` if holders have another number of permits. docs/recipes.md has the details.
+ * fails with `PL_INVALID` if holders have another number of permits, unless it is resizable. docs/recipes.md has the
+ * details.
  *
  * @param client   the client; may be freed before the lock
  * @param name     as in `pl_lock_new`, with room for `-permits-256` behind it
@@ -2174,9 +2220,36 @@ pl_status pl_semaphore_new(const struct pl_client *client,
 
 /**
  * Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if
- * no permit is held. Does not block.
+ * no permit is held. Of several, it is the lowest. Does not block.
  */
 int32_t pl_lock_slot(const struct pl_lock *lock);
+
+/**
+ * Returns one of the slots of a semaphore that takes several permits, in their order from `index` 0 on. -1 behind the
+ * last one, or if no permit is held. Does not block.
+ */
+int32_t pl_lock_slot_at(const struct pl_lock *lock,
+                        size_t index);
+
+/**
+ * Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the plain
+ * lock with this name. With one place, the fencing token is that of the plain lock, and there is no slot. Each waiter
+ * costs the server as much as one for each place, so few should wait.
+ *
+ * @param client   the client; may be freed before the lock
+ * @param name     as in `pl_semaphore_new`
+ * @param places   1 to 256
+ * @param options  the settings, or `NULL` for the defaults; copied
+ * @param lock     receives the object; free it with `pl_lock_free`
+ * @param error    receives the error; may be `NULL`
+ * @return as `pl_lock_new`
+ */
+pl_status pl_places_new(const struct pl_client *client,
+                        const char *name,
+                        uint32_t places,
+                        const struct pl_lock_options *options,
+                        struct pl_lock **lock,
+                        struct pl_error **error);
 
 /**
  * Makes a lock object that holds several locks, all or none, under one timeout. Sends nothing to the server. Sets

@@ -276,6 +276,7 @@ static void look(uint64_t *dice)
     ONE_OF(set, pl_lock_fencing_token(lock, &token, &error));
     ONE_OF(set, pl_lock_fencing_token_of(lock, any_name(dice), &token, &error));
     CHECK(pl_lock_slot(lock) >= -1 && pl_lock_slot(lock) < 2);
+    CHECK(pl_lock_slot_at(lock, 1) < 2 && pl_lock_slot_at(lock, 2) == -1);
 }
 
 static pl_lock *new_lock(uint64_t *dice)
@@ -297,13 +298,17 @@ static pl_lock *new_lock(uint64_t *dice)
     }
     ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, below(dice, 8) ? 0 : 20, &error));
     ANSWERS(PL_OK, pl_lock_options_set_linger(options, below(dice, 2), &error));
+    ANSWERS(PL_OK, pl_lock_options_set_resizable(options, below(dice, 2), &error));
+    const unsigned kind = below(dice, 7);
+    ANSWERS(PL_OK, pl_lock_options_set_take(options, kind == 0 ? 1 + below(dice, 2) : 1, &error));
     /* Another thread may free the client at any moment. Then the next one is tried. */
     while (!lock) {
         const pl_client *client = any_client(dice);
         const pl_mode modes[] = {PL_MODE_EXCLUSIVE, PL_MODE_SHARED};
-        switch (below(dice, 6)) {
+        switch (kind) {
         case 0: ONE_OF(ALWAYS, pl_semaphore_new(client, "permits", 2, options, &lock, &error)); break;
         case 1: ONE_OF(ALWAYS, pl_lockset_new(client, NAMES, modes, 2, options, &lock, &error)); break;
+        case 2: ONE_OF(ALWAYS, pl_places_new(client, "places", 1 + below(dice, 2), options, &lock, &error)); break;
         default: ONE_OF(ALWAYS, pl_lock_new(client, any_name(dice), options, &lock, &error));
         }
     }
@@ -346,6 +351,9 @@ static void probe(uint64_t *dice)
     pl_holders_free(holders);
     holders = NULL;
     ONE_OF(set, pl_probe_permits(any_client(dice), any_name(dice), soon(dice), NULL, &holders, &error));
+    pl_holders_free(holders);
+    holders = NULL;
+    ONE_OF(set, pl_probe_places(any_client(dice), "places", 2, soon(dice), &holders, &error));
     pl_holders_free(holders);
 }
 
