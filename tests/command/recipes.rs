@@ -98,6 +98,37 @@ fn permits_keep_exclusion_when_holders_are_killed_or_cut_off() {
 }
 
 #[test]
+fn a_run_takes_several_permits_and_a_killed_waiter_keeps_none() {
+    let server = Server::start();
+    let run = |words: &str, line: &str| {
+        let words: Vec<_> = words.split(' ').collect();
+        portalock(&server).arg("run").args(&words).args(&["gpu", "-c", line])
+    };
+    let show = "echo in $PORTALOCK_SLOT of $PORTALOCK_SLOTS.";
+    let holder = run("--permits 2", &format!("{show}; exec sleep 60")).start();
+    holder.await_out("in 0 of 0.");
+    let large = run("--permits 3 --resizable --take 3", "true").start();
+    assert!(wait_until(LONG, || server.members("gpu-permit-0") == 2));
+    let next = run("--permits 3 --resizable --take 2", show).start();
+    server.await_waiters("gpu", 1);
+    large.signal(libc::SIGKILL);
+    assert_eq!(next.wait().out, "in 1 of 1,2.\n");
+
+    assert_eq!(run("-n --permits 2 --take 2", "true").code(), 1);
+    for (words, cause) in [
+        ("--permits 3", "2 permits"),
+        ("--permits 2 --take 3", "3 of 2"),
+        ("--permits 2 --take 0", "--take"),
+        ("--take 2", "--permits"),
+        ("--take 1 --with other", "--with"),
+        ("--resizable", "--permits"),
+    ] {
+        let ended = run(words, "true").run();
+        assert!(ended.code() == 64 && ended.err.contains(cause), "{ended:?}");
+    }
+}
+
+#[test]
 fn sets_in_any_order_keep_exclusion_when_holders_are_killed_or_cut_off() {
     let server = Server::start();
     let (journal, network) = (Journal::of(&server), Topology::of(&server).network());

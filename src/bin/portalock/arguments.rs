@@ -151,6 +151,19 @@ pub struct Run {
     #[arg(conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub permits: Option<u32>,
+    /// With --permits: hold K of them, all or none; PORTALOCK_SLOTS says which
+    ///
+    /// The run gets them in its turn. While it is the first waiter, it may hold some of them.
+    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
+    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
+    pub take: Option<u32>,
+    /// With --permits: accept holders with another N, and take only slots below this one
+    ///
+    /// The holders never exceed the greatest N in use. Without this option another N is an error.
+    #[arg(long, requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
+    #[arg(help_heading = "Lock")]
+    pub resizable: bool,
     /// Hold this lock too, alone: all locks or none, without a deadlock; can be repeated
     #[arg(long, value_name = "NAME", help_heading = "Lock")]
     pub with: Vec<String>,

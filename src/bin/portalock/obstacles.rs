@@ -11,7 +11,8 @@ use crate::output::quote;
 /// The locks that a run wants.
 pub struct Wanted {
     locks: Vec<(String, Mode)>,
-    is_semaphore: bool,
+    /// The size, if it is a semaphore.
+    permits: Option<u32>,
 }
 
 /// The result of one look.
@@ -38,7 +39,7 @@ impl Wanted {
             (name.clone(), if writes { Mode::Exclusive } else { Mode::Shared })
         };
         let locks = arguments.names().map(with_mode).collect();
-        Self { locks, is_semaphore: arguments.permits.is_some() }
+        Self { locks, permits: arguments.permits }
     }
 
     /// How many locks a look asks about.
@@ -67,14 +68,16 @@ impl Wanted {
         let (mut members, mut periods) = (Vec::new(), Vec::new());
         for (name, wants) in &self.locks {
             let Some(left) = until.checked_duration_since(Instant::now()) else { break };
-            let found = match self.is_semaphore {
-                true => client.permits(name, left).map(|permits| permits.members),
-                false => client.members(name, left),
+            let found = match self.permits {
+                Some(_) => client.permits(name, left).map(|permits| permits.members),
+                None => client.members(name, left),
             };
             let found = if self.count() > 1 { found.unwrap_or_default() } else { found? };
             let excludes =
                 |one: &&Member| *wants == Mode::Exclusive || one.holder.mode != Some(Mode::Shared);
-            periods.extend(found.iter().filter(excludes).filter_map(|one| {
+            // Other holders may have more slots.
+            let is_wanted = |one: &&Member| one.slot.is_none() || one.slot < self.permits;
+            periods.extend(found.iter().filter(excludes).filter(is_wanted).filter_map(|one| {
                 Some(Blocking {
                     name: name.clone(),
                     period: one.period?,
@@ -84,7 +87,8 @@ impl Wanted {
             members.extend(found);
         }
         periods.sort_by_key(|one| one.period.ends_ms);
-        let period = if self.is_semaphore { periods.into_iter().next() } else { periods.pop() };
+        let period =
+            if self.permits.is_some() { periods.into_iter().next() } else { periods.pop() };
         Ok(Obstacles { members, period })
     }
 }

@@ -95,6 +95,10 @@ pub const RUN: Page = Page {
             "set for the command with --permits: its slot, from 0; otherwise removed",
         ),
         (
+            "PORTALOCK_SLOTS",
+            "set for the command with --permits: all slots of --take, such as 0,3; otherwise removed",
+        ),
+        (
             "NOTIFY_SOCKET",
             "set by systemd: portalock shows its status there, and passes on what the command sends",
         ),
@@ -114,6 +118,7 @@ pub const RUN: Page = Page {
             "portalock run --permits 4 gpu -- ./train.sh",
             "run at most four at a time, each with a slot",
         ),
+        ("portalock run --permits 8 --take 2 gpu -- ./train.sh", "run with two of eight slots"),
         ("portalock run --with audit ledger -- ./close.sh", "hold two locks, both or none"),
         ("portalock run -s cache -- ./read.sh", "read together with other readers"),
         (

@@ -182,7 +182,8 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
     let mut options = LockOptions::new();
     options.fencing(arguments.fence_env).fencing_clock(arguments.fence_clock);
     options.fencing_expiry(arguments.fence_expiry.unwrap_or_default())?;
-    options.reconnect(arguments.reconnect);
+    options.reconnect(arguments.reconnect).resizable(arguments.resizable);
+    options.take(arguments.take.unwrap_or(1))?;
     match arguments.session_timeout {
         Some(timeout) => options.session_timeout(timeout)?,
         None => options.least_session_timeout(deadline::SESSION_TIMEOUT),

@@ -18,6 +18,7 @@ const NAME_VARIABLE: &str = "PORTALOCK_NAME";
 const NAMES_VARIABLE: &str = "PORTALOCK_NAMES";
 const TOKEN_VARIABLE: &str = "PORTALOCK_FENCING_TOKEN";
 const SLOT_VARIABLE: &str = "PORTALOCK_SLOT";
+const SLOTS_VARIABLE: &str = "PORTALOCK_SLOTS";
 
 /// What is known of the command before the lock is held.
 pub struct Setup<'a> {
@@ -29,17 +30,18 @@ pub struct Setup<'a> {
     pub manager: &'a Manager,
 }
 
-/// Starts the command, with this fencing token and this slot.
+/// Starts the command, with this fencing token and these slots.
 ///
 /// # Errors
 /// The program does not exist or cannot be run, or the system allows no more processes.
-pub fn spawn(setup: &Setup, token: Option<u64>, slot: Option<u32>) -> io::Result<Pid> {
+pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid> {
     let mut command = words(setup.arguments);
     set_environment(&mut command, setup.arguments, setup.url, token);
     setup.manager.introduce_to(&mut command);
-    match slot {
-        Some(slot) => command.env(SLOT_VARIABLE, slot.to_string()),
-        None => command.env_remove(SLOT_VARIABLE),
+    let slots: Vec<_> = slots.iter().map(u32::to_string).collect();
+    match slots.first() {
+        Some(first) => command.env(SLOT_VARIABLE, first).env(SLOTS_VARIABLE, slots.join(",")),
+        None => command.env_remove(SLOT_VARIABLE).env_remove(SLOTS_VARIABLE),
     };
     if !setup.shares_group {
         command.process_group(0);
@@ -47,6 +49,11 @@ pub fn spawn(setup: &Setup, token: Option<u64>, slot: Option<u32>) -> io::Result
     #[cfg(target_os = "linux")]
     end_with_parent(&mut command, setup.arguments);
     command.spawn().map(|child| Pid::from_child(&child))
+}
+
+/// How many permits the next outer run has, if it has any. An older portalock has one.
+pub fn outer_permits() -> usize {
+    std::env::var(SLOTS_VARIABLE).unwrap_or_default().split(',').count()
 }
 
 /// The names of the locks that this process runs under, the outermost first.

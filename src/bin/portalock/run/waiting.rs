@@ -9,7 +9,7 @@ use super::deferral;
 use super::job::stop_here;
 use super::live::Live;
 use super::orphans;
-use super::spawn::outer_names;
+use super::spawn::{outer_names, outer_permits};
 use crate::arguments::Run;
 use crate::failure::Failure;
 use crate::news::{self, Inbox, News};
@@ -104,16 +104,19 @@ fn patience(arguments: &Run) -> Wait {
 }
 
 fn announce(arguments: &Run) {
+    let take = arguments.take.unwrap_or(1);
     if arguments.verbose {
         let what = match arguments.permits {
+            Some(_) if take > 1 => &format!("{take} permits"),
             Some(_) => "a permit",
             None if arguments.shared => "shared",
             None => "exclusive",
         };
         say(&format!("acquiring {}, {what}", quote(&arguments.name)));
     }
-    // A larger semaphore has a permit for each of the two runs.
-    if arguments.limit().is_some() || arguments.permits.is_some_and(|permits| permits > 1) {
+    // A larger semaphore has permits for both runs.
+    let has_room = |permits: u32| permits.saturating_sub(take) as usize >= outer_permits();
+    if arguments.limit().is_some() || arguments.permits.is_some_and(has_room) {
         return;
     }
     let outer = outer_names();

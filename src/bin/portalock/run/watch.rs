@@ -62,7 +62,9 @@ impl<'a> Watch<'a> {
         if arguments.on_lost != OnLost::Ignore {
             guard.socket.order(Order::RunUntil(Some(deadline.limit())));
         }
-        lock.slot().into_iter().for_each(|slot| guard.socket.order(Order::Slot(slot)));
+        if arguments.permits.is_some() {
+            guard.socket.order(Order::Slots(lock.slots()));
+        }
         let token = lock.fencing_token().or_else(|| lock.fencing_token_of(&arguments.name));
         let job = Job::start(guard, arguments, token)?;
         let phase = Phase::Running(None);

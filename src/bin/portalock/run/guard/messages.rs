@@ -13,8 +13,8 @@ use rustix::process::Pid;
 pub enum Order {
     /// If portalock is killed, remove these reservations when the job has ended.
     Reservations(Vec<StoredEntry>),
-    /// The command will have this slot of a semaphore.
-    Slot(u32),
+    /// The command will have these slots of a semaphore.
+    Slots(Vec<u32>),
     /// Start the command, with this fencing token.
     Start(Option<u64>),
     /// The job may run until this time, or without a limit. After it, the guard stops the job until it gets more time.
@@ -69,13 +69,11 @@ impl Socket {
             }
             Order::WakeMe => self.send(4, 0),
             Order::Leave => self.send(5, 0),
-            Order::Slot(slot) => self.send(6, slot.into()),
+            Order::Slots(slots) => self.send_text(6, serde_json::to_vec(&slots)),
             Order::Reservations(entries) => {
                 let rows =
                     entries.iter().map(|it| (&it.channel, it.mode == Mode::Shared, &it.holder));
-                let text = serde_json::to_vec(&rows.collect::<Vec<_>>()).unwrap_or_default();
-                self.send(7, text.len() as u64);
-                let _ = self.blocking(|mut stream| stream.write_all(&text));
+                self.send_text(7, serde_json::to_vec(&rows.collect::<Vec<_>>()));
             }
         }
     }
@@ -88,7 +86,7 @@ impl Socket {
             3 => Some(Order::RunUntil(Some(self.epoch + Duration::from_nanos(value)))),
             4 => Some(Order::WakeMe),
             5 => Some(Order::Leave),
-            6 => value.try_into().ok().map(Order::Slot),
+            6 => serde_json::from_slice(&self.text(value)?).ok().map(Order::Slots),
             7 => self.reservations(value).map(Order::Reservations),
             _ => None,
         }))
@@ -116,10 +114,21 @@ impl Socket {
         }))
     }
 
-    fn reservations(&self, length: u64) -> Option<Vec<StoredEntry>> {
+    /// Sends a long order. Hundreds of short ones could fill the socket.
+    fn send_text(&self, kind: u8, text: serde_json::Result<Vec<u8>>) {
+        let text = text.unwrap_or_default();
+        self.send(kind, text.len() as u64);
+        let _ = self.blocking(|mut stream| stream.write_all(&text));
+    }
+
+    fn text(&self, length: u64) -> Option<Vec<u8>> {
         let mut text = Vec::new();
         self.blocking(|stream| stream.take(length).read_to_end(&mut text)).ok()?;
-        let rows: Vec<(String, bool, String)> = serde_json::from_slice(&text).ok()?;
+        Some(text)
+    }
+
+    fn reservations(&self, length: u64) -> Option<Vec<StoredEntry>> {
+        let rows: Vec<(String, bool, String)> = serde_json::from_slice(&self.text(length)?).ok()?;
         let entry = |(channel, is_shared, holder)| {
             let mode = if is_shared { Mode::Shared } else { Mode::Exclusive };
             StoredEntry { channel, mode, holder, is_period: false }

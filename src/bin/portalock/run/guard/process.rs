@@ -32,14 +32,14 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     if !setup.shares_group {
         setpgid(None, None)?;
     }
-    let (mut early, mut until, mut slot, mut reservations) = (None, None, None, Vec::new());
+    let (mut early, mut until, mut slots, mut reservations) = (None, None, Vec::new(), Vec::new());
     let token = loop {
         // portalock does not pass on a signal of the terminal. If it comes just before the start, the guard has to.
         early =
             signals.pending().filter(|notice| notice.is_known && notice.is_end()).last().or(early);
         match socket.next_order() {
             Ok(Some(Order::Start(token))) => break token,
-            Ok(Some(Order::Slot(own))) => slot = Some(own),
+            Ok(Some(Order::Slots(own))) => slots = own,
             Ok(Some(Order::RunUntil(time))) => until = time,
             Ok(Some(Order::Reservations(all))) => reservations = all,
             Ok(Some(Order::Leave)) => return Ok(Vec::new()),
@@ -47,7 +47,7 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
             Ok(_) => signals.wait(&[socket.as_fd()], None),
         }
     };
-    let command = spawn(setup, token, slot)?;
+    let command = spawn(setup, token, &slots)?;
     if setup.shares_group {
         // The system would take a parent in another group of the same session for a shell that can continue the job.
         let _ = setsid();
