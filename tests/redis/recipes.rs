@@ -144,14 +144,22 @@ fn a_single_attempt_behind_a_plain_lock_ends() {
     let server = Server::start();
     let _plain = held(client(&server.url()).lock("gpu", options("plain")));
     let mut quick = options("permit");
-    quick.unavailable_timeout(ms(300)).unwrap();
-    for take in [1, 2] {
-        let permit = client(&server.url()).semaphore("gpu", 4, quick.take(take).unwrap().clone());
-        let begun = Instant::now();
-        let error = failure(permit.unwrap().try_acquire());
-        assert!(error.status() == Status::Locked && error.message().contains("plain"), "{error}");
-        assert!(begun.elapsed() < LONG / 2);
-    }
+    quick.unavailable_timeout(ms(500)).unwrap();
+    let begun = Instant::now();
+    thread::scope(|scope| {
+        for take in [1, 1, 2] {
+            let permit =
+                client(&server.url()).semaphore("gpu", 4, quick.take(take).unwrap().clone());
+            scope.spawn(move || {
+                let error = failure(permit.unwrap().try_acquire());
+                assert!(
+                    error.status() == Status::Locked && error.message().contains("plain"),
+                    "{error}"
+                );
+            });
+        }
+    });
+    assert!(begun.elapsed() < LONG / 2);
 }
 
 /// The example of docs/recipes.md, with a shorter time.

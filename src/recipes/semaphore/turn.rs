@@ -9,9 +9,11 @@ use crate::base::error::{Error, Result, Status};
 
 /// The time between two counts of the slots.
 const COUNT_EVERY: Duration = Duration::from_millis(100);
-/// For how many times its patience the queue may stand still. Members that do not answer get longer, because they are reaped.
-const STANDSTILL: u32 = 3;
-const SILENCE: u32 = 60;
+/// For how many times its patience the slots may look the same. Each waiter ahead adds one: the counts can miss its short hold,
+/// and a waiter in the line hardly learns that it moves up.
+const STANDSTILL: usize = 3;
+/// The most. Members that do not answer get that long, so that they can be reaped.
+const LONGEST: usize = 60;
 
 /// The wait for the turn.
 pub(super) struct Turn {
@@ -21,16 +23,18 @@ pub(super) struct Turn {
     /// It counts the slots at `next`, or waits for this count until then.
     count: Option<Count>,
     next: Instant,
-    /// Which slots were in use, and how many waiters were ahead.
-    seen: (Vec<bool>, usize),
+    /// Which slots were in use.
+    seen: Vec<bool>,
     /// When that has last changed.
     moved: Instant,
+    /// The most waiters that were ahead since then.
+    ahead: usize,
 }
 
 impl Turn {
     pub(super) fn new(take: usize, patience: Duration) -> Self {
         let now = Instant::now();
-        Self { take, patience, count: None, next: now, seen: Default::default(), moved: now }
+        Self { take, patience, count: None, next: now, seen: Vec::new(), moved: now, ahead: 0 }
     }
 
     /// Goes on waiting at the gate. `slots` are their channels. Fails if the acquire has to end.
@@ -65,15 +69,18 @@ impl Turn {
         if lookout.as_mut().map_or(is_crowded, are_held) {
             return Err(Error::new(Status::Locked, "others wait for one"));
         }
-        let seen = (used, gate.ahead());
-        if seen != self.seen || is_crowded || lookout.is_some_and(|it| it.pause(gate).is_some()) {
-            (self.seen, self.moved) = (seen, Instant::now());
+        if used != self.seen || is_crowded || lookout.is_some_and(|it| it.pause(gate).is_some()) {
+            (self.seen, self.moved, self.ahead) = (used, Instant::now(), 0);
         }
+        self.ahead = self.ahead.max(gate.ahead());
         let (times, why) = match gate.is_queued() {
-            true => (STANDSTILL, "a plain lock has this name, or a waiter needs other slots"),
-            false => (SILENCE, "a waiter does not answer"),
+            true => (
+                STANDSTILL.saturating_add(self.ahead),
+                "a plain lock has this name, or a waiter needs other slots",
+            ),
+            false => (LONGEST, "a waiter does not answer"),
         };
-        if self.moved.elapsed() > self.patience * times {
+        if self.moved.elapsed() > self.patience * times.min(LONGEST) as u32 {
             return Err(Error::new(Status::Locked, format!("its queue does not move: {why}")));
         }
         Ok(())
