@@ -695,6 +695,21 @@ public:
         return *this;
     }
 
+    /// Sets whether a semaphore accepts holders with another number of permits. The default is no. Each client takes
+    /// only slots below its own number, so the holders never exceed the greatest one in use.
+    lock_options &resizable(bool yes = true) noexcept
+    {
+        set(pl_lock_options_set_resizable, yes);
+        return *this;
+    }
+
+    /// Sets how many permits of a semaphore each acquire takes, all or none: 1 to its permits. The default is 1.
+    lock_options &take(std::uint32_t count) noexcept
+    {
+        set(pl_lock_options_set_take, count);
+        return *this;
+    }
+
     /// Sets whether every exclusive grant gets a fencing token. The default is no.
     lock_options &fencing(bool yes = true) noexcept
     {
@@ -2198,7 +2213,8 @@ inline detail::outcome mutex::make(
 /// One permit of a semaphore: at most `permits` objects with the same name hold at a time, in all processes. It is a
 /// mutex without the shared mode. So threads that want a permit each need an object each.
 ///
-/// An acquire throws errc::invalid if holders have another number of permits. A fencing token is that of the slot.
+/// An acquire throws errc::invalid if holders have another number of permits, unless lock_options::resizable is set.
+/// With lock_options::take it gets several permits. A fencing token is that of slot().
 class semaphore : public mutex {
 public:
     /// Makes an empty object.
@@ -2216,10 +2232,21 @@ public:
     }
 
     /// Returns the slot: 0 to one less than the permits. No other holder has the same. Nothing if it is not held.
+    /// Of several, it is the lowest.
     std::optional<int> slot() const noexcept
     {
         const int own = pl_lock_slot(native_handle());
         return own < 0 ? std::nullopt : std::optional(own);
+    }
+
+    /// Returns all slots in their order. Empty if it is not held.
+    std::vector<int> slots() const
+    {
+        std::vector<int> all;
+        for (int own = 0; (own = pl_lock_slot_at(native_handle(), all.size())) >= 0;)
+            all.push_back(own);
+        // A loss meanwhile would leave a part of them.
+        return slot() ? all : std::vector<int>();
     }
 };
 

@@ -32,6 +32,17 @@ static void check_semaphore(const portalock::client &client)
     CHECK(!portalock::semaphore().slot());
 }
 
+static void check_several_permits(const portalock::client &client)
+{
+    portalock::semaphore small(client, "cores", 1);
+    portalock::semaphore large(client, "cores", 3, portalock::lock_options().resizable().take(2));
+    small.lock();
+    CHECK(large.slots().empty() && large.try_lock());
+    CHECK(large.slots() == std::vector<int>({1, 2}) && large.slot() == 1);
+    THROWS(invalid, portalock::semaphore(client, "cores", 3, portalock::lock_options().take(0)));
+    THROWS(invalid, portalock::lock(client, "cores", portalock::lock_options().take(2)));
+}
+
 static void check_set(const portalock::client &client)
 {
     portalock::lock_options options;
@@ -101,6 +112,7 @@ try {
     CHECK(argc == 2);
     const portalock::client client(argv[1]);
     check_semaphore(client);
+    check_several_permits(client);
     check_set(client);
     check_period(client);
     check_election(client);
