@@ -5,6 +5,7 @@ package portalock
 import "C"
 
 import (
+	"math"
 	"time"
 	"unsafe"
 )
@@ -210,6 +211,28 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 func WithoutLinger() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_linger(s.raw, false, e)
+	}}
+}
+
+// WithResizable lets a [Semaphore] accept holders with another number of permits. Each client takes only slots below
+// its own number, so the holders never exceed the greatest one in use.
+func WithResizable() MutexOption {
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		return C.pl_lock_options_set_resizable(s.raw, true, e)
+	}}
+}
+
+// WithTake makes each acquire of a [Semaphore] take so many permits, all or none: 1 to its permits, 1 by default.
+// [Permit.Slots] and [Semaphore.WithPermits] tell their slots.
+func WithTake(permits int) MutexOption {
+	// The library refuses both limits. A conversion could wrap around to a number that it accepts.
+	if permits < 0 {
+		permits = 0
+	} else if permits > math.MaxInt32 {
+		permits = math.MaxInt32
+	}
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		return C.pl_lock_options_set_take(s.raw, C.uint32_t(permits), e)
 	}}
 }
 

@@ -68,6 +68,37 @@ func TestGoroutinesOfOneSemaphoreHaveASlotEach(t *testing.T) {
 	}
 }
 
+func TestOneAcquireTakesSeveralPermitsBesideASmallerNumber(t *testing.T) {
+	client := start(t).client(t)
+	small, err := client.NewSemaphore("gpu", 1)
+	must(t, err)
+	large, err := client.NewSemaphore("gpu", 3, WithResizable(), WithTake(2))
+	must(t, err)
+	one, err := small.Acquire(background)
+	must(t, err)
+	two, err := large.Acquire(background)
+	must(t, err)
+	if none, err := large.TryAcquire(background); none != nil || err != nil || *one == *two {
+		t.Fatal(none, err)
+	}
+	if got := fmt.Sprint(one.Slots(), two.Slots(), two.Slot); got != "[0] [1 2] 1" {
+		t.Fatal(got)
+	}
+	must(t, two.Release())
+	must(t, large.WithPermits(background, func(_ context.Context, slots []int) error {
+		if fmt.Sprint(slots) != "[1 2]" {
+			t.Error(slots)
+		}
+		return nil
+	}))
+	must(t, one.Release())
+	for _, take := range []int{-1, 0, 4} {
+		if _, err := client.NewSemaphore("gpu", 3, WithTake(take)); !errors.Is(err, ErrInvalid) {
+			t.Fatal(take, err)
+		}
+	}
+}
+
 func TestALockSetIsListedAndLostAsAWhole(t *testing.T) {
 	client := start(t).client(t)
 	if _, err := client.NewLockSet(nil); !errors.Is(err, ErrInvalid) {

@@ -21,12 +21,14 @@ type Semaphore struct {
 	options []MutexOption
 }
 
-// Permit is one permit of a [Semaphore], from its grant to its release.
+// Permit is one permit of a [Semaphore], from its grant to its release. With [WithTake] it stands for several.
 type Permit struct {
-	// Slot is from 0 to one less than the permits. No other holder has the same.
+	// Slot is from 0 to one less than the permits. No other holder has the same. Of several, it is the lowest.
 	Slot int
 
 	mutex *Mutex
+	// A pointer, so that a Permit stays comparable.
+	slots *[]int
 }
 
 // NewSemaphore makes a Semaphore with 1 to 256 permits. It sends nothing to the server. It fails with [ErrInvalid]
@@ -56,7 +58,7 @@ func (s *Semaphore) newMutex() (*Mutex, error) {
 }
 
 // Acquire waits for a permit. The errors are those of [Mutex.Lock], and [ErrInvalid] if holders have another number
-// of permits.
+// of permits and [WithResizable] is not set.
 func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
 	return s.permit(func(m *Mutex) (bool, error) { return true, m.Lock(ctx) })
 }
@@ -73,9 +75,9 @@ func (s *Semaphore) permit(lock func(*Mutex) (bool, error)) (*Permit, error) {
 	}
 	held, err := lock(mutex)
 	if held && err == nil {
-		var slot int
-		if slot, err = mutex.slot(); err == nil {
-			return &Permit{slot, mutex}, nil
+		var slots []int
+		if slots, err = mutex.slots(); err == nil {
+			return &Permit{slots[0], mutex, &slots}, nil
 		}
 		_ = mutex.UnlockUnused()
 	}
@@ -85,24 +87,29 @@ func (s *Semaphore) permit(lock func(*Mutex) (bool, error)) (*Permit, error) {
 
 // WithPermit is [Mutex.WithLock] for a permit. f also gets the slot.
 func (s *Semaphore) WithPermit(ctx context.Context, f func(ctx context.Context, slot int) error) error {
+	return s.WithPermits(ctx, func(ctx context.Context, slots []int) error { return f(ctx, slots[0]) })
+}
+
+// WithPermits is like [Semaphore.WithPermit]. f gets all slots of [WithTake], in their order.
+func (s *Semaphore) WithPermits(ctx context.Context, f func(ctx context.Context, slots []int) error) error {
 	mutex, err := s.newMutex()
 	if err != nil {
 		return err
 	}
 	defer mutex.Close()
 	return mutex.WithLock(ctx, func(ctx context.Context) error {
-		slot, err := mutex.slot()
+		slots, err := mutex.slots()
 		if err != nil {
 			_ = mutex.UnlockUnused()
 			return err
 		}
-		return f(ctx, slot)
+		return f(ctx, slots)
 	})
 }
 
 // Permits says who uses a semaphore. Later versions may add fields.
 type Permits struct {
-	// Total is the number of permits that the holders have set; 0 if there is no holder.
+	// Total is the number of permits that the holders have set, or the greatest of them; 0 if there is no holder.
 	Total int
 	// Holders are in the order of their slots, and Waiters in the order of the queue.
 	Holders, Waiters []Holder
@@ -132,17 +139,26 @@ func (c *Client) Permits(ctx context.Context, name string) (Permits, error) {
 	return askAbout(ctx, c.core, name, time.Second, call)
 }
 
-func (m *Mutex) slot() (int, error) {
+// slots returns at least one slot, or an error.
+func (m *Mutex) slots() ([]int, error) {
 	defer runtime.KeepAlive(m)
 	handle, err := m.core.use()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	if slot := int(C.pl_lock_slot(handle)); slot >= 0 {
-		return slot, nil
+	var slots []int
+	for slot := C.pl_lock_slot(handle); slot >= 0; slot = C.pl_lock_slot_at(handle, C.size_t(len(slots))) {
+		slots = append(slots, int(slot))
 	}
-	return 0, newError(StatusLost, "the permit was lost right after its grant")
+	// A loss meanwhile would leave a part of them.
+	if len(slots) == 0 || C.pl_lock_slot(handle) < 0 {
+		return nil, newError(StatusLost, "the permit was lost right after its grant")
+	}
+	return slots, nil
 }
+
+// Slots returns all slots of [WithTake], in their order.
+func (p *Permit) Slots() []int { return append([]int(nil), *p.slots...) }
 
 // Release gives the permit back, as [Mutex.Unlock] does. A second call fails with [ErrClosed].
 func (p *Permit) Release() error {
@@ -162,5 +178,5 @@ func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
 // Held is [Mutex.Held] for the permit.
 func (p *Permit) Held() bool { return p.mutex.Held() }
 
-// FencingToken is [Mutex.FencingToken] for the permit. Each slot has tokens of its own.
+// FencingToken is [Mutex.FencingToken] for the permit. Each slot has tokens of its own, and this is that of Slot.
 func (p *Permit) FencingToken() (uint64, error) { return p.mutex.FencingToken() }
