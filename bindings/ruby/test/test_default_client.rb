@@ -42,6 +42,7 @@ class DefaultClientTest < PortalockTest
     end
     Portalock.client.close
     assert_includes [0, 1], Portalock.synchronize("#{lock_name}-2", permits: 2, &:slot)
+    assert_equal [0, 1], Portalock.synchronize("#{lock_name}-3", permits: 2, take: 2, resizable: true, &:slots)
   end
 
   def test_one_rescue_means_that_somebody_else_has_the_lock

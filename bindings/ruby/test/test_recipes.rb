@@ -22,6 +22,26 @@ class RecipesTest < PortalockTest
     held.each(&:release)
   end
 
+  def test_one_acquire_takes_several_permits_beside_a_smaller_number
+    small = client.semaphore(lock_name, 1, resizable: true)
+    large = client.semaphore(lock_name, 4, resizable: true, take: 2)
+    one = small.acquire
+    refute large.locked?(timeout: LONG)
+    two = large.acquire
+    hold = two.hold
+    assert_equal [[0], [1, 2], 1, [1, 2], 1], [one.slots, two.slots, two.slot, hold.slots, hold.slot]
+    assert large.locked?(timeout: LONG) && small.locked?(timeout: LONG)
+    assert_nil large.try_acquire
+    one.release(confirm: LONG)
+    refute small.locked?(timeout: LONG)
+    assert_empty two.release.slots
+    assert_equal [2, []], [two.acquire.slots.size, hold.slots]
+    two.release
+    [0, 5, 2**40].each { |take| assert_raises(Portalock::Invalid) { client.semaphore("a", 4, take:) } }
+    assert_raises(TypeError) { client.semaphore("a", 4, take: "2") }
+    assert_raises(Portalock::Invalid) { client.lock("a", take: 2) }
+  end
+
   def test_a_semaphore_is_one_thing_to_its_user
     own = client(prefix: lock_name)
     gpus = own.semaphore("gpu", 2, label: "trainer")

@@ -6,7 +6,8 @@ module Portalock
   module Arguments
     # The settings with a boolean value.
     FLAGS = %i[
-      fencing fencing_clock reconnect fail_when_locked disclose linger shared_connection tls_insecure_no_verification
+      fencing fencing_clock reconnect fail_when_locked disclose linger resizable shared_connection
+      tls_insecure_no_verification
     ].freeze
     # The settings with one or more texts.
     TEXTS = %i[label prefix password_file tls_ca_file tls_client_certificate tls_server_name].freeze
@@ -100,14 +101,15 @@ module Portalock
         value = value ? true : false if FLAGS.include?(name)
         values = Array(value)
         values = values.map { |word| text(word, "the #{name.to_s.tr("_", " ")}") } if TEXTS.include?(name)
-        check_pool_size(value) if name == :pool_size
+        check_number(value, "the pool size", 0, 1024) if name == :pool_size
+        check_number(value, "take", 1, 256) if name == :take
 
         Native.call(:"pl_#{kind}_options_set_#{name}", pointer, *values)
       end
 
-      def check_pool_size(value)
-        raise TypeError, "the pool size must be an Integer, not #{value.class}" unless value.is_a?(Integer)
-        raise Invalid, "the pool size must be 0 to 1024" unless value.between?(0, 1024)
+      def check_number(value, what, least, most)
+        raise TypeError, "#{what} must be an Integer, not #{value.class}" unless value.is_a?(Integer)
+        raise Invalid, "#{what} must be #{least} to #{most}" unless value.between?(least, most)
       end
     end
   end

@@ -23,6 +23,18 @@ module Portalock
     # @return [Integer]
     def fencing_token = Native.fetch(:pl_hold_fencing_token, :uint64, pointer, @number)
 
+    # Like {Lock#slot}, for this hold.
+    # @return [Integer, nil]
+    def slot = slots.first
+
+    # Like {Lock#slots}, for this hold.
+    # @return [Array<Integer>]
+    def slots
+      lock = @inbox.handle.pointer_or_null
+      own = Native.slots(lock)
+      Native.pl_lock_latest_hold(lock) == @number ? own : []
+    end
+
     # Like {Lock#verify}, for this hold.
     # @return [self]
     def verify(timeout: 1)

@@ -214,10 +214,13 @@ module Portalock
     end
 
     # @return [Integer, nil] the slot, if this is a permit of a {Semaphore} that is held: 0 to one less than the
-    #   permits. No other holder has the same
-    def slot
-      own = Native.pl_lock_slot(@handle.pointer_or_null)
-      own unless own.negative? || @inbox.gate.passed?
+    #   permits. No other holder has the same. Of several, it is the lowest
+    def slot = slots.first
+
+    # @return [Array<Integer>] all slots of the option +take+, in their order. Empty unless a permit is held
+    def slots
+      own = Native.slots(@handle.pointer_or_null)
+      @inbox.gate.passed? ? [] : own
     end
 
     # @return [String] the holder id of the acquire that is running or that got the lock: 32 hex digits
@@ -240,7 +243,7 @@ module Portalock
       @client.holders(@name, timeout: timeout)
     end
 
-    # Like {Client#locked?}. A set is locked if one of its locks is, and a permit if none is free.
+    # Like {Client#locked?}. A set is locked if one of its locks is, and a permit if too few are free.
     # @return [Boolean]
     def locked?(timeout: 1) = @maker.locked?(@client, timeout)
 
@@ -407,7 +410,7 @@ module Portalock
 
       failure = release_failure(turn)
       attempt.keep
-      report(failure, error) if failure
+      BlockEnd.report(failure, error) if failure
     ensure
       @inbox.gate.leave(turn)
     end
@@ -468,13 +471,6 @@ module Portalock
       @inbox.cancel(attempt)
     end
 
-    # Reports why the lock was not held until the end of a block. +error+ is the error of the block, or nil.
-    def report(failure, error)
-      raise failure unless error || being_killed?
-
-      raise error, cause: failure if failure.is_a?(Lost) && notable?(error)
-    end
-
     # Returns the error in place of raising it. Ruby would make the error of the block its cause, and then it
     # could not become the cause of the error of the block.
     def release_failure(turn)
@@ -484,16 +480,6 @@ module Portalock
       end
     rescue Error => e
       e
-    end
-
-    # Returns whether a loss may become the cause of this error.
-    def notable?(error)
-      error && error.cause.nil? && !error.is_a?(Lost) && !error.frozen?
-    end
-
-    # Returns whether the thread is being killed. An error would prevent that.
-    def being_killed?
-      Thread.current.status == "aborting"
     end
   end
 end

@@ -13,13 +13,14 @@ module Portalock
         new(name, :pl_lock_new, name, &any_locked([name]))
       end
 
-      def permit(name, permits)
+      def permit(name, permits, take = 1)
         raise TypeError, "the permits must be an Integer, not #{permits.class}" unless permits.is_a?(Integer)
         raise Invalid, "a semaphore has 1 to 256 permits, not #{permits}" unless permits.between?(1, 256)
 
         name = Arguments.text(name, "the name")
         new(name, :pl_semaphore_new, name, permits) do |client, timeout|
-          client.permits(name, timeout:).holders.size >= permits
+          # Holders with a greater number may have slots that this one cannot take.
+          client.permits(name, timeout:).holders.count { |holder| holder.slot < permits } + take > permits
         end
       end
 

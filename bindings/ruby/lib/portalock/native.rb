@@ -128,6 +128,8 @@ module Portalock
     fallible :pl_lock_options_set_fail_when_locked, %i[pointer bool]
     fallible :pl_lock_options_set_hold_at_least, %i[pointer int64]
     fallible :pl_lock_options_set_linger, %i[pointer bool]
+    fallible :pl_lock_options_set_resizable, %i[pointer bool]
+    fallible :pl_lock_options_set_take, %i[pointer uint32]
     fallible :pl_lock_options_set_label, %i[pointer string]
     fallible :pl_lock_options_set_disclose, %i[pointer bool]
     attach_function :pl_lock_options_free, [:pointer], :void
@@ -141,7 +143,7 @@ module Portalock
     fallible :pl_probe_permits, %i[pointer string int64 pointer pointer], blocking: true
     fallible :pl_places_new, %i[pointer string uint32 pointer pointer]
     fallible :pl_probe_places, %i[pointer string uint32 int64 pointer], blocking: true
-    attach_function :pl_lock_slot, [:pointer], :int32
+    attach_function :pl_lock_slot_at, %i[pointer size_t], :int32
     fallible :pl_lockset_new, %i[pointer pointer pointer size_t pointer pointer]
     fallible :pl_lock_fencing_token_of, %i[pointer string pointer]
     fallible :pl_leader_watch_new, %i[pointer string pointer]
@@ -219,6 +221,13 @@ module Portalock
       # Converts a time of the library, which is negative if there is none.
       def seconds(milliseconds)
         milliseconds / 1000.0 unless milliseconds.negative?
+      end
+
+      # Returns the slots that a lock holds.
+      def slots(lock)
+        all = (0..).lazy.map { |index| pl_lock_slot_at(lock, index) }.take_while { |slot| slot >= 0 }.to_a
+        # A loss meanwhile would leave a part of them.
+        pl_lock_slot_at(lock, 0).negative? ? [] : all
       end
 
       # Marks a text of the library as UTF-8, because FFI does not.

@@ -8,8 +8,9 @@ module Portalock
   # +part_of+ is its name. Both are nil otherwise.
   LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, :permits, :part_of, keyword_init: true)
 
-  # Who uses a semaphore. +total+ is the number of permits that the holders have set, or nil if there is no holder.
-  # +holders+ are in the order of their slots, and +waiters+ in the order of the queue. Both are arrays of {Holder}.
+  # Who uses a semaphore. +total+ is the number of permits that the holders have set, or the greatest of them. It is
+  # nil if there is no holder. +holders+ are in the order of their slots, and +waiters+ in the order of the queue.
+  # Both are arrays of {Holder}.
   Permits = Struct.new(:total, :holders, :waiters, keyword_init: true)
 
   # The methods of a {Client} for what is built on locks. +options+ are those of {Client#lock}, without +shared+.
@@ -24,7 +25,7 @@ module Portalock
     # @yieldparam permit [Lock] a held permit. The block runs as in {Semaphore#synchronize}
     # @return [Semaphore, Object] the semaphore, or the result of the block
     def semaphore(name, permits, **options, &block)
-      made = Semaphore.new(self, Maker.permit(name, permits), options)
+      made = Semaphore.new(self, Maker.permit(name, permits, options[:take] || 1), options)
       block ? made.synchronize(&block) : made
     end
 

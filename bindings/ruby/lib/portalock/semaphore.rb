@@ -5,7 +5,8 @@ module Portalock
   # {Recipes#semaphore} makes it.
   #
   # All threads and fibers can use the same semaphore, and each gets a permit of its own. A permit is a {Lock} that
-  # has a {Lock#slot}. An acquire raises {Invalid} if holders have another number of permits.
+  # has a {Lock#slot}. An acquire raises {Invalid} if holders have another number of permits, unless the option
+  # +resizable+ is set. With the option +take+, a permit has several {Lock#slots}.
   class Semaphore
     # @api private
     def initialize(client, maker, options)
@@ -53,7 +54,7 @@ module Portalock
       own&.close unless kept
     end
 
-    # Returns whether all permits are held. See {Client#locked?}.
+    # Returns whether too few of its permits are free for an acquire. See {Client#locked?}.
     #
     # @return [Boolean]
     def locked?(timeout: 1) = @maker.locked?(@client, timeout)
