@@ -127,7 +127,7 @@ class JobLimitsTest < PortalockTest
       use(url)
       ways = [-> { at_once(active(:test, **limit)).then { |job| 2.times { job.perform_later(1) } } },
               -> { Sidekiq::Testing.inline! { plain(**limit).then { |job| 2.times { job.perform_async(1) } } } },
-              -> { Sidekiq::Testing.fake! { plain(**limit).then { |job| 2.times { job.new.perform(1) && job.drain } } } }]
+              -> { Sidekiq::Testing.fake! { plain(**limit).then { |it| 2.times { it.new.perform(1) && it.drain } } } }]
       ways.each do |way|
         Timeout.timeout(LONG) { way.call }
         assert_equal ALL_PAGES * 2, Pages.done.slice!(0..), "#{url} #{limit}"

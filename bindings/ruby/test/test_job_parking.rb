@@ -91,6 +91,25 @@ class JobParkingTest < JobsCase
     await("ends", 2)
   end
 
+  def test_jobs_with_two_limits_keep_their_order_when_they_change_their_line
+    worker("a")
+    worker("b", queue: "a")
+    keys = KINDS.map { |kind| client.lock("Twice#{kind}(#{name})").acquire }
+    (1..6).each do |id|
+      enqueue("Twice", "a", id)
+      await_parked(id)
+    end
+    permits = all_permits(KINDS.map { |kind| "all of Twice#{kind}()" })
+    keys.each(&:release)
+    await("fetched", 6, times: 2)
+    await_parked(6)
+    open_all
+    # Two places are free at once, so two jobs with the same key are called together.
+    permits.each(&:release)
+    await("ends", 6)
+    KINDS.each { |kind| assert_equal [*1..6], ids("begins", kind) }
+  end
+
   def test_permits_with_a_period_are_a_rate_limit
     worker("a")
     open_all

@@ -81,6 +81,9 @@ class JobsTest < JobsCase
     enqueue("Discarded", "b", 2)
     eventually { log.scan("the job is discarded").size == 2 }
     assert_equal [[], [], 0], [lines("begins", 2), lines("after", 2), server.run("ZCARD", "schedule")]
+    if application.run("RailsJob.respond_to?(:after_discard)") == "true"
+      eventually("after_discard") { journal.include?(%w[discarded RailsJob-2 Portalock::Locked]) }
+    end
     assert_no_job_has_failed
   end
 
@@ -168,13 +171,15 @@ class JobsTest < JobsCase
     names = KINDS.map { |kind| "Sized#{kind}(#{name})" }
     locks = names.map { |lock| client.lock(lock).acquire }
     enqueue("Sized", "two", 0, 1)
+    # One job can be parked before the other has noted its start.
+    await_a_start
     await_parked(1)
     assert_equal [1, 1], KINDS.map { most_at_once(_1) }
     locks.each(&:release)
     open_all
     [0, 1].each { |id| await("ends", id) }
 
-    permits = names.flat_map { |lock| Array.new(2) { client.semaphore(lock, 2).acquire } }
+    permits = all_permits(names)
     enqueue("Sized", "one", 2)
     await_parked(1)
     permits.each(&:release)

@@ -69,6 +69,17 @@ function steps.arrive(turn)
   return 1
 end
 
+-- Where an older job is: 'parked', 'called' into the same queue, or ''.
+function steps.older(turn, queue)
+  local _, stuck = calls()
+  if not next(stuck) and redis.call('zcount', jobs, '-inf', '(' .. turn) > 0 then return 'parked' end
+  local found = ''
+  each_call(function(other, _, _, its_queue)
+    if its_queue == queue and tonumber(other) < tonumber(turn) then found = 'called' end
+  end)
+  return found
+end
+
 function steps.park(turn, queue, payload, delay, condition)
   local ahead = redis.call('zcount', jobs, '-inf', turn == '' and '+inf' or '(' .. turn)
   -- A job that was due by itself, or that an operator has enqueued, still has an entry.

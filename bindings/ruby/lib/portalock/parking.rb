@@ -11,7 +11,9 @@ module Portalock
     # The fields that a parked job gets: its number in all lines, and whether it has changed its line.
     TURN = "portalock_turn"
     MOVED = "portalock_moved"
-    private_constant :TURN, :MOVED
+    # For how many seconds a job with several limits waits for an older one that has been called too.
+    PATIENCE = 0.3
+    private_constant :TURN, :MOVED, :PATIENCE
 
     # @return [JobPlace, nil] the place whose line has called the job
     attr_reader :called_for
@@ -25,22 +27,16 @@ module Portalock
     # Returns whether the job is parked, because others have waited longer for one of its places.
     def arrive(places)
       safely do
-        @called_for = places.find { |place| line(place).arrive(@turn) } if @turn
+        @called_for = caller_among(places)
         queued = places.select { |place| place.limit.on_conflict == :enqueue }
-        !@called_for && queued.sort_by(&:to).any? { |place| store(place, behind_others: true) }
+        next places.size > 1 && give_way(queued) if @called_for
+
+        queued.sort_by(&:to).any? { |place| store(place, behind_others: true) }
       end
     end
 
     # Returns whether the job is parked. If its server is away, only one that has waited in a line is.
-    def park(place, error)
-      return false unless error.is_a?(Busy) || @called_for
-
-      moves = @called_for && @called_for != place
-      safely { store(place, moved: moves) }.tap do
-        # Otherwise jobs with two limits could push each other from one line to the other without end.
-        moves && !@payload[MOVED] ? leave : quit
-      end
-    end
+    def park(place, error) = error.is_a?(Busy) || @called_for ? enter(place) : false
 
     # Leaves the line that has called the job, and passes the call on.
     def leave = quit(calls: true)
@@ -60,7 +56,35 @@ module Portalock
 
     def line(place) = ParkingLine.new(place.name, place.to)
 
+    def caller_among(places) = @turn && places.find { |place| line(place).arrive(@turn) }
+
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+
+    # An older job with the same limits can be in another line, or be called at the same time. Returns whether this
+    # one is parked again, so as not to overtake it.
+    def give_way(places)
+      deadline = now + PATIENCE
+      loop do
+        # Twice, because the other job can change its line between two looks.
+        older = (places * 2).to_h { |place| [line(place).older(@turn, @payload["queue"]), place] }
+        line(@called_for).arrive(@turn) # Without a sign, the call would count as lost.
+        return enter(older["parked"]) if older["parked"]
+        return false unless older["called"]
+        return enter(older["called"]) if now > deadline
+
+        sleep 0.01
+      end
+    end
+
+    def enter(place)
+      moves = @called_for && @called_for != place
+      safely { store(place, moved: moves) }.tap do |parked|
+        # Its own line has ended the call, and may have made the next one already.
+        @called_for = nil if parked && !moves
+        # Otherwise jobs with two limits could push each other from one line to the other without end.
+        moves && !@payload[MOVED] ? leave : quit
+      end
+    end
 
     def store(place, behind_others: false, moved: false)
       payload = @payload.except(TURN, "enqueued_at", "at").merge(moved ? { MOVED => true } : {})

@@ -29,6 +29,9 @@ module Portalock
     # @return [Boolean] whether this line has called the job with this turn
     def arrive(turn) = run("arrive", turn) == 1
 
+    # @return [String] where a job with an earlier turn is: "parked", "called" into this queue, or ""
+    def older(turn, queue) = run("older", turn, queue)
+
     # @param behind_others [Boolean] park it only if others come first
     # @return [Integer, nil] how many parked jobs come first. nil if it is not parked
     def park(payload, turn, delay, behind_others:)
@@ -65,7 +68,9 @@ module Portalock
     def enqueued_at = major < 8 ? Time.now.to_f : (Time.now.to_f * 1000).to_i
 
     def send_script(redis, command, script, keys, words)
-      major < 7 ? redis.public_send(command, script, keys, words) : redis.call(command, script, keys.size, *keys, *words)
+      return redis.public_send(command, script, keys, words) if major < 7
+
+      redis.call(command, script, keys.size, *keys, *words)
     end
   end
 end

@@ -52,6 +52,8 @@ class RailsJob < ActiveJob::Base
   include Work
   include Sidekiq::Worker::Options unless respond_to?(:sidekiq_options)
   after_perform { note("after", arguments.last) }
+  # Rails has this from 7.1 on.
+  after_discard { |job, error| note("discarded", job.arguments.last, error.class) } if respond_to?(:after_discard)
   discard_on StandardError
   rescue_from(Failure) { |error| raise error }
   def tries = executions

@@ -91,7 +91,11 @@ class JobsCase < PortalockTest
     lines(verb, id).sort
   end
 
+  def await_a_start = eventually("a start") { KINDS.all? { |kind| ids("begins", kind).any? } }
+
   def await_waiters = KINDS.each { |kind| await_members(2, of: "Waiting#{kind}(#{name})") }
+
+  def all_permits(pairs) = (pairs * 2).map { |pair| client.semaphore(pair, 2).acquire }
 
   def log = File.read(path("rails.log"))
 
