@@ -68,7 +68,8 @@ class DefaultClientTest < PortalockTest
   end
 
   def name_for(key)
-    Portalock::JobLimit.new(key: ->(given) { given }, group: "G").run(self, [key], nil) { |lock| return lock.name }
+    place = Portalock::JobLimit.new(key: ->(given) { given }, group: "G").place_for(self, [key])
+    client.lock(place.name).name
   end
 
   def test_any_argument_of_a_job_makes_a_valid_name
@@ -81,14 +82,6 @@ class DefaultClientTest < PortalockTest
     assert_raises(TypeError) { name_for(Object.new) }
     [{ to: 0 }, { to: "2" }, { on_conflict: :block }, { delay: 0 }].each do |options|
       assert_raises(ArgumentError) { Portalock::JobLimit.new(**options) }
-    end
-  end
-
-  def test_a_busy_lock_inside_a_job_is_no_conflict_of_the_job
-    held_elsewhere
-    limit = Portalock::JobLimit.new(on_conflict: :discard)
-    assert_raises(Portalock::Locked) do
-      limit.run(self, [], nil) { Portalock.synchronize(lock_name, timeout: 0) { nil } }
     end
   end
 end

@@ -89,6 +89,12 @@ class JobLimitsTest < PortalockTest
     end
   end
 
+  def test_two_limits_without_a_group_have_different_names
+    job = plain(key: 7).tap { _1.portalock_limit(key: 7, to: 3) }.new
+    names = Portalock::JobLimit.places(job.portalock_job_limits, job, []).map(&:name)
+    assert_equal ["#{job.class}#1(7)", "#{job.class}(7)"], names
+  end
+
   def test_a_job_with_two_limits_gives_the_period_of_the_first_back_if_the_second_is_taken
     job = active(:test, group: "first", hold_at_least: 60, on_conflict: :discard)
     job.portalock_limit(group: "second")
@@ -111,6 +117,12 @@ class JobLimitsTest < PortalockTest
 
   def report_discards(job, errors) = job.define_method(:run_after_discard_procs) { |error| errors << error }
 
+  def test_a_busy_lock_inside_a_job_is_no_conflict_of_the_job
+    job = active(:test, on_conflict: :discard)
+    job.define_method(:perform) { Portalock.synchronize("inner", timeout: 0) { nil } }
+    client.lock("inner") { assert_raises(Portalock::Locked) { job.perform_now } }
+  end
+
   def test_perform_inline_has_the_limit
     job = plain(group: name)
     later = []
@@ -123,7 +135,8 @@ class JobLimitsTest < PortalockTest
   end
 
   def test_a_job_that_enqueues_its_next_page_runs_in_tests_with_and_without_a_server
-    ["memory://#{name}", "unix:///nowhere"].product([{}, { to: 2, hold_at_least: 600 }]) do |url, limit|
+    daily = { hold_at_least: 86_400, on_conflict: :discard }
+    ["memory://#{name}", "unix:///nowhere"].product([{}, { to: 2, hold_at_least: 600 }, daily]) do |url, limit|
       use(url)
       ways = [-> { at_once(active(:test, **limit)).then { |job| 2.times { job.perform_later(1) } } },
               -> { Sidekiq::Testing.inline! { plain(**limit).then { |job| 2.times { job.perform_async(1) } } } },
@@ -133,7 +146,7 @@ class JobLimitsTest < PortalockTest
         assert_equal ALL_PAGES * 2, Pages.done.slice!(0..), "#{url} #{limit}"
       end
     end
-    assert_equal 2, @log.string.scan("only within this process").size
+    assert_equal 3, @log.string.scan("only within this process").size
   end
 
   def test_the_inline_adapter_runs_the_next_page_within_the_place_of_the_first

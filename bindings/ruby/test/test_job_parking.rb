@@ -28,6 +28,37 @@ class JobParkingTest < JobsCase
     assert_no_job_has_failed
   end
 
+  def test_parked_readers_run_together
+    worker("a", THREADS: 8)
+    writers = KINDS.map { |kind| client.lock("Reading#{kind}(#{name})").acquire }
+    enqueue("Reading", "a", *1..3)
+    await_parked(3)
+    writers.each(&:release)
+    (1..3).each { |id| await("begins", id) }
+    assert_equal [3, 3], KINDS.map { most_at_once(_1) }
+  end
+
+  def test_called_jobs_that_fail_before_their_limit_pass_the_call_on
+    worker("a")
+    holders = KINDS.map { |kind| client.lock("Single#{kind}(Zoë)").acquire }
+    enqueue("Single", "a", *1..20, key: "Zoë")
+    await_parked(20)
+    times = server.run("ZRANGE", "schedule", 0, -1, "WITHSCORES").grep(/\A[\d.]+\z/)
+    assert_equal 40, times.uniq.size
+    (1..20).each { |id| touch("#{id}-gone") }
+    enqueue("Single", "a", 21, key: "Zoë")
+    await_parked(21)
+    # A call that is only missed after a second would make it 20 s.
+    assert_operator seconds { holders.each(&:release) && await("begins", 21) }, :<, 10
+  end
+
+  def test_a_request_that_the_client_repeats_parks_its_job_once
+    twice = "def line.run(...) = super(...) && super(...)"
+    park = 'line.park({ "queue" => "q" }, nil, 5, behind_others: false)'
+    application.run("line = Portalock::ParkingLine.new('n', 1); #{twice}; #{park}")
+    assert_equal 1, server.run("ZCARD", "schedule")
+  end
+
   def test_a_line_that_has_all_threads_lets_other_jobs_through
     worker("a", THREADS: 3)
     enqueue("Single", "a", 0)

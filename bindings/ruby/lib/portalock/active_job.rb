@@ -35,7 +35,7 @@ module Portalock
     private
 
     def perform_within_portalock_limit
-      places = portalock_job_limits.map { |limit| limit.place_for(self, arguments) }
+      places = JobLimit.places(portalock_job_limits, self, arguments)
       JobRun.new(ActiveJobExecution.new(self), places).run do |lock|
         @portalock = lock
         yield
@@ -77,7 +77,8 @@ module Portalock
 
     private
 
-    def adapter?(name) = @job.queue_adapter.class.name == "ActiveJob::QueueAdapters::#{name}Adapter"
+    # By its name, because the constant would load the adapter's gem.
+    def adapter?(name) = "ActiveJob::QueueAdapters::#{name}Adapter".eql?(@job.queue_adapter.class.name)
 
     # Active Job has counted this execution already.
     def enqueue(seconds)

@@ -17,6 +17,14 @@ module Portalock
     # @api private
     def self.add(limit, inherited, own) = inherited.reject { |other| other.group == limit.group } + own + [limit]
 
+    # Returns what a job needs. Limits without a group get different names, or an account 7 would exclude a user 7. The
+    # last one has the name of the class.
+    # @api private
+    def self.places(limits, job, arguments)
+      earlier = limits.reject(&:group)[...-1]
+      limits.map { |limit| limit.place_for(job, arguments, earlier.index(limit)&.then { |at| "##{at + 1}" }) }
+    end
+
     # A proc runs in the job, with its arguments.
     #
     # @param to [Integer, Proc] how many jobs may run at a time: 1 to 256
@@ -44,10 +52,10 @@ module Portalock
 
     # @return [JobPlace] what this job needs
     # @api private
-    def place_for(job, arguments)
+    def place_for(job, arguments, suffix = nil)
       to, key, group = [@to, @key, @group].map { |it| it.is_a?(Proc) ? job.instance_exec(*arguments, &it) : it }
       # The parentheses keep a key from ending like the other channels of a lock.
-      JobPlace.new(self, "#{name_of(group) || job.class.name}(#{JobKey.text(key)})", number_of(to))
+      JobPlace.new(self, "#{name_of(group) || job.class.name}#{suffix}(#{JobKey.text(key)})", number_of(to))
     end
 
     private

@@ -26,6 +26,8 @@ module Portalock
 
     def discards? = limit.on_conflict == :discard
 
+    def shared? = @options[:shared] || false
+
     # @return [Numeric] for how many seconds it stays taken after the start of its job, at least
     def period = @options[:hold_at_least] || 0
 
@@ -36,7 +38,7 @@ module Portalock
     # @return [Lock] a lock that is not held yet
     def lock(client, job, wait)
       options = { **@options, **timing(wait), label: label(job) }
-      client.lock(options[:shared] ? name : Maker.place(name, to), **options)
+      client.lock(shared? ? name : Maker.place(name, to), **options)
     end
 
     # @return [Array<Holder>] nobody if the server or a member does not tell

@@ -13,7 +13,7 @@ module Portalock
   # - +tested?+: its queue is one for tests.
   # @api private
   class JobRun
-    # Why a job cannot have a place. It is no StandardError, because it passes through the locks that the job has already.
+    # Why a job cannot have a place. It is no StandardError, because it passes through the job's other locks.
     class Conflict < Exception # rubocop:disable Lint/InheritException
       attr_reader :place, :error
 
@@ -22,6 +22,8 @@ module Portalock
         @place = place
         @error = error
       end
+
+      def awaited_place = (place if place.waits?)
     end
 
     # For how many seconds a job waits that was called from its line. The job before it may be about to release.
@@ -32,7 +34,7 @@ module Portalock
     def initialize(job, places)
       @job = job
       @places = places.group_by(&:name).map { |_, same| same.min_by(&:to) }
-      @tested = JobTests.possible? && (job.tested? || (JobTests.named? && job.awaited?))
+      @tested = JobTests.include?(job)
       # The job around it in this thread cannot go on before this one has ended.
       @around = @tested || job.at_once? ? running : {}
     end
@@ -41,9 +43,9 @@ module Portalock
     def run(&block)
       return if @job.parking&.arrive(@places)
 
-      first = @job.parking&.called_for || @places.find(&:waits?)
+      first = called_for || @places.find(&:waits?)
       while (conflict = attempt(first, &block))
-        first = conflict.place.waits? ? conflict.place : nil
+        first = conflict.awaited_place
         return if settled?(conflict)
       end
     end
@@ -52,6 +54,8 @@ module Portalock
 
     # By their names, the locks of the jobs that run in this thread.
     def running = Thread.current[:portalock_job_locks] || {}
+
+    def called_for = @job.parking&.called_for
 
     def client = @tested ? JobTests.client : Portalock.client
 
@@ -88,7 +92,7 @@ module Portalock
       entered || !(e.retryable? || e.is_a?(ConnectionError)) ? raise : raise(Conflict.new(place, e))
     end
 
-    def wait_for(place) = place == @first && (place == @job.parking&.called_for ? CALLED_WAIT : true)
+    def wait_for(place) = place == @first && (place == called_for ? CALLED_WAIT : true)
 
     def give_back(lock)
       lock.release_unused
@@ -109,15 +113,17 @@ module Portalock
     # Returns false if the job has to try again in this thread.
     def settled?(conflict)
       place, error = conflict.place, conflict.error # rubocop:disable Style/ParallelAssignment
-      busy = error.is_a?(Busy)
-      raise error if !busy && @job.awaited?
-      return false if busy && place.waits? && place != @first
+      return @job.awaited? ? raise(error) : put_off(place, error) unless error.is_a?(Busy)
+      return false if place.waits? && place != @first
 
-      holders = busy && (place.discards? || @tested) ? place.holders(client) : []
-      return discard(error) if place.discards? && place.taken_by_others?(holders, @job)
+      place.discards? || @tested ? settled_by_holders?(place, error) : put_off(place, error)
+    end
+
+    def settled_by_holders?(place, error)
+      holders = place.holders(client)
       return skip_period(place) if @tested && holders.any?(&:period_only)
 
-      put_off(place, error)
+      place.discards? && place.taken_by_others?(holders, @job) ? discard(error) : put_off(place, error)
     end
 
     def discard(error)
@@ -134,14 +140,18 @@ module Portalock
     end
 
     def put_off(place, error)
-      expected = error.is_a?(Busy) && !@job.awaited?
-      Log.write(expected ? :info : :warn, "the job is put off: #{error.message}", error.class)
+      log_put_off(error)
       seconds = place.limit.delay * rand(1..1.25)
       return true if @job.parking&.park(place, error) || enqueue(seconds)
 
       # The queue is often on the same server, and then this process has the only copy of the job.
       sleep(@job.at_once? && @tested ? [seconds, 0.05].min : seconds)
       false
+    end
+
+    def log_put_off(error)
+      expected = error.is_a?(Busy) && !@job.awaited?
+      Log.write(expected ? :info : :warn, "the job is put off: #{error.message}", error.class)
     end
 
     # Some queues have no jobs for later, and raise NotImplementedError.

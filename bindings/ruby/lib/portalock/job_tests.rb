@@ -8,6 +8,9 @@ module Portalock
     @known = nil
 
     class << self
+      # @return [Boolean] whether this job of a {JobRun} is part of a test
+      def include?(job) = possible? && (job.tested? || (named? && job.awaited?))
+
       # @return [Boolean] whether the environment is that of tests
       def named? = environment == "test"
 

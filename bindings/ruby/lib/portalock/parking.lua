@@ -2,13 +2,16 @@
 -- there. To call it is to move it into its queue. The line only remembers the order.
 
 -- `lines` has the time at which each line has to be looked at. `jobs` has `<queue>\n<payload>` by the turn. `called` has
--- `<time of the call> <time of its latest sign> <queue>` by the turn, until the job has its place.
-local schedule, queues, lines, turns, jobs, called, state = unpack(KEYS)
+-- `<time of the call> <time of its latest sign> <queue>` by the turn, until the job has its place. `receipts` has the time at
+-- which each recent request has parked its job, because a client repeats a request that has had no answer.
+local schedule, queues, lines, turns, receipts, jobs, called, state = unpack(KEYS)
 local step, name, places = ARGV[1], ARGV[2], tonumber(ARGV[3])
 
 -- In milliseconds: between two looks at a line; without a sign, until a called job counts as lost with its worker; and in
 -- its queue, until that counts as one that nobody serves.
 local LOOK_EVERY, LOST_AFTER, STUCK_AFTER = 400, 1000, 5000
+-- For how many milliseconds a receipt stays.
+local REMEMBERED = 600000
 -- How far the script looks into a line or a queue.
 local DEPTH = 600
 
@@ -80,7 +83,8 @@ function steps.older(turn, queue)
   return found
 end
 
-function steps.park(turn, queue, payload, delay, condition)
+function steps.park(turn, queue, payload, delay, condition, request)
+  if redis.call('zscore', receipts, request) then return 0 end
   local ahead = redis.call('zcount', jobs, '-inf', turn == '' and '+inf' or '(' .. turn)
   -- A job that was due by itself, or that an operator has enqueued, still has an entry.
   if turn ~= '' then redis.call('zremrangebyscore', jobs, turn, turn) end
@@ -94,13 +98,18 @@ function steps.park(turn, queue, payload, delay, condition)
   redis.call('hdel', called, turn)
   redis.call('hset', state, 'places', places)
   if ahead == 0 then redis.call('zadd', lines, now, name) else redis.call('zadd', lines, 'nx', now, name) end
-  redis.call('zadd', schedule, time[1] + delay, payload)
+  -- To handle one job, Sidekiq's API takes all with its time out of the schedule for a moment. So no two have the same.
+  redis.call('zadd', schedule, time[1] + time[2] / 1e6 + delay, payload)
+  redis.call('zremrangebyscore', receipts, '-inf', now - REMEMBERED)
+  redis.call('zadd', receipts, now, request)
+  redis.call('pexpire', receipts, REMEMBERED)
   return ahead
 end
 
 function steps.leave(turn)
-  if redis.call('hdel', called, turn) == 1 then redis.call('hincrby', state, 'version', 1) end
-  return 0
+  if redis.call('hdel', called, turn) == 0 then return 0 end
+  redis.call('hincrby', state, 'version', 1)
+  return 1
 end
 
 function steps.call(wanted, enqueued_at, version)

@@ -8,12 +8,13 @@ module Portalock
   # So a job goes on without its lines when they cannot be used.
   # @api private
   class Parking
-    # The fields that a parked job gets: its number in all lines, and whether it has changed its line.
+    # The fields that a parked job gets: its number in all lines, its line, and whether it has changed that.
     TURN = "portalock_turn"
+    LINE = "portalock_line"
     MOVED = "portalock_moved"
     # For how many seconds a job with several limits waits for an older one that has been called too.
     PATIENCE = 0.3
-    private_constant :TURN, :MOVED, :PATIENCE
+    private_constant :TURN, :LINE, :MOVED, :PATIENCE
 
     # @return [JobPlace, nil] the place whose line has called the job
     attr_reader :called_for
@@ -22,10 +23,12 @@ module Portalock
       @payload = payload
       @turn = payload[TURN]
       @called_for = nil
+      @arrived = false
     end
 
     # Returns whether the job is parked, because others have waited longer for one of its places.
     def arrive(places)
+      @arrived = true
       safely do
         @called_for = caller_among(places)
         queued = places.select { |place| place.limit.on_conflict == :enqueue }
@@ -41,10 +44,20 @@ module Portalock
     # Leaves the line that has called the job, and passes the call on.
     def leave = quit(calls: true)
 
+    # Passes the call on if the job has ended before it came to its limits, for example because its record is gone.
+    def finish
+      return if @arrived || !@payload[LINE]
+
+      line = ParkingLine.new(*@payload[LINE])
+      safely { line.call(1) if line.leave(@turn) }
+    end
+
     # Yields for the job, and then calls the next one for each place. That comes before the release, so that the
     # {ParkingWatch} never sees a free place for which a call is still to come.
     def running(places)
       quit
+      # The next job may be a reader too.
+      places.select(&:shared?).each { |place| safely { line(place).call(1) } }
       began = now
       yield
     ensure
@@ -88,6 +101,7 @@ module Portalock
 
     def store(place, behind_others: false, moved: false)
       payload = @payload.except(TURN, "enqueued_at", "at").merge(moved ? { MOVED => true } : {})
+      payload[LINE] = [place.name, place.to]
       ahead = line(place).park(payload, @turn, place.limit.delay, behind_others:)
       # The place may have become free since the attempt.
       ParkingWatch.wake if ahead&.zero?

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "digest"
+require "securerandom"
 
 module Portalock
   # The jobs of Sidekiq that are parked for the places of one name, in Sidekiq's own Redis. parking.lua has the rules.
@@ -16,7 +17,7 @@ module Portalock
     # @return [ParkingLine, Boolean] the line, or whether there are any
     def self.due
       name = new("", 0).run("due")
-      name.is_a?(String) ? new(name, 0) : name == 1
+      name.is_a?(String) ? new(name.dup.force_encoding(Encoding::UTF_8), 0) : name == 1
     end
 
     attr_reader :name
@@ -36,11 +37,13 @@ module Portalock
     # @return [Integer, nil] how many parked jobs come first. nil if it is not parked
     def park(payload, turn, delay, behind_others:)
       json = ::Sidekiq.dump_json(payload)
-      ahead = run("park", turn, payload["queue"], json, [FALLBACK, delay].max, behind_others ? "behind" : "")
+      words = [turn, payload["queue"], json, [FALLBACK, delay].max, behind_others ? "behind" : "", SecureRandom.hex(8)]
+      ahead = until_answered { run("park", *words) }
       ahead unless ahead.negative?
     end
 
-    def leave(turn) = run("leave", turn)
+    # @return [Boolean] whether this line had called the job with this turn
+    def leave(turn) = run("leave", turn) == 1
 
     # Moves so many jobs into their queues. With the +version+ of {#review}, that is the number of free places.
     def call(count, version = nil) = run("call", count, enqueued_at, version)
@@ -52,7 +55,7 @@ module Portalock
     def run(step, *words)
       line = %w[jobs called state].map { |part| "portalock:line:#{part}:#{name}" }
       # A namespace goes before each key, so the beginning of the queues is one too.
-      keys = ["schedule", "queue:", "portalock:lines", "portalock:turn", *line]
+      keys = ["schedule", "queue:", "portalock:lines", "portalock:turn", "portalock:receipts", *line]
       words = [step, name, @places, *words].map(&:to_s)
       ::Sidekiq.redis do |redis|
         send_script(redis, :evalsha, HASH, keys, words)
@@ -62,6 +65,17 @@ module Portalock
     end
 
     private
+
+    # Without an answer the job may be parked, so it must neither run nor be enqueued again.
+    def until_answered
+      yield
+    rescue StandardError => e
+      raise if e.class.ancestors.none? { |kind| kind.name&.end_with?("ConnectionError") }
+
+      Log.write(:warn, "the queue does not answer, and the job waits in its thread: #{e.class}: #{e.message}", :kept)
+      sleep 1
+      retry
+    end
 
     def major = ::Sidekiq::VERSION.to_i
 

@@ -22,7 +22,7 @@ module Portalock
       # Yields under the limits of the job, unless it is put off or discarded.
       # @api private
       def within_portalock_limits(execution, arguments)
-        places = portalock_job_limits.map { |limit| limit.place_for(self, arguments) }
+        places = JobLimit.places(portalock_job_limits, self, arguments)
         result = nil
         JobRun.new(execution, places).run do |lock|
           self.portalock = lock
@@ -112,6 +112,7 @@ module Portalock
       job.is_a?(SidekiqLimit::Job) ? job.within_portalock_limits(execution, payload["args"], &block) : yield
     ensure
       Thread.current[:portalock_sidekiq] = before
+      execution&.parking&.finish
     end
   end
 end

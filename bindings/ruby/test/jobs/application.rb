@@ -33,7 +33,7 @@ class Failure < StandardError; end
 # What all jobs do: they work until their file exists, or until they lose their lock.
 module Work
   def perform(_key, id)
-    note("begins", id, portalock.fencing_token, tries)
+    note("begins", id, (portalock.fencing_token unless self.class.name.start_with?("Reading")), tries)
     fail_once(id) if File.exist?("#{id}-fails")
     sleep 0.01 while portalock.held? && !File.exist?(id) && !File.exist?("open")
     note(portalock.held? ? "ends" : "loses", id)
@@ -70,13 +70,15 @@ end
 KEY = lambda do |key, id|
   note("fetched", id)
   sleep 0.01 while File.exist?("#{id}-stalls")
+  raise "no such record" if File.exist?("#{id}-gone")
+
   key
 end
 
 LIMITS = {
   Pair: { to: 2 }, Single: {}, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 },
   Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
-  Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }
+  Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false }
 }.freeze
 
 [RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
