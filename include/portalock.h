@@ -450,7 +450,7 @@ typedef struct pl_lock_in_use {
 
 /**
  * One of the statistics: a `PL_STAT_…` number. These begin at 1, have no gaps, and are never reused. Later
- * versions may add some. All values except the gauges only rise.
+ * versions may add some. All values except the gauges only rise. A permit or a lock set counts as one lock.
  */
 typedef int32_t pl_stat;
 
@@ -813,6 +813,39 @@ typedef int32_t pl_stat;
 #ifdef __cplusplus
 extern "C" {
 #endif // __cplusplus
+
+/**
+ * Counts a caller as `PL_STAT_WAITING`. This is for bindings that let threads take turns at one lock object, so that
+ * the statistics have one outcome for each call. `pl_lock_count_turn` or `pl_lock_count_outcome` has to follow.
+ * `pl_lock_free` counts the callers that are left as cancelled.
+ *
+ * These three functions only count. They do not block, and ignore `NULL` and a lock that was freed before.
+ */
+void pl_lock_count_caller(struct pl_lock *lock);
+
+/**
+ * Says that a caller of `pl_lock_count_caller` has its turn, and makes the next acquire. That acquire counts for it.
+ *
+ * @param lock       the lock
+ * @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
+ */
+void pl_lock_count_turn(struct pl_lock *lock,
+                        int64_t waited_us);
+
+/**
+ * Counts the outcome of a caller of `pl_lock_count_caller` that makes no acquire.
+ *
+ * @param lock       the lock
+ * @param status     its outcome; `PL_OK` if it shares the hold of another thread
+ * @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
+ */
+void pl_lock_count_outcome(struct pl_lock *lock, pl_status status, int64_t waited_us);
+
+/**
+ * Like `pl_lock_cancel`, for a program whose own deadline has passed. The acquire returns `PL_CANCELLED`, but counts
+ * as `PL_STAT_TIMEOUTS`.
+ */
+void pl_lock_cancel_overdue(struct pl_lock *lock);
 
 /**
  * Makes a client. Does not connect yet.

@@ -789,6 +789,8 @@ struct want {
     bool stopped = false;
     std::uint64_t epoch = 0;
     want *next = nullptr;
+    /// How long it has waited for its turn.
+    std::int64_t waited_us = 0;
     /// The grant, after a success.
     pl_hold hold = 0;
 };
@@ -817,15 +819,20 @@ public:
         if (phase_ == phase::exclusive && owner_ == std::this_thread::get_id())
             return outcome(PL_ACTIVE);
         mine.epoch = epoch_;
+        if (!is_cancelled(mine) && first_ == nullptr && phase_ == phase::idle)
+            return enter(mine, guard);
+        pl_lock_count_caller(handle());
         outcome turn = take_turn(mine, guard);
-        if (!turn.ok())
-            return turn;
-        if (phase_ == phase::shared) {
+        if (turn.ok() && phase_ == phase::idle) {
+            pl_lock_count_turn(handle(), mine.waited_us);
+            return enter(mine, guard);
+        }
+        pl_lock_count_outcome(handle(), turn.status(), mine.waited_us);
+        if (turn.ok()) {
             readers_++;
             mine.hold = hold_;
-            return turn;
         }
-        return enter(mine, guard);
+        return turn;
     }
 
     outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, bool unused) noexcept
@@ -908,9 +915,10 @@ private:
     {
         if (!is_cancelled(mine) && first_ == nullptr && may_enter(mine, mine.timeout_ms == 0))
             return {};
-        if (mine.timeout_ms == 0 || impatient_)
+        if (mine.timeout_ms == 0 || impatient_ || is_cancelled(mine))
             return outcome(is_cancelled(mine) ? PL_CANCELLED : PL_LOCKED);
-        const auto deadline = steady::now() + std::chrono::milliseconds(mine.timeout_ms);
+        const auto begun = steady::now();
+        const auto deadline = begun + std::chrono::milliseconds(mine.timeout_ms);
         const auto over = [&] {
             return is_cancelled(mine) || (first_ == &mine && may_enter(mine, false));
         };
@@ -921,6 +929,7 @@ private:
         else
             in_time = changed_.wait_until(guard, deadline, over);
         leave_queue(mine);
+        mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
         // A timeout of 0 would mean one attempt, which fails with another error.
         if (mine.timeout_ms > 0 && (mine.timeout_ms = to_ms(deadline - steady::now())) == 0)
             mine.timeout_ms = 1;

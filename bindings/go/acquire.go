@@ -48,7 +48,7 @@ func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, sc
 	select {
 	case <-a.done:
 	case <-ctx.Done():
-		if c.abandon(a) {
+		if c.abandon(a, outcomeOf(ctx)) {
 			return nil, contextError(ctx, c.name, c.troubleOf(a))
 		}
 		// The attempt ended before it could be cancelled.
@@ -66,6 +66,7 @@ func (c *mutexCore) troubleOf(a *attempt) *Error {
 // enter waits for the gate. Other goroutines that use the same Mutex may come first.
 func (c *mutexCore) enter(ctx context.Context) error {
 	if ctx.Err() != nil {
+		c.tally.endsAtOnce(outcomeOf(ctx))
 		return contextError(ctx, c.name, nil)
 	}
 	// Usually the gate is open, and no timer is needed.
@@ -80,14 +81,19 @@ func (c *mutexCore) enter(ctx context.Context) error {
 		defer timer.Stop()
 		late = timer.C
 	}
+	since := c.tally.comes()
 	select {
 	case c.gate <- struct{}{}:
+		c.tally.hasTurn(since)
 		return nil
 	case <-ctx.Done():
+		c.tally.ends(outcomeOf(ctx), since)
 		return contextError(ctx, c.name, nil)
 	case <-c.shut:
+		c.tally.ends(StatusCancelled, since)
 		return c.closedError()
 	case <-late:
+		c.tally.ends(StatusTimeout, since)
 		return newError(StatusTimeout, c.name+" is locked by another goroutine")
 	}
 }
@@ -96,6 +102,7 @@ func (c *mutexCore) enter(ctx context.Context) error {
 func (c *mutexCore) tryEnter(ctx context.Context) (bool, error) {
 	for {
 		if ctx.Err() != nil {
+			c.tally.endsAtOnce(outcomeOf(ctx))
 			return false, contextError(ctx, c.name, nil)
 		}
 		// This comes first, because the cancelled attempt can end at any moment.
@@ -108,6 +115,7 @@ func (c *mutexCore) tryEnter(ctx context.Context) (bool, error) {
 		default:
 		}
 		if ending == nil {
+			c.tally.endsAtOnce(StatusLocked)
 			return false, nil
 		}
 		select {

@@ -42,6 +42,7 @@ type mutexCore struct {
 	tag     uintptr
 	name    string
 	timeout time.Duration
+	tally   tally
 	// Full from the start of an attempt until the attempt has failed or its lock is released.
 	gate chan struct{}
 	shut chan struct{}
@@ -81,7 +82,7 @@ func newMutexCore(
 	client *clientCore, handle *C.pl_lock, tag uintptr, name string, timeout time.Duration,
 ) *mutexCore {
 	return &mutexCore{
-		client: client, handle: handle, tag: tag, name: name, timeout: timeout,
+		client: client, handle: handle, tag: tag, name: name, timeout: timeout, tally: tally{handle},
 		gate: make(chan struct{}, 1), shut: make(chan struct{}),
 	}
 }
@@ -128,15 +129,19 @@ func (c *mutexCore) start(mode C.pl_mode, limit C.int64_t) error {
 }
 
 // abandon cancels an attempt, and returns whether the attempt was still running. It does not wait for the end
-// of the attempt. If the attempt still gets the lock, the lock is released at once.
-func (c *mutexCore) abandon(a *attempt) bool {
+// of the attempt. If the attempt still gets the lock, the lock is released at once. Otherwise it counts as outcome.
+func (c *mutexCore) abandon(a *attempt, outcome Status) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.attempt != a {
 		return false
 	}
 	a.abandoned = true
-	C.pl_lock_cancel(c.handle)
+	if outcome == StatusTimeout {
+		C.pl_lock_cancel_overdue(c.handle)
+	} else {
+		C.pl_lock_cancel(c.handle)
+	}
 	return true
 }
 

@@ -11,9 +11,9 @@ import (
 // Stats are the statistics of a Client at one moment, counted from its making. All values except Held and
 // Waiting only rise. Later versions may add fields.
 type Stats struct {
-	// These count acquires by their end. Acquires got the lock. Locked ended with [ErrLocked], and Timeouts with
-	// [ErrTimeout]. Cancelled were cancelled, for example by the end of their context. Failed ended for another
-	// reason.
+	// These count each call that asks for a lock, a permit or a set, by its end. Acquires got it. Locked did not want
+	// to wait. Timeouts ended with [ErrTimeout], or at the deadline of their context. Cancelled were cancelled by their
+	// context or by Close. Failed ended for another reason.
 	Acquires, Locked, Timeouts, Cancelled, Failed uint64
 	// HandOvers counts acquires that had to wait, and that got the lock when the holder or waiter before them
 	// left.

@@ -1,7 +1,9 @@
 package portalock
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 )
@@ -45,5 +47,45 @@ func TestStatsCountAcquiresAndWaits(t *testing.T) {
 	must(t, holding.Close())
 	if _, err := holding.Stats(); !errors.Is(err, ErrClosed) {
 		t.Fatal(err)
+	}
+}
+
+func TestEachCallHasOneOutcomeWhereverItWaits(t *testing.T) {
+	client := start(t).client(t)
+	mutex, other := named(t, client, "once"), named(t, client, "once")
+	limited := named(t, client, "limited", WithTimeout(100*time.Millisecond))
+	must(t, mutex.Lock(background))
+	eventually(t, "it is locked", func() bool { got, _ := limited.TryLock(background); return got })
+	counts := func(wanted [6]uint64) {
+		t.Helper()
+		eventually(t, fmt.Sprint(wanted), func() bool {
+			s, _ := client.Stats()
+			return wanted == [6]uint64{s.Acquires, s.Locked, s.Timeouts, s.Cancelled, s.Failed, s.Waiting}
+		})
+	}
+	late, stop := context.WithTimeout(background, 200*time.Millisecond)
+	defer stop()
+	go mutex.Lock(late)
+	go other.Lock(late)
+	limited.Lock(background)
+	mutex.TryLock(background)
+	counts([6]uint64{2, 1, 3, 0, 0, 0})
+	mutex.Lock(late)
+
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	for i := 0; i < 3; i++ {
+		go mutex.Lock(ctx)
+	}
+	counts([6]uint64{2, 1, 4, 0, 0, 3})
+	must(t, mutex.Unlock())
+	counts([6]uint64{3, 1, 4, 0, 0, 2})
+	cancel()
+	counts([6]uint64{3, 1, 4, 2, 0, 0})
+	go mutex.Lock(background)
+	counts([6]uint64{3, 1, 4, 2, 0, 1})
+	must(t, mutex.Close())
+	if s, _ := client.Stats(); s.Cancelled != 3 || s.Waiting != 0 || s.Waits.Count < 4 {
+		t.Fatalf("%+v", s)
 	}
 }

@@ -8,12 +8,13 @@ use std::sync::{Arc, Mutex};
 
 use super::callbacks::{AcquiredCallback, Callback, CallbackSlot, LostCallback, Retired};
 use super::events::{Event, EventKind, EventQueue};
+use super::tally::Tally;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::{LockOptions, Wait};
-use crate::keepalive::dispatch;
+use crate::keepalive::{Pool, dispatch};
 use crate::machine::{HoldId, closed_error, lost_error, not_held_error};
 
 /// A program need not release a lost hold, so their list has a limit.
@@ -29,6 +30,8 @@ pub(crate) struct Handle {
     pub(crate) options: LockOptions,
     pub(crate) generation: Generation,
     pub(crate) events: Arc<EventQueue>,
+    /// A part has that of its composite.
+    pub(crate) tally: Arc<Tally>,
     /// The composite, if this is one of its parts.
     whole: Option<Arc<Handle>>,
     tag: AtomicUsize,
@@ -59,14 +62,26 @@ impl Handle {
     pub(crate) fn new(
         name: &str,
         options: LockOptions,
+        pool: &Pool,
+        events: Arc<EventQueue>,
+    ) -> Self {
+        let tally = Arc::new(Tally::new(pool.counters().clone()));
+        Self::with_tally(name, options, pool.generation(), events, tally)
+    }
+
+    fn with_tally(
+        name: &str,
+        options: LockOptions,
         generation: Generation,
         events: Arc<EventQueue>,
+        tally: Arc<Tally>,
     ) -> Self {
         Self {
             name: name.into(),
             options,
             generation,
             events,
+            tally,
             whole: None,
             tag: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
@@ -79,8 +94,21 @@ impl Handle {
 
     /// The handle of one of its parts.
     pub(super) fn part(self: &Arc<Self>, name: &str, options: LockOptions) -> Self {
-        let part = Self::new(name, options, self.generation, self.events.clone());
+        let part = Self::with_tally(
+            name,
+            options,
+            self.generation,
+            self.events.clone(),
+            self.tally.clone(),
+        );
         Self { whole: Some(self.clone()), ..part }
+    }
+
+    /// Counts what the program sees. That is nothing of a part.
+    pub(super) fn count(&self, count: impl FnOnce(&Tally)) {
+        if self.whole.is_none() {
+            count(&self.tally);
+        }
     }
 
     pub(crate) fn set_tag(&self, tag: usize) {
@@ -115,6 +143,7 @@ impl Handle {
         let hold = HoldId(NEXT_HOLD.fetch_add(1, Ordering::Relaxed));
         begin(hold, if wait == Wait::Default { self.options.wait } else { wait })?;
         self.latest_hold.store(hold.0, Ordering::Release);
+        self.count(Tally::begins);
         Ok(hold)
     }
 
@@ -134,6 +163,9 @@ impl Handle {
 
     /// Reports the end of the present acquire.
     pub(super) fn acquired(self: &Arc<Self>, outcome: Result<()>) {
+        self.count(|tally| {
+            tally.ends(outcome.as_ref().map_or_else(Error::status, |()| Status::Ok))
+        });
         let mut reports = lock(&self.reports);
         reports.troubles.clear();
         match reports.outlet.take() {
@@ -152,6 +184,7 @@ impl Handle {
 
     /// Reports the loss of the latest hold.
     pub(super) fn lose(&self, loss: Loss) {
+        self.count(Tally::lost);
         let lost_holds = &mut lock(&self.reports).lost_holds;
         if lost_holds.len() == MAX_LOST_HOLDS {
             lost_holds.pop_first();
@@ -209,6 +242,7 @@ impl Handle {
     /// Refuses further acquires, and ends the reports of their results. [`end_close`](Self::end_close) has to follow.
     pub(super) fn begin_close(&self) -> Retired<Result<()>> {
         self.closed.store(true, Ordering::Release);
+        self.count(Tally::close);
         self.on_acquired.retire()
     }
 

@@ -11,7 +11,7 @@ use super::handle::Handle;
 use super::hold_status::HoldStatus;
 use super::holder_info;
 use super::process_holds::ProcessHold;
-use crate::base::error::Status;
+use super::tally::Tally;
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime};
 use crate::machine::{
@@ -52,6 +52,8 @@ pub(super) struct Inner {
     pub(super) watcher: Option<Weak<dyn Watcher>>,
     sleepers: usize,
     listed: Option<ProcessHold>,
+    /// Whether the tally counts it as away.
+    is_away: bool,
     /// Alive while a witness of an eviction is open.
     witness: Weak<()>,
 }
@@ -77,6 +79,7 @@ impl LockCore {
             watcher: None,
             sleepers: 0,
             listed: None,
+            is_away: false,
             witness: Weak::new(),
         };
         let core = Arc::new_cyclic(|own| Self {
@@ -231,34 +234,28 @@ impl LockCore {
     }
 
     fn act_on(&self, inner: &mut Inner, notice: Notice) {
-        let (counters, handle) = (self.pool.counters(), &self.handle);
+        let handle = &self.handle;
         self.status.note(&notice, uptime);
+        self.count(inner, &notice);
         match notice {
             Notice::Trouble(error) => handle.report(EventKind::Trouble(error)),
             Notice::Reaped(whom) => handle.report(EventKind::Reaped(whom.map(|id| id.to_string()))),
-            Notice::Failed(error, waited) => {
-                counters.ends(error.status(), waited);
-                handle.acquired(Err(error));
-            }
-            Notice::Granted { waited, is_hand_over } => {
+            Notice::Failed(error, _) => handle.acquired(Err(error)),
+            Notice::Granted { .. } => {
                 let list = |on: &Arc<Connection>| {
                     ProcessHold::new(self.names.channel(), handle.latest_hold(), on.address())
                 };
                 inner.listed = inner.machine.connection().map(list);
-                counters.ends(Status::Ok, waited);
-                counters.holds(is_hand_over);
                 handle.acquired(Ok(()));
             }
-            Notice::Resumed(_) => counters.returned(),
             Notice::Unheld => {
                 inner.listed = None;
-                counters.holds_no_more();
+                handle.count(Tally::holds_no_more);
                 // Threads that wait for a verification can return now.
                 self.wake_sleepers(inner);
             }
             Notice::Period(Storage::Invisible) => warn_of_invisible_period(),
             Notice::Lost(loss) => {
-                counters.lost();
                 handle.lose(loss);
                 self.wake(inner);
             }
@@ -283,7 +280,28 @@ impl LockCore {
             | Notice::Deferred(_)
             | Notice::Verified
             | Notice::Suspended(_)
+            | Notice::Resumed(_)
             | Notice::Released => {}
+        }
+    }
+
+    /// Tells the tally what only a single lock knows, also if it is a part.
+    fn count(&self, inner: &mut Inner, notice: &Notice) {
+        let tally = &self.handle.tally;
+        match *notice {
+            Notice::Failed(_, Some(_)) => tally.note_wait(None),
+            Notice::Granted { waited: Some(_), is_hand_over } => {
+                tally.note_wait(Some(is_hand_over))
+            }
+            Notice::Suspended(_) if !inner.is_away => {
+                inner.is_away = true;
+                tally.note_away();
+            }
+            Notice::Resumed(_) | Notice::Unheld if inner.is_away => {
+                inner.is_away = false;
+                tally.end_away(matches!(notice, Notice::Resumed(_)));
+            }
+            _ => {}
         }
     }
 }

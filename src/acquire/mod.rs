@@ -2,7 +2,7 @@
 //!
 //! `lock_core` keeps a machine under a mutex and passes its notices on, and `driver` carries out its actions. `single` and
 //! `composite` are the two kinds of `lockable`. Each has a `handle`, through which results and losses reach `callbacks`, or
-//! the queue in `events`.
+//! the queue in `events`, and are counted in its `tally`.
 //!
 //! This folder may use `machine`, `keepalive`, and types of `session`, `transport` and `protocol`. Start with `driver`.
 
@@ -22,6 +22,7 @@ mod periods;
 mod process_holds;
 mod random;
 mod single;
+mod tally;
 
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};
@@ -34,3 +35,4 @@ pub use hold_status::HoldStatus;
 pub(crate) use lingering::Lingering;
 pub(crate) use lock_core::LockCore;
 pub(crate) use lockable::Lockable;
+pub(crate) use tally::Tally;

@@ -40,7 +40,6 @@ impl LockCore {
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
         })?;
         inner.login = login;
-        self.pool.counters().begins();
         Ok(hold)
     }
 

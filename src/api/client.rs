@@ -87,7 +87,7 @@ impl Client {
         options.check()?;
         let names = self.names_of(name)?;
         let pool = self.pool_for(1, &options).clone();
-        let handle = Handle::new(name, options, self.pool.generation(), self.events.clone());
+        let handle = Handle::new(name, options, &self.pool, self.events.clone());
         Ok(Lock::new(LockCore::new(pool, handle, names), &self.lingering))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::acquire::{AcquiredCallback, Handle, Lingering, Lockable, LostCallback};
+use crate::acquire::{AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Tally};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::machine::{HoldId, Release};
@@ -56,6 +56,10 @@ impl Lock {
 
     pub(super) fn handle(&self) -> &Handle {
         self.core.handle()
+    }
+
+    pub(crate) fn tally(&self) -> &Tally {
+        &self.handle().tally
     }
 
     /// Ends a hold whose job has not started. If its own connection cannot remove the period, another one has to.

@@ -57,7 +57,7 @@ pub(crate) const NAMES: [&CStr; 16] = [
 ];
 
 /// The statistics of a client at one moment, counted from its making. All values except `held` and `waiting`
-/// only rise.
+/// only rise. A permit or a lock set counts as one lock.
 ///
 /// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments.
 /// But a part is never greater than its whole.
@@ -236,6 +236,11 @@ impl Counters {
         self.begun.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Takes a start back, because it will be counted again.
+    pub(crate) fn begins_later(&self) {
+        self.begun.fetch_sub(1, Ordering::Relaxed);
+    }
+
     /// Counts the end of an acquire, and its wait if it had to wait. The counters are written in an order in
     /// which a reader that sees the end also sees the start.
     pub(crate) fn ends(&self, status: Status, waited: Option<Duration>) {
@@ -253,11 +258,13 @@ impl Counters {
     }
 
     /// Counts a lock that is held from now on. Called after `ends`.
-    pub(crate) fn holds(&self, handed_over: bool) {
+    pub(crate) fn holds(&self) {
         self.held.fetch_add(1, Ordering::Release);
-        if handed_over {
-            self.hand_overs.fetch_add(1, Ordering::Release);
-        }
+    }
+
+    /// Counts a hand-over. Called after `ends`.
+    pub(crate) fn handed_over(&self) {
+        self.hand_overs.fetch_add(1, Ordering::Release);
     }
 
     /// Counts the end of a held lock.
@@ -376,7 +383,8 @@ mod tests {
                 for _ in 0..50_000 {
                     counters.begins();
                     counters.ends(Status::Ok, Some(ms(1)));
-                    counters.holds(true);
+                    counters.handed_over();
+                    counters.holds();
                     counters.lost();
                     counters.holds_no_more();
                 }

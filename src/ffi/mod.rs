@@ -7,6 +7,7 @@
 #![allow(non_camel_case_types, unsafe_code)]
 
 mod boundary;
+mod callers;
 mod client;
 mod election;
 mod error;
@@ -24,6 +25,7 @@ mod shield;
 mod stats;
 mod status;
 
+pub use callers::*;
 pub use client::*;
 pub use election::*;
 pub use error::*;

@@ -20,7 +20,7 @@ pub struct pl_stats {
 opaque!(pl_stats, Stats, 8);
 
 /// One of the statistics: a `PL_STAT_…` number. These begin at 1, have no gaps, and are never reused. Later
-/// versions may add some. All values except the gauges only rise.
+/// versions may add some. All values except the gauges only rise. A permit or a lock set counts as one lock.
 pub type pl_stat = i32;
 
 /// Acquires that got the lock.

@@ -135,7 +135,15 @@ static void try_acquire_shared(uint64_t *dice)
 
 static void cancel(uint64_t *dice)
 {
-    pl_lock_cancel(any_lock(dice));
+    (below(dice, 2) ? pl_lock_cancel : pl_lock_cancel_overdue)(any_lock(dice));
+}
+
+/* The three calls need not match: each may get another lock. */
+static void count_callers(uint64_t *dice)
+{
+    pl_lock_count_caller(any_lock(dice));
+    pl_lock_count_turn(any_lock(dice), below(dice, 2) ? INT64_MAX : INT64_MIN);
+    pl_lock_count_outcome(any_lock(dice), (pl_status)below(dice, 30) - 1, below(dice, 1000));
 }
 
 static void release(uint64_t *dice)
@@ -507,6 +515,7 @@ static const struct action {
     {2, "ping the server", ping},
     {1, "set credentials", set_credentials},
     {3, "read the numbers", read_stats},
+    {1, "count callers", count_callers},
     {6, "use an own lock", use_own_lock},
     {5, "rest", rest},
 };

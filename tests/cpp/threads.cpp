@@ -136,6 +136,22 @@ static void a_thread_that_waits_for_another_times_out(const pl::client &client)
     shared.unlock();
 }
 
+static void each_call_of_a_thread_has_one_outcome(const pl::client &client)
+{
+    pl::lock shared(client, "counted");
+    shared.lock_shared();
+    shared.lock_shared();
+    run(3, [&](int) { CHECK(!shared.try_lock() && !shared.try_lock_for(20ms)); });
+    std::thread writer([&] { std::lock_guard guard(shared); });
+    AWAIT(client.stats()[pl::stat::waiting] == 1);
+    shared.unlock_shared();
+    shared.unlock_shared();
+    writer.join();
+    const pl::stats stats = client.stats();
+    CHECK(stats[pl::stat::acquires] == 3 && stats[pl::stat::locked] == 3 && stats[pl::stat::timeouts] == 3);
+    CHECK(stats[pl::stat::waits] == 4 && stats[pl::stat::waiting] == 0 && stats[pl::stat::held] == 0);
+}
+
 static void cancel_ends_all_waits(const pl::client &client)
 {
     pl::lock holder(client, "cancelled"), shared(client, "cancelled");
@@ -221,6 +237,7 @@ int main(int argc, char **argv)
     a_release_notices_a_closed_connection(client);
     overlapping_readers_do_not_starve_a_writer(client);
     a_thread_that_waits_for_another_times_out(client);
+    each_call_of_a_thread_has_one_outcome(pl::client(argv[1]));
     cancel_ends_all_waits(client);
     a_lost_hold_does_not_end_the_next(client);
 #ifdef PORTALOCK_HAS_STOP_TOKEN

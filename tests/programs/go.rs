@@ -45,7 +45,7 @@ fn the_collector_works_with_the_client_of_prometheus() {
             "-gcflags=google.golang.org/...=-N -l",
             "-gcflags=github.com/prometheus/...=-N -l",
         ]),
-        1,
+        2,
     );
 }
 

@@ -220,7 +220,7 @@ fn an_acquire_that_ends_without_a_grant_leaves_nothing_behind() {
     ] {
         holder.acquire(Wait::For(LONG)).unwrap();
         let is_waiting = || in_use().iter().any(|(_, waiters)| *waiters > 0);
-        let is_alone = || own.stats().unwrap().held == 0 && !is_waiting();
+        let is_alone = || in_use().iter().all(|(name, waiters)| name != "a" && *waiters == 0);
         assert_eq!(status(waiter.try_acquire()), Status::Locked);
         assert_eq!(status(waiter.acquire(wait(100))), Status::Timeout);
         assert!(wait_until(LONG, is_alone));

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
+use crate::support::recipes::{semaphore, set};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, SOON, client, lock, lone_lock, ms, sharing_client, status, wait};
@@ -25,6 +26,16 @@ fn difference(before: &Numbers, after: &Numbers) -> Vec<(&'static str, i64)> {
 
 /// Checks that `act` changes these counters by these amounts, and no others.
 fn assert_changes(client: &Client, by: &[(&'static str, i64)], act: impl FnOnce()) {
+    assert_changes_beside("", client, by, act);
+}
+
+/// Like [`assert_changes`], but one more counter may change.
+fn assert_changes_beside(
+    ignored: &str,
+    client: &Client,
+    by: &[(&'static str, i64)],
+    act: impl FnOnce(),
+) {
     let before = numbers(client);
     act();
     let mut wanted = by.to_vec();
@@ -32,7 +43,7 @@ fn assert_changes(client: &Client, by: &[(&'static str, i64)], act: impl FnOnce(
     // Health checks depend on how long the act takes.
     let changes = || {
         let mut changes = difference(&before, &numbers(client));
-        changes.retain(|(name, _)| *name != "health_checks");
+        changes.retain(|(name, _)| !["health_checks", ignored].contains(name));
         changes
     };
     // The keep-alive thread may count a moment after its work is visible.
@@ -120,6 +131,36 @@ fn failed_acquires_are_counted_by_their_reason() {
         });
         holder.release_wait(LONG).unwrap();
     });
+}
+
+#[test]
+fn a_permit_or_a_set_counts_as_one_lock() {
+    let server = Server::start();
+    let (own, other) = (sharing_client(&server.url()), client(&server.url()));
+    let assert_changes =
+        |by: &[_], act: &dyn Fn()| assert_changes_beside("connections", &own, by, act);
+    for (holder, whole) in [
+        (semaphore(&other, "gpu", 1), semaphore(&own, "gpu", 1)),
+        (lock(&other, "b"), set(&own, &["a", "b", "c"])),
+    ] {
+        assert_changes(&[("acquires", 1)], &|| drop(whole.hold(Wait::For(LONG)).unwrap()));
+        holder.acquire(Wait::For(LONG)).unwrap();
+        assert_changes(&[("locked", 1)], &|| _ = whole.try_acquire());
+        assert_changes(&[("timeouts", 1), ("waits", 1)], &|| _ = whole.acquire(wait(100)));
+        let start = || whole.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+        let is_queued = || other.list("*", LONG).unwrap().iter().any(|lock| lock.waiters > 0);
+        assert!(wait_until(LONG, || !is_queued()));
+        assert_changes(&[("waiting", 1)], &|| {
+            start();
+            assert!(wait_until(LONG, is_queued));
+        });
+        let granted =
+            [("acquires", 1), ("hand_overs", 1), ("held", 1), ("waiting", -1), ("waits", 1)];
+        assert_changes(&granted, &|| holder.release().unwrap());
+        assert_changes(&[("held", -1), ("losses", 1)], &|| {
+            assert!(server.kill_client(&whole.client_name().unwrap()));
+        });
+    }
 }
 
 #[test]

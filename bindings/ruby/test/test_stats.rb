@@ -27,6 +27,22 @@ class StatsTest < PortalockTest
     assert_equal [1, 0, 0], holding.stats.to_h.values_at(:acquires, :waits, :held)
   end
 
+  def test_each_call_of_a_thread_has_one_outcome
+    own = client
+    lock = own.lock(lock_name).acquire
+    counts = -> { own.stats.to_h.values_at(:acquires, :locked, :timeouts, :cancelled, :waiting, :waits) }
+    Thread.new do
+      refute lock.try_acquire
+      assert_raises(Portalock::Timeout) { lock.acquire(timeout: 0.02) }
+    end.join
+    killed, *others = Array.new(3) { Thread.new { lock.synchronize(timeout: nil) { nil } } }
+    eventually { counts.call == [1, 1, 1, 0, 3, 1] }
+    killed.kill.join
+    lock.release
+    others.each(&:join)
+    assert_equal [3, 1, 1, 1, 0, 4], counts.call
+  end
+
   def test_a_closed_client_has_no_statistics
     gone = client
     gone.close

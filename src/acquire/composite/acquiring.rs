@@ -89,6 +89,7 @@ impl Composite {
     pub(super) fn lose(&self, inner: &mut Inner, loss: Loss) {
         self.alarm.end();
         let grant = lock(&self.grant).take();
+        self.handle.tally.holds_no_more();
         inner.state = State::Lost(loss.clone());
         self.handle.lose(loss);
         let end = Instant::now() + self.handle.options.grace_period();

@@ -40,6 +40,7 @@ impl Composite {
             return Err(error);
         }
         let grant = lock(&self.grant).take().ok_or_else(not_held_error)?;
+        self.handle.tally.holds_no_more();
         inner.state = State::Releasing;
         self.alarm.end();
         Ok(grant)

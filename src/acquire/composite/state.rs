@@ -60,7 +60,7 @@ impl Composite {
         recipe: impl Recipe + 'static,
         parts: Vec<(Names, LockOptions)>,
     ) -> Arc<Self> {
-        let handle = Arc::new(Handle::new(name, options, pool.generation(), events.clone()));
+        let handle = Arc::new(Handle::new(name, options, pool, events.clone()));
         let alarm = Arc::default();
         let part = |(names, mut options): (Names, LockOptions)| {
             // Only a hold of the whole is kept, and not the parts of an acquire that fails.

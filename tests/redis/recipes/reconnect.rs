@@ -70,7 +70,7 @@ fn several_permits_return_and_keep_exclusion_beside_a_smaller_number() {
     let large = held(far.semaphore("gpu", 4, taking(3)));
     proxy.hold();
     reset(&server);
-    assert!(wait_until(LONG, || own.stats().unwrap().returns == 2));
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 1));
     let found = own.permits("gpu", LONG).unwrap();
     assert!(found.members.iter().map(|member| member.away).eq([false, true, true, true]));
     await_view(&own, "gpu", 4, &[0, 1, 2, 3], 0);
@@ -79,7 +79,7 @@ fn several_permits_return_and_keep_exclusion_beside_a_smaller_number() {
     let next = own.semaphore("gpu", 4, taking(2)).unwrap();
     assert_eq!(status(next.try_acquire()), Status::Locked);
     proxy.resume();
-    assert!(wait_until(LONG, || far.stats().unwrap().returns == 4));
+    assert!(wait_until(LONG, || far.stats().unwrap().returns == 1));
     assert_eq!(large.slots(), [1, 2, 3]);
     large.release_wait(LONG).unwrap();
     next.acquire(Wait::For(LONG)).unwrap();
@@ -105,7 +105,7 @@ fn permits_and_sets_return_and_keep_exclusion() {
     reset(&server);
     assert_eq!(status(lock(&other, "b").try_acquire()), Status::Locked);
     assert_eq!(status(other.semaphore("gpu", 1, options()).unwrap().try_acquire()), Status::Locked);
-    assert!(wait_until(LONG, || own.stats().unwrap().returns == 4));
+    assert!(wait_until(LONG, || own.stats().unwrap().returns == 2));
     [set, permit].iter().for_each(|whole| whole.release_wait(LONG).unwrap());
     assert_eq!(other.list("*", LONG).unwrap(), []);
 }

@@ -32,14 +32,12 @@ module Portalock
       raise Active, "this thread already uses the lock; locks are not reentrant" if nested?(turn.owner)
 
       @queue << turn
-      return timeout if admit?(turn)
-      raise Locked, "another thread of this process comes first" if timeout.zero? || !patient
-
-      turn.await(timeout, RECHECK) { admit?(turn) }
+      admit?(turn) ? timeout : wait(turn, timeout, patient)
     end
 
     # Records that the caller has released the lock or has given up. May be called again.
     def leave(turn)
+      turn.tally&.finish(Native::CANCELLED)
       return if @queue.empty?
 
       @former[turn.owner] ||= :passed
@@ -98,6 +96,17 @@ module Portalock
     end
 
     private
+
+    def wait(turn, timeout, patient)
+      turn.tally = Tally.new(@inbox.handle)
+      turn.tally.start
+      raise Locked, "another thread of this process comes first" if timeout.zero? || !patient
+
+      turn.await(timeout, RECHECK) { admit?(turn) }.tap { turn.tally.pass }
+    rescue Busy => e
+      turn.tally&.finish(e.is_a?(Locked) ? Native::LOCKED : Native::TIMEOUT)
+      raise
+    end
 
     def nested?(owner)
       turn = @turn

@@ -9,6 +9,8 @@ module Portalock
     Library.find { |path| ffi_lib(path) }
 
     OK = 0
+    TIMEOUT = 1
+    LOCKED = 2
     CANCELLED = 6
 
     WAIT_FOREVER = -1
@@ -155,6 +157,9 @@ module Portalock
     attach_function :pl_locks_free, [:pointer], :void
     fallible :pl_evict, %i[pointer string int64 pointer], blocking: true
 
+    attach_function :pl_lock_count_caller, [:pointer], :void
+    attach_function :pl_lock_count_turn, %i[pointer int64], :void
+    attach_function :pl_lock_count_outcome, %i[pointer int32 int64], :void
     fallible :pl_client_stats, %i[pointer pointer]
     attach_function :pl_stats_value, %i[pointer int32], :uint64
     attach_function :pl_stat_name, [:int32], :string

@@ -11,6 +11,8 @@ module Portalock
     end
 
     attr_reader :attempt, :owner
+    # @return [Tally, nil] nil if the gate was open
+    attr_accessor :tally
 
     # @param block [Boolean] whether the end of a block releases the lock
     def initialize(attempt, block:)
@@ -18,7 +20,7 @@ module Portalock
       @block = block
       @owner = Turn.owner
       @released = @exact = @cancelled = @used = false
-      @woken = nil
+      @woken = @tally = nil
     end
 
     def of?(owner) = @owner.equal?(owner)

@@ -1,0 +1,152 @@
+//! What a lock object adds to the counters of its client: one outcome for each call of the program.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use crate::base::error::Status;
+use crate::base::mutex::lock;
+use crate::base::stats::Counters;
+
+/// The counts of one lock object. The parts of a composite share that of the whole, and only say what they meet.
+///
+/// A binding lets threads take turns at one object. Their calls reach the library late or never, so the binding reports
+/// them as callers.
+pub(crate) struct Tally {
+    counters: Arc<Counters>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// How many callers wait for their turn.
+    callers: u64,
+    is_closed: bool,
+    /// How long the caller of the next acquire has waited for its turn.
+    turn: Option<Duration>,
+    acquire: Option<Acquire>,
+    is_held: bool,
+    /// How many of its single locks need another connection.
+    away: usize,
+}
+
+struct Acquire {
+    begun: Instant,
+    /// The wait for its turn, before `begun`.
+    turn: Duration,
+    has_waited: bool,
+    is_hand_over: bool,
+    is_overdue: bool,
+}
+
+impl Tally {
+    pub(super) fn new(counters: Arc<Counters>) -> Self {
+        Self { counters, state: Mutex::default() }
+    }
+
+    pub(super) fn begins(&self) {
+        let mut state = lock(&self.state);
+        let turn = state.turn.take();
+        state.acquire = Some(Acquire {
+            begun: Instant::now(),
+            turn: turn.unwrap_or_default(),
+            has_waited: turn.is_some(),
+            is_hand_over: turn.is_some(),
+            is_overdue: false,
+        });
+        self.counters.begins();
+    }
+
+    /// Notes that one of its single locks has waited for others. If it was granted, this says whether by a hand-over.
+    pub(super) fn note_wait(&self, is_hand_over: Option<bool>) {
+        if let Some(acquire) = &mut lock(&self.state).acquire {
+            acquire.has_waited = true;
+            acquire.is_hand_over = is_hand_over.unwrap_or(acquire.is_hand_over);
+        }
+    }
+
+    /// Lets a cancel of the present acquire count as a timeout.
+    pub(crate) fn note_overdue(&self) {
+        if let Some(acquire) = &mut lock(&self.state).acquire {
+            acquire.is_overdue = true;
+        }
+    }
+
+    pub(super) fn ends(&self, status: Status) {
+        let mut state = lock(&self.state);
+        let Some(acquire) = state.acquire.take() else { return };
+        let is_timeout = acquire.is_overdue && status == Status::Cancelled;
+        let waited = acquire.has_waited.then(|| acquire.turn + acquire.begun.elapsed());
+        self.count(if is_timeout { Status::Timeout } else { status }, waited, acquire.is_hand_over);
+        if status == Status::Ok {
+            state.is_held = true;
+            self.counters.holds();
+        }
+    }
+
+    pub(super) fn holds_no_more(&self) {
+        if std::mem::take(&mut lock(&self.state).is_held) {
+            self.counters.holds_no_more();
+        }
+    }
+
+    pub(super) fn lost(&self) {
+        self.counters.lost();
+    }
+
+    /// Notes that one of its single locks needs another connection.
+    pub(super) fn note_away(&self) {
+        lock(&self.state).away += 1;
+    }
+
+    /// Notes that such a lock has returned, or is no longer held. The hold has returned with the last of them.
+    pub(super) fn end_away(&self, has_returned: bool) {
+        let mut state = lock(&self.state);
+        state.away -= 1;
+        if has_returned && state.away == 0 && state.is_held {
+            self.counters.returned();
+        }
+    }
+
+    /// Counts a caller that waits for its turn.
+    pub(crate) fn caller_comes(&self) {
+        let mut state = lock(&self.state);
+        if !state.is_closed {
+            state.callers += 1;
+            self.counters.begins();
+        }
+    }
+
+    /// Lets the next acquire count for a caller, together with its wait.
+    pub(crate) fn caller_has_turn(&self, waited: Option<Duration>) {
+        let mut state = lock(&self.state);
+        if state.callers > 0 {
+            (state.callers, state.turn) = (state.callers - 1, waited);
+            self.counters.begins_later();
+        }
+    }
+
+    /// Counts the outcome of a caller that makes no acquire.
+    pub(crate) fn caller_ends(&self, status: Status, waited: Option<Duration>) {
+        let mut state = lock(&self.state);
+        if state.callers > 0 {
+            state.callers -= 1;
+            self.count(status, waited, waited.is_some());
+        }
+    }
+
+    /// Counts the callers as cancelled, because their binding can no longer report them.
+    pub(super) fn close(&self) {
+        let mut state = lock(&self.state);
+        state.is_closed = true;
+        (0..std::mem::take(&mut state.callers))
+            .for_each(|_| self.count(Status::Cancelled, None, false));
+    }
+
+    fn count(&self, status: Status, waited: Option<Duration>, is_hand_over: bool) {
+        // An acquire that gives up at once has not waited.
+        self.counters.ends(status, waited.filter(|_| status != Status::Locked));
+        if status == Status::Ok && is_hand_over {
+            self.counters.handed_over();
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Lets a binding count the calls of its program that wait or end outside the library.
+
+use std::time::Duration;
+
+use super::handle::get;
+use super::lock::pl_lock;
+use super::shield::complete;
+use super::status::{PL_CANCELLED, PL_LOCKED, PL_OK, PL_TIMEOUT, pl_status};
+use crate::api::Lock;
+use crate::base::error::Status;
+use crate::base::options::MAX_SPAN;
+
+/// Ignores a lock that was freed, or that a parent of this process made.
+fn with_own(lock: *mut pl_lock, count: impl FnOnce(&Lock)) {
+    complete(|| {
+        if let Ok(handle) = get(lock.cast_const())
+            && handle.lock.check_process().is_ok()
+        {
+            count(&handle.lock);
+        }
+    });
+}
+
+fn wait_of(us: i64) -> Option<Duration> {
+    u64::try_from(us).ok().filter(|us| *us > 0).map(|us| Duration::from_micros(us).min(MAX_SPAN))
+}
+
+/// Counts a caller as `PL_STAT_WAITING`. This is for bindings that let threads take turns at one lock object, so that
+/// the statistics have one outcome for each call. `pl_lock_count_turn` or `pl_lock_count_outcome` has to follow.
+/// `pl_lock_free` counts the callers that are left as cancelled.
+///
+/// These three functions only count. They do not block, and ignore `NULL` and a lock that was freed before.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_count_caller(lock: *mut pl_lock) {
+    with_own(lock, |lock| lock.tally().caller_comes());
+}
+
+/// Says that a caller of `pl_lock_count_caller` has its turn, and makes the next acquire. That acquire counts for it.
+///
+/// @param lock       the lock
+/// @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_count_turn(lock: *mut pl_lock, waited_us: i64) {
+    with_own(lock, |lock| lock.tally().caller_has_turn(wait_of(waited_us)));
+}
+
+/// Counts the outcome of a caller of `pl_lock_count_caller` that makes no acquire.
+///
+/// @param lock       the lock
+/// @param status     its outcome; `PL_OK` if it shares the hold of another thread
+/// @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_count_outcome(lock: *mut pl_lock, status: pl_status, waited_us: i64) {
+    let status = match status {
+        PL_OK => Status::Ok,
+        PL_LOCKED => Status::Locked,
+        PL_TIMEOUT => Status::Timeout,
+        PL_CANCELLED => Status::Cancelled,
+        _ => Status::Internal,
+    };
+    with_own(lock, |lock| lock.tally().caller_ends(status, wait_of(waited_us)));
+}
+
+/// Like `pl_lock_cancel`, for a program whose own deadline has passed. The acquire returns `PL_CANCELLED`, but counts
+/// as `PL_STAT_TIMEOUTS`.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_cancel_overdue(lock: *mut pl_lock) {
+    with_own(lock, |lock| {
+        lock.tally().note_overdue();
+        lock.cancel();
+    });
+}
