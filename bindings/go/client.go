@@ -212,6 +212,8 @@ func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex,
 
 // Close closes every Mutex of the client, and then the client. This releases the held locks, and ends all
 // waits with [ErrClosed]. Further calls do nothing. The error is always nil.
+//
+// A function that runs under a lock keeps it until it returns: see [Mutex.Close].
 func (c *Client) Close() error {
 	runtime.SetFinalizer(c, nil)
 	c.core.close()
@@ -250,6 +252,7 @@ func (k *clientCore) close() bool {
 		for _, mutex := range mutexes {
 			mutex.close()
 		}
+		awaitFreed(mutexes...)
 		k.ready.Close()
 	}
 	<-k.ended

@@ -74,6 +74,25 @@ func TestCloseEndsTheContextOfWithLock(t *testing.T) {
 	}
 }
 
+func TestALeaderKeepsItsLockAfterCloseUntilItHasCleanedUp(t *testing.T) {
+	s := start(t)
+	client, next := s.client(t), named(t, s.client(t), "boss")
+	closed := make(chan struct{})
+	err := named(t, client, "boss").Campaign(background, func(term context.Context) error {
+		go func() { client.Close(); close(closed) }()
+		closes(t, "the term", term.Done())
+		closes(t, "Close", closed)
+		if got, err := next.TryLock(background); got || err != nil {
+			t.Error("during the clean-up:", got, err)
+		}
+		return nil
+	})
+	if !errors.Is(err, ErrClosed) {
+		t.Fatal(err)
+	}
+	eventually(t, "it has left", func() bool { return s.members(t, "boss") == 0 })
+}
+
 func TestCloseAtAnyMomentFromManyGoroutines(t *testing.T) {
 	s := start(t)
 	for round := 0; round < 20; round++ {

@@ -45,13 +45,17 @@ type mutexCore struct {
 	tally   tally
 	// Full from the start of an attempt until the attempt has failed or its lock is released.
 	gate chan struct{}
-	shut chan struct{}
+	// shut is closed by Close, and freed when the handle is gone.
+	shut, freed chan struct{}
 
 	// Held for short calls only. Never lock it while the mu of the client is held.
 	mu      sync.Mutex
 	handle  *C.pl_lock
 	attempt *attempt
 	held    *holding
+	// The handle of a Mutex that was closed while the function of WithLock runs. The end of that function frees it.
+	kept    *C.pl_lock
+	keptFor *holding
 }
 
 type attempt struct {
@@ -83,7 +87,7 @@ func newMutexCore(
 ) *mutexCore {
 	return &mutexCore{
 		client: client, handle: handle, tag: tag, name: name, timeout: timeout, tally: tally{handle},
-		gate: make(chan struct{}, 1), shut: make(chan struct{}),
+		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}),
 	}
 }
 
@@ -275,6 +279,9 @@ func (c *mutexCore) letGo(own *holding) (*C.pl_lock, *holding, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
+		if own != nil && own == c.keptFor {
+			c.free(c.kept)
+		}
 		return nil, nil, c.closedError()
 	}
 	// The function of WithLock may itself unlock and lock again. But after a loss, or in another WithLock, the
@@ -308,12 +315,37 @@ func (c *mutexCore) close() (first, held bool) {
 		a.err = c.closedError()
 		close(a.done)
 	}
-	c.held, c.attempt = nil, nil
-	close(c.shut)
 	c.client.remove(c.tag)
-	C.pl_lock_free(c.handle)
-	c.handle = nil
+	if held && c.held.scoped {
+		// The next holder must not start while the function cleans up.
+		c.kept, c.keptFor = c.handle, c.held
+	} else {
+		c.free(c.handle)
+	}
+	c.handle, c.held, c.attempt = nil, nil, nil
+	close(c.shut)
 	return true, held
+}
+
+func (c *mutexCore) free(handle *C.pl_lock) {
+	C.pl_lock_free(handle)
+	close(c.freed)
+}
+
+// How long Close waits for the functions of WithLock. It needs a limit, because one of them may be its caller.
+const closePatience = 500 * time.Millisecond
+
+// awaitFreed waits until these closed mutexes have released their locks, or for closePatience.
+func awaitFreed(mutexes ...*mutexCore) {
+	late := time.NewTimer(closePatience)
+	defer late.Stop()
+	for _, mutex := range mutexes {
+		select {
+		case <-mutex.freed:
+		case <-late.C:
+			return
+		}
+	}
 }
 
 func (c *mutexCore) closedError() *Error { return closedError("the Mutex " + c.name) }

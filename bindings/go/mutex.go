@@ -179,9 +179,14 @@ func (m *Mutex) Holders(ctx context.Context) ([]Holder, error) {
 
 // Close releases the lock, ends all waits with [ErrClosed], and frees the Mutex. Further calls do nothing.
 // The error is always nil.
+//
+// If a function of [Mutex.WithLock] or [Mutex.Campaign] runs, Close ends its context, and the lock stays held until
+// the function returns. Close waits up to 500 ms for that.
 func (m *Mutex) Close() error {
 	runtime.SetFinalizer(m, nil)
-	m.core.close()
+	if first, _ := m.core.close(); first {
+		awaitFreed(m.core)
+	}
 	return nil
 }
 

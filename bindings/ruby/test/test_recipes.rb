@@ -191,4 +191,18 @@ class RecipesTest < PortalockTest
     Process.kill(:CONT, server.pid)
     child&.close
   end
+
+  def test_a_leader_keeps_its_lock_after_a_close_until_it_has_cleaned_up
+    own = client
+    rival = client.lock(lock_name)
+    was_taken = nil
+    assert_raises(Portalock::Invalid) do
+      own.campaign(lock_name) do |term|
+        Thread.new { own.close }.join
+        was_taken = term.wait(LONG) && !rival.try_acquire
+      end
+    end
+    assert was_taken
+    await_members(0)
+  end
 end

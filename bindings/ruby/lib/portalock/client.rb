@@ -169,8 +169,8 @@ module Portalock
       Stats.read(pointer)
     end
 
-    # Closes all locks of this client, and the client. Further calls do nothing. In a forked child this does
-    # not affect the parent.
+    # Closes all locks of this client, and the client. Further calls do nothing. A block of another thread
+    # keeps its lock until its end. In a forked child this does not affect the parent.
     #
     # @return [nil]
     def close

@@ -80,6 +80,12 @@ module Portalock
       !@former[owner].nil? && !@turn&.of?(owner)
     end
 
+    # @return [Boolean] whether a block of another thread runs under the lock
+    def foreign_block?
+      turn = @turn
+      !turn.nil? && turn.used? && turn.running? && !turn.of?(Turn.owner)
+    end
+
     # @return [Lost, nil] the error for an owner that lost the lock before another thread acquired it
     def loss_of(owner)
       lost_error if @former[owner] == :lost

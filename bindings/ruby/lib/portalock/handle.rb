@@ -6,16 +6,18 @@ module Portalock
   # @api private
   class Handle
     # @param name [String, nil] the name, if this is a lock
-    def initialize(pointer, free, name = nil)
-      @pointer = pointer
+    # @yield after the handle is freed. The block must not refer to the handle or its owner
+    def initialize(pointer, free, name = nil, &freed)
+      @pointer = @unfreed = pointer
       @free = free
+      @freed = freed
       @pid = Process.pid
       @closing = Mutex.new
-      ObjectSpace.define_finalizer(self, Handle.releaser(free, pointer.address, @pid, name))
+      ObjectSpace.define_finalizer(self, Handle.releaser(free, pointer.address, @pid, name, freed))
     end
 
     # This is a class method, so that the proc refers only to its arguments, and not to the handle.
-    def self.releaser(free, address, pid, name)
+    def self.releaser(free, address, pid, name, freed)
       proc do
         next unless Process.pid == pid
 
@@ -23,6 +25,7 @@ module Portalock
         # Finalizers also run after the end of the main thread. To hold a lock until then is no mistake.
         leaked = name && Thread.main.alive? && Native.pl_lock_is_held(pointer)
         Native.public_send(free, pointer)
+        freed&.call
         warn "portalock: the held lock #{name.inspect} was garbage collected, and is released" if leaked
       end
     end
@@ -59,17 +62,23 @@ module Portalock
       @pointer.nil?
     end
 
+    # Lets the handle count as closed. {#close} has to follow.
+    def retire
+      @pointer = nil
+    end
+
     # Frees the handle. A forked child only forgets it.
     def close
       return @pointer = nil if forked?
 
       @closing.synchronize do
-        pointer = @pointer
-        @pointer = nil
+        pointer = @unfreed
+        @pointer = @unfreed = nil
         next unless pointer
 
         ObjectSpace.undefine_finalizer(self)
         Native.public_send(@free, pointer)
+        @freed&.call
       end
     end
 

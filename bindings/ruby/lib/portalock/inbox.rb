@@ -143,12 +143,27 @@ module Portalock
       @mutex.synchronize { @attempt }&.finish(Native::CANCELLED, message) { nil }
     end
 
-    # Releases the lock, and cancels an acquire that is running.
+    # Records that the block of this turn begins. In this order, either this method or {#close} sees the other.
+    # @raise [Invalid]
+    def begin_block(turn)
+      turn.used!
+      raise Invalid, "the object is closed" if @handle.closed?
+    end
+
+    # Ends a turn, and a close that has left the lock to its block. May be called again.
+    def leave(turn)
+      @gate.leave(turn)
+      @handle.close if @handle.closed? && turn.used?
+    end
+
+    # Releases the lock, and cancels an acquire that is running. A block of another thread keeps the lock until its
+    # end, so that the next holder does not start while it cleans up.
     def close
       begin
         give_unseen_period_back if @has_periods && !@handle.forked?
       ensure
-        @handle.close
+        @handle.retire
+        @handle.close unless @gate.foreign_block?
       end
       return if @handle.forked?
 

@@ -42,13 +42,13 @@ module Portalock
     # @return [Object] the result of the block
     # @raise [Lost] at the end of the block, if the lock was lost meanwhile. If the block itself raised an
     #   error, that error is raised instead, with the {Lost} as its cause unless it has one
-    # @raise [NotHeld, Invalid] at the end of the block, if the block has released or closed the lock
+    # @raise [NotHeld, Invalid] at the end of the block, if the block has released the lock, or that is closed
     # @raise [Error] as {#acquire} does; then the block is not called
     def synchronize(timeout: :default, shared: nil)
       turn = new_turn(block: true)
       undone_at_the_end(turn) do
         contend(turn, timeout, shared)
-        turn.used!
+        @inbox.begin_block(turn)
         yield self
       end
     end
@@ -296,7 +296,7 @@ module Portalock
     end
 
     # Releases the lock, cancels an acquire that is running, and frees the object. Further calls do nothing.
-    # In a forked child this does not affect the parent.
+    # A block of another thread keeps the lock until its end. In a forked child this does not affect the parent.
     #
     # @return [nil]
     def close
@@ -412,7 +412,7 @@ module Portalock
       attempt.keep
       BlockEnd.report(failure, error) if failure
     ensure
-      @inbox.gate.leave(turn)
+      @inbox.leave(turn)
     end
 
     # Runs the attempt until the lock is held. The caller has to undo the attempt if this fails.
