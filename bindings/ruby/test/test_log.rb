@@ -34,6 +34,26 @@ class LogTest < PortalockTest
     children&.each(&:close)
   end
 
+  def test_the_thread_ends_with_the_last_client_and_writes_all_lines
+    said = ruby(<<~RUBY, server.url).then { |child| child.read.tap { child.close } }
+      require "logger"
+      Portalock.logger = Logger.new($stdout, formatter: ->(*, line) { line[/ (acquired|released)/].to_s })
+      join_all = -> { (Thread.list - [Thread.current]).all? { _1.join(#{LONG}) } or abort "it hangs" }
+      2.times do
+        first, last = Array.new(2) { Portalock::Client.new(ARGV[0]) }
+        first.close
+        last.lock("joined") { nil }
+        last.close
+        join_all.call
+      end
+      Portalock::Client.new("nonsense") rescue join_all.call
+      Thread.new { Portalock::Client.new(ARGV[0]) && nil }.join
+      3.times { GC.start }
+      join_all.call
+    RUBY
+    assert_equal " acquired released" * 2, said
+  end
+
   def test_a_candidate_without_a_server_says_so
     own = RedisServer.new.tap(&:kill)
     text = logged(:warn)

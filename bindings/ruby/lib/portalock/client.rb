@@ -211,13 +211,15 @@ module Portalock
 
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle
-      Log.start
+      leave_log = Log.join
       pointer = Arguments.options(:client, @settings) do |options|
         Native.fetch(:pl_client_new, :pointer, @url, options)
       end
       Native.call(:pl_client_set_credentials, pointer, *@credentials) if @credentials
       @pump = Pump.new(pointer)
-      @handle = Handle.new(pointer, :pl_client_free)
+      @handle = made = Handle.new(pointer, :pl_client_free, &leave_log)
+    ensure
+      leave_log&.call unless made
     end
   end
 end

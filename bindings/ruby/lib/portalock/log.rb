@@ -4,12 +4,14 @@ require "io/wait"
 
 module Portalock
   # Passes the log of the C library on to a logger. The log belongs to the process, and has an event queue and a thread
-  # of its own. So a slow logger delays no lock. Thread-safe.
+  # of its own. So a slow logger delays no lock. The thread ends with the last client. Thread-safe.
   # @api private
   module Log
     # The index is the number in the C library.
     LEVELS = %i[off error warn info debug].freeze
-    private_constant :LEVELS
+    # Wakes the thread when a client has ended. A finalizer can raise this, but cannot lock a mutex.
+    class Wake < StandardError; end
+    private_constant :LEVELS, :Wake
 
     # Writes the lines of a program that has set no logger.
     class StandardErrorLog
@@ -41,6 +43,8 @@ module Portalock
     @mutex = Mutex.new
     @sink = StandardErrorLog.new(ENV.fetch("PORTALOCK_LOG", ""))
     @thread = nil
+    # The process of each open client, because a forked child inherits this.
+    @clients = {}.compare_by_identity
 
     class << self
       # @return [Boolean] whether the program has set a logger, or nil
@@ -50,15 +54,16 @@ module Portalock
 
       def logger=(logger)
         @sink = LoggerLog.new(logger).tap(&:level)
-        start if @thread
+        start if needed?
       end
 
-      # Tells the library the level, and starts the thread unless it runs. A fork ends it.
-      def start
-        fd = Native.fetch(:pl_log_event_fd, :int, LEVELS.index(@sink.level))
-        @mutex.synchronize { @thread = spawn(fd) unless @thread&.alive? }
-      rescue TooManyFiles, Unsupported, ThreadError
-        nil # Locks work without a log. The next client tries again.
+      # Keeps the thread running for a new client.
+      # @return [Proc] to be called at the end of that client
+      def join
+        client = Object.new
+        @clients[client] = Process.pid
+        start
+        proc { @thread&.raise(Wake) if @clients.delete(client) && !needed? }
       end
 
       # Writes a line of the gem itself.
@@ -72,10 +77,22 @@ module Portalock
 
       private
 
-      # The library never closes the descriptor.
+      def needed? = @clients.value?(Process.pid)
+
+      # Tells the library the level, and starts the thread unless it runs. A fork ends it.
+      def start
+        fd = Native.fetch(:pl_log_event_fd, :int, LEVELS.index(@sink.level))
+        Thread.handle_interrupt(Object => :never) do
+          @mutex.synchronize { @thread = spawn(fd) unless @thread&.alive? }
+        end
+      rescue TooManyFiles, Unsupported, ThreadError
+        nil # Locks work without a log. The next client tries again.
+      end
+
+      # The library never closes the descriptor. The thread inherits the mask of its caller, so no Wake comes early.
       def spawn(descriptor)
         ready = IO.for_fd(descriptor, autoclose: false)
-        thread = Thread.new { Thread.handle_interrupt(Object => :immediate) { run(ready) } }
+        thread = Thread.new { Thread.handle_interrupt(Wake => :never, Object => :immediate) { run(ready) } }
         thread.name = "portalock log"
         # Otherwise Puma warns of this thread before it forks.
         thread.thread_variable_set(:fork_safe, true)
@@ -83,9 +100,26 @@ module Portalock
       end
 
       def run(ready)
-        drain while ready.wait_readable
+        until resign?
+          wait(ready)
+          drain
+        end
       ensure
         drain # The end of the program kills this thread.
+      end
+
+      # Under the mutex, so that a client that comes now starts another thread.
+      def resign?
+        @mutex.synchronize do
+          @thread = nil unless needed?
+          @thread.nil?
+        end
+      end
+
+      def wait(ready)
+        Thread.handle_interrupt(Wake => :immediate) { ready.wait_readable }
+      rescue Wake
+        nil
       end
 
       def drain
