@@ -127,10 +127,14 @@ add_custom_target(portalock_build ALL
   COMMENT "Building portalock with cargo"
   VERBATIM)
 
+# portalock.hpp needs C++17. In a folder without a C++ compiler, CMake would fail on that feature.
+set(cxx_standard "$<$<BOOL:$<CXX_COMPILER_ID>>:cxx_std_17>")
+
 add_library(portalock_static STATIC IMPORTED GLOBAL)
 add_dependencies(portalock_static portalock_build)
 set_target_properties(portalock_static PROPERTIES
   IMPORTED_LOCATION "${static}"
+  INTERFACE_COMPILE_FEATURES "${cxx_standard}"
   INTERFACE_INCLUDE_DIRECTORIES "${include_dir}"
   INTERFACE_LINK_LIBRARIES "${native_libraries}")
 add_library(portalock::static ALIAS portalock_static)
@@ -141,6 +145,7 @@ if(BUILD_SHARED_LIBS)
   set_target_properties(portalock_shared PROPERTIES
     IMPORTED_LOCATION "${shared}"
     IMPORTED_SONAME "${install_name}"
+    INTERFACE_COMPILE_FEATURES "${cxx_standard}"
     INTERFACE_INCLUDE_DIRECTORIES "${include_dir}")
   add_library(portalock::portalock ALIAS portalock_shared)
 else()

@@ -18,10 +18,14 @@ elseif(APPLE)
   set(_portalock_native "-framework Security" "-framework CoreFoundation" iconv)
 endif()
 
+# portalock.hpp needs C++17. In a folder without a C++ compiler, CMake would fail on that feature.
+set(_portalock_cxx "$<$<BOOL:$<CXX_COMPILER_ID>>:cxx_std_17>")
+
 if(PORTALOCK_STATIC_LIBRARY AND NOT TARGET portalock::static)
   add_library(portalock::static STATIC IMPORTED)
   set_target_properties(portalock::static PROPERTIES
     IMPORTED_LOCATION "${PORTALOCK_STATIC_LIBRARY}"
+    INTERFACE_COMPILE_FEATURES "${_portalock_cxx}"
     INTERFACE_INCLUDE_DIRECTORIES "${_portalock_prefix}/include"
     INTERFACE_LINK_LIBRARIES "${_portalock_native}")
 endif()
@@ -29,6 +33,7 @@ if(PORTALOCK_SHARED_LIBRARY AND NOT TARGET portalock::portalock)
   add_library(portalock::portalock SHARED IMPORTED)
   set_target_properties(portalock::portalock PROPERTIES
     IMPORTED_LOCATION "${PORTALOCK_SHARED_LIBRARY}"
+    INTERFACE_COMPILE_FEATURES "${_portalock_cxx}"
     INTERFACE_INCLUDE_DIRECTORIES "${_portalock_prefix}/include")
 elseif(TARGET portalock::static AND NOT TARGET portalock::portalock)
   add_library(portalock::portalock INTERFACE IMPORTED)
@@ -40,5 +45,6 @@ if(NOT TARGET portalock::portalock)
   set(portalock_FOUND FALSE)
   set(portalock_NOT_FOUND_MESSAGE "there is no libportalock below ${_portalock_prefix}; run `cargo cinstall` again")
 endif()
+unset(_portalock_cxx)
 unset(_portalock_native)
 unset(_portalock_prefix)

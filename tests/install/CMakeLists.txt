@@ -19,11 +19,11 @@ if(DEFINED BUILD_SHARED_LIBS OR DEFINED CACHE{BUILD_SHARED_LIBS})
   message(FATAL_ERROR "the library has changed BUILD_SHARED_LIBS of this project")
 endif()
 
+# The default of clang 14. The targets have to raise it.
+set(CMAKE_CXX_STANDARD 14)
 foreach(language c cpp)
   add_executable(consumer_${language} consumer.${language})
   target_link_libraries(consumer_${language} PRIVATE portalock::portalock)
   add_executable(consumer_static_${language} consumer.${language})
   target_link_libraries(consumer_static_${language} PRIVATE portalock::static)
 endforeach()
-target_compile_features(consumer_cpp PRIVATE cxx_std_17)
-target_compile_features(consumer_static_cpp PRIVATE cxx_std_17)
