@@ -9,6 +9,9 @@ import (
 	"unsafe"
 )
 
+// maxNameBytes is the library's limit. A set checks it first, because it takes long to copy many huge names.
+const maxNameBytes = 1024
+
 // SetEntry is a lock of a lock set. [ModeNone] means exclusive.
 type SetEntry struct {
 	Name string
@@ -24,6 +27,9 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 	// One more, so that an empty set has an address too.
 	names, modes := make([]*C.char, len(entries)+1), make([]C.pl_mode, len(entries)+1)
 	for i, entry := range entries {
+		if len(entry.Name) > maxNameBytes {
+			return nil, newError(StatusInvalid, "the lock name is longer than 1024 bytes")
+		}
 		text, err := cString(entry.Name)
 		if err != nil {
 			return nil, err

@@ -104,6 +104,9 @@ func TestALockSetIsListedAndLostAsAWhole(t *testing.T) {
 	if _, err := client.NewLockSet(nil); !errors.Is(err, ErrInvalid) {
 		t.Fatal(err)
 	}
+	if _, err := client.NewLockSet([]SetEntry{{Name: string(make([]byte, 1025))}}); err == nil || !strings.Contains(err.Error(), "1024") {
+		t.Fatal(err)
+	}
 	set, err := client.NewLockSet([]SetEntry{{"b", ModeShared}, {Name: "a"}}, WithFencing(), WithLabel("set"))
 	must(t, err)
 	must(t, set.Lock(background))

@@ -9,7 +9,7 @@ use super::holders::{self, Holder, Member, Reaped, UnknownSubscribers};
 use super::lock::Lock;
 use crate::acquire::{Event, EventQueue, Events, Handle, Lingering, LockCore};
 use crate::base::error::{Error, Result, Status};
-use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN};
+use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
 use crate::keepalive::Pool;
 use crate::machine::worth_another;
@@ -62,9 +62,12 @@ impl Client {
     /// With RESP2, a lock that is held or waited for keeps the old login until it ends.
     ///
     /// # Errors
-    /// `Forked`: a parent of this process made the client.
+    /// * `Invalid`: a text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES).
+    /// * `Forked`: a parent of this process made the client.
     pub fn set_credentials(&self, user: Option<&str>, password: &str) -> Result<()> {
         self.check_process()?;
+        check_length("the user", user.unwrap_or_default())?;
+        check_length("the password", password)?;
         let old = self.target().login().get();
         let user = user.filter(|user| !user.is_empty()).map(str::to_owned).or(old.user);
         self.pool.credentials().set(Login {

@@ -24,7 +24,9 @@ pub use period::Period;
 pub use crate::acquire::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
 pub use crate::base::error::{Error, Result, Status};
 pub use crate::base::loss::{Loss, LossReason};
-pub use crate::base::options::{ClientOptions, LockOptions, MAX_LABEL_BYTES, MAX_SPAN, Wait};
+pub use crate::base::options::{
+    ClientOptions, LockOptions, MAX_LABEL_BYTES, MAX_SPAN, MAX_TEXT_BYTES, Wait,
+};
 pub use crate::base::stats::{Stats, Waits};
 #[doc(hidden)]
 pub use crate::protocol::StoredEntry;

@@ -10,12 +10,22 @@ use crate::protocol::{Mode, Terms};
 pub const MAX_SPAN: Duration = Duration::from_secs(366 * 24 * 3600);
 /// The longest label, in bytes.
 pub const MAX_LABEL_BYTES: usize = 256;
+/// The longest URL, user, password or pattern, in bytes. The tokens of cloud providers have a few kilobytes.
+pub const MAX_TEXT_BYTES: usize = 64 << 10;
 /// The shortest and the longest keepalive. Operating systems count it in whole seconds, up to 32,767.
 pub const KEEPALIVES: (Duration, Duration) =
     (Duration::from_secs(4), Duration::from_secs(12 * 3600));
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 const GRACE: Duration = Duration::from_millis(500);
+
+/// Refuses a huge text before anything copies or reads it. The error does not show it, because it can be secret.
+pub(crate) fn check_length(what: &str, text: &str) -> Result<()> {
+    if text.len() > MAX_TEXT_BYTES {
+        return Err(invalid(format!("{what} is longer than {MAX_TEXT_BYTES} bytes")));
+    }
+    Ok(())
+}
 
 /// How long an acquire waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::options::{lock_options, mode_of, pl_lock_options};
 use super::shield::{invalid, shield};
 use super::status::{pl_mode, pl_status};
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::Mode;
+use crate::protocol::{MAX_NAME_BYTES, Mode};
 
 /// Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
 /// this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
@@ -129,12 +129,21 @@ fn entries<'a>(
     if names.is_null() && count > 0 {
         return Err(invalid("the names are NULL"));
     }
-    let entry = |at| {
+    let entry = |at| -> Result<(&'a str, Mode)> {
         // SAFETY: the caller promises `count` entries in each array that is not NULL.
         let (name, mode) = unsafe { (*names.add(at), (!modes.is_null()).then(|| *modes.add(at))) };
         Ok((text("a name", name)?, mode.map_or(Ok(Mode::Exclusive), mode_of)?))
     };
-    (0..count).map(entry).collect()
+    let mut all = Vec::new();
+    for at in 0..count {
+        let (name, mode) = entry(at)?;
+        all.push((name, mode));
+        // The set refuses this name. The others may be as huge, and take long to read.
+        if name.len() > MAX_NAME_BYTES {
+            break;
+        }
+    }
+    Ok(all)
 }
 
 /// Like `pl_lock_fencing_token`, for one name of a lock set. A set has no token as a whole.

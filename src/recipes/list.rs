@@ -9,7 +9,7 @@ use super::survey::{AT_ONCE, Answers, ping_all};
 use crate::api::{Client, Holder, Pause, Period};
 use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
-use crate::base::options::MAX_SPAN;
+use crate::base::options::{MAX_SPAN, check_length};
 use crate::protocol::{HolderId, Mode, Names, State};
 use crate::resp::{Commands, Dialogue, Said, rule};
 use crate::topology::Role;
@@ -77,7 +77,7 @@ impl Client {
     /// server, so a long list can take longer.
     ///
     /// # Errors
-    /// * `Invalid`: the pattern is empty.
+    /// * `Invalid`: the pattern is empty, or longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES).
     /// * `Denied`: the user may not list channels.
     /// * `Server`: a server cannot show periods and reservations now, as while it loads its data.
     /// * Any other status says why a server cannot be used.
@@ -106,6 +106,7 @@ impl Client {
         if pattern.is_empty() {
             return Err(Error::new(Status::Invalid, "the pattern is empty; * fits all locks"));
         }
+        check_length("the pattern", pattern)?;
         let timeout = timeout.min(MAX_SPAN);
         let list = |dialogue: &mut Dialogue| self.list_at(dialogue, pattern, timeout, with_pauses);
         let (mut locks, mut pauses) = (Vec::new(), BTreeMap::new());

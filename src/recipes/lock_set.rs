@@ -45,6 +45,8 @@ impl Client {
         // All clients take the locks in this order. So no waits form a circle.
         let mut modes = BTreeMap::new();
         for (name, mode) in locks {
+            // Before the copy, which takes long for huge names.
+            self.names_of(name.as_ref())?;
             let known = modes.entry(name.as_ref().to_owned()).or_insert(mode);
             if mode == Mode::Exclusive {
                 *known = mode;

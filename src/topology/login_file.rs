@@ -7,11 +7,8 @@ use std::path::{Path, PathBuf};
 use super::target::Target;
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
-use crate::base::options::ClientOptions;
+use crate::base::options::{ClientOptions, MAX_TEXT_BYTES};
 use crate::resp::Login;
-
-/// The tokens of cloud providers have a few kilobytes.
-const MAX_LINE: usize = 64 << 10;
 
 pub(crate) struct LoginFile {
     /// Absolute, because the program may change its directory.
@@ -84,12 +81,14 @@ impl LoginFile {
 fn first_line(path: &Path) -> Result<String> {
     let mut line = String::new();
     File::open(path)
-        .and_then(|file| BufReader::new(file).take(MAX_LINE as u64).read_line(&mut line))
+        .and_then(|file| BufReader::new(file).take(MAX_TEXT_BYTES as u64 + 1).read_line(&mut line))
         .map_err(|error| {
             descriptors::lacking_now().unwrap_or_else(|| unusable(path, &error.to_string()))
         })?;
     match line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
-        _ if line.len() == MAX_LINE => Err(unusable(path, "its first line is too long")),
+        _ if line.trim_end_matches('\n').len() > MAX_TEXT_BYTES => {
+            Err(unusable(path, "its first line is too long"))
+        }
         "" => Err(unusable(path, "its first line is empty")),
         line => Ok(line.to_owned()),
     }

@@ -103,6 +103,31 @@ fn a_url_file_keeps_the_url_out_of_process_lists() {
 }
 
 #[test]
+fn a_file_with_a_long_line_is_refused_and_not_cut() {
+    let (server, url) = guarded();
+    let file = server.dir().join("long");
+    // The first 64 KiB alone are a valid URL, with an empty prefix.
+    let start = format!("{url}?client_name=");
+    let filler = "x".repeat(portalock::MAX_TEXT_BYTES - start.len() - "&prefix=".len());
+    std::fs::write(&file, format!("{start}{filler}&prefix=staging\n")).unwrap();
+    for (option, code) in [("--url-file", 66), ("--password-file", 64)] {
+        let run = portalock(&server).arg(option).arg(&file).args(&["run", "x", "echo", "ran"]);
+        let ended = run.run();
+        assert_eq!((ended.code(), &*ended.out), (code, ""), "{ended:?}");
+        assert!(ended.err.contains("line is") && !ended.err.contains(PASSWORD), "{ended:?}");
+    }
+}
+
+#[test]
+fn the_login_before_the_path_of_a_socket_works_and_stays_secret() {
+    let (server, _) = guarded();
+    let path = server.socket().display().to_string();
+    let run = with_url(&format!("unix://:{PASSWORD}@{path}"));
+    let ended = run.args(&["run", "x", "printenv", "PORTALOCK_URL"]).run();
+    assert_eq!(ended.out, format!("unix://{path}\n"), "{ended:?}");
+}
+
+#[test]
 fn the_url_can_be_the_first_line_of_stdin() {
     let (_server, url) = guarded();
     let mut program = with_url("").args(&["run", "--url-file", "-", "x", "cat"]);

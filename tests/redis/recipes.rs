@@ -77,6 +77,9 @@ fn wrong_arguments_are_refused_with_their_cause() {
     let names = |count| (0..count).map(|number| (format!("{number}"), Mode::Shared));
     let shared = plain().mode(Mode::Shared).clone();
     let two = plain().take(2).unwrap().clone();
+    let huge = "a".repeat(portalock::MAX_TEXT_BYTES + 1);
+    let unread = std::iter::once_with(|| panic!("the set has read on after a huge name"));
+    let huge_first = [(&huge, Mode::Shared)].into_iter().chain(unread);
     for (error, cause) in [
         (failure(client.semaphore("a", 0, plain())), "not 0"),
         (failure(client.semaphore("a", 257, plain())), "not 257"),
@@ -95,7 +98,11 @@ fn wrong_arguments_are_refused_with_their_cause() {
         (failure(client.lock_set(names(257), plain())), "at most 256"),
         (failure(client.lock_set(names(1), shared.clone())), "mode"),
         (failure(client.campaign("a", shared, Wait::Forever, |_| {})), "shared"),
+        (failure(client.lock_set(huge_first, plain())), "longer than 1024"),
         (failure(client.list("", LONG)), "empty"),
+        (failure(client.list(&huge, LONG)), "pattern is longer"),
+        (failure(client.set_credentials(None, &huge)), "password is longer"),
+        (failure(client.set_credentials(Some(&huge), "p")), "user is longer"),
         (failure(client.evict("", LONG)), "empty"),
         (failure(client.watch_leader("")), "empty"),
     ] {

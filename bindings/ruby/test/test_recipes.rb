@@ -72,6 +72,7 @@ class RecipesTest < PortalockTest
   def test_wrong_arguments_are_refused
     [0, 257, 2**40].each { |permits| assert_raises(Portalock::Invalid) { client.semaphore("a", permits) } }
     [[], { "a" => :both }, ["a\0"]].each { |locks| assert_raises(Portalock::Invalid) { client.lock_set(locks) } }
+    assert_raises(Portalock::Invalid) { client.lock_set(["a" * 1025, nil]) }
     assert_raises(TypeError) { client.lock_set("a") }
     assert_raises(ArgumentError) { client.semaphore("a", 1, colour: 1) }
   end

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use portalock::{Client, ClientOptions};
+use portalock::{Client, ClientOptions, MAX_TEXT_BYTES};
 
 use crate::arguments::{Arguments, Command, Doctor, Server, Tls};
 use crate::exit;
@@ -15,8 +15,6 @@ use crate::failure::Failure;
 /// The variable that has the URL if no option names one.
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";
 const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
-/// The longest line that is read from a URL file. A longer one is no URL.
-const MAX_URL_BYTES: usize = 64 << 10;
 
 /// The URL in its plain form. It includes the prefix, so that a command that gets the URL means the same locks.
 pub fn url(arguments: &Arguments) -> Result<String, Failure> {
@@ -111,6 +109,9 @@ fn read(path: &Path) -> Result<String, Failure> {
         _ => File::open(path).and_then(first_line),
     };
     let line = line.map_err(|error| Failure::of_system(&error, exit::NO_INPUT, &words))?;
+    if line.len() > MAX_TEXT_BYTES {
+        return Err(failed(&format!("its first line is longer than {MAX_TEXT_BYTES} bytes")));
+    }
     let line = String::from_utf8(line).map_err(|_| failed("it is not valid UTF-8"))?;
     match line.trim() {
         "" => Err(failed("its first line is empty")),
@@ -118,11 +119,11 @@ fn read(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// Reads byte by byte, because the rest of standard input belongs to the command.
+/// Reads byte by byte, because the rest of standard input belongs to the command. Stops one byte after the limit.
 fn first_line(source: impl AsFd) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     let mut byte = [0];
-    while line.len() < MAX_URL_BYTES && rustix::io::read(&source, &mut byte)? == 1 {
+    while line.len() <= MAX_TEXT_BYTES && rustix::io::read(&source, &mut byte)? == 1 {
         if byte == *b"\n" {
             break;
         }

@@ -1,4 +1,4 @@
-//! Reads `redis[s]-cluster://[user:password@]host[:port][,host[:port]…]`, without parameters.
+//! Reads `redis[s]-cluster://[user:password@]host[:port][,host[:port]…][?protocol=…]`.
 //!
 //! Each node is read like the URL of one server.
 
@@ -17,8 +17,11 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     let Some(rest) = rest.strip_prefix("//") else {
         return Err(invalid("the URL names no node of the cluster"));
     };
-    if let Some((_, query)) = rest.split_once('?') {
-        return Err(unknown(query));
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if let Some(pair) =
+        query.split('&').find(|pair| !pair.is_empty() && !pair.starts_with("protocol="))
+    {
+        return Err(unknown(pair));
     }
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     if !matches!(path, "" | "0") {
@@ -27,7 +30,7 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     let (login, hosts) = server::split_login(authority);
     let node = |host: &str| match host {
         "" => Err(invalid("the host of a node of the cluster is empty in the URL")),
-        host => server::parse(&format!("redis://{login}{host}"), options),
+        host => server::parse(&format!("redis://{login}{host}?{query}"), options),
     };
     let seeds = hosts.split(',').map(node).collect::<Result<Vec<_>>>()?;
     // All nodes speak the same version of RESP.

@@ -28,8 +28,10 @@ pub(super) const IGNORED: &[&str] = &[
     "context_timeout_enabled",
     "dialer_retries",
     "dialer_retry_timeout",
+    "disableIdentity",
     "disable_identity",
     "failing_timeout_seconds",
+    "identitySuffix",
     "identity_suffix",
     "idle_check_frequency",
     "idle_timeout",
@@ -52,6 +54,7 @@ pub(super) const IGNORED: &[&str] = &[
     "read_only",
     "replica_only",
     "route_by_latency",
+    "route_by_latency_tolerance",
     "route_randomly",
     "unstable_resp3",
     "use_disconnected_replicas",
@@ -114,6 +117,8 @@ struct Said<'a> {
     password: Option<&'a str>,
     db: Option<&'a str>,
     others: Vec<String>,
+    /// The whole parameter `protocol`.
+    protocol: Option<&'a str>,
     /// An unknown parameter.
     unknown: Option<&'a str>,
 }
@@ -130,16 +135,16 @@ pub(super) fn translate(rest: &str) -> Result<Option<(Kind, String)>> {
     match (said.master, said.unknown) {
         (None, _) if said.others.is_empty() => Ok(None),
         (_, Some(pair)) => Err(unknown(pair)),
-        (None, None) => Ok(Some((Kind::Cluster, format!("//{before}{}/{path}", said.hosts(host))))),
+        (None, None) => Ok(Some((
+            Kind::Cluster,
+            said.with_protocol(format!("//{before}{}/{path}", said.hosts(host))),
+        ))),
         (Some(master), None) => {
             let own = login_of([("username", said.user), ("password", said.password)])?;
             let hosts = said.hosts(&with_port(host, PORT)?);
-            let db = match (said.db, path) {
-                (Some(_), path) if !path.is_empty() => return Err(twice("db")),
-                (db, path) => db.unwrap_or(path),
-            };
+            let db = said.db.filter(|db| !db.is_empty()).unwrap_or(path);
             let rest = format!("//{own}{hosts}/{master}/{db}{}", of_sentinels(before));
-            Ok(Some((Kind::Sentinels, rest)))
+            Ok(Some((Kind::Sentinels, said.with_protocol(rest))))
         }
     }
 }
@@ -149,6 +154,12 @@ impl Said<'_> {
     fn hosts(&self, first: &str) -> String {
         let others = self.others.iter().map(String::as_str);
         std::iter::once(first).chain(others).collect::<Vec<_>>().join(",")
+    }
+
+    fn with_protocol(&self, rest: String) -> String {
+        let Some(pair) = self.protocol else { return rest };
+        let mark = if rest.contains('?') { '&' } else { '?' };
+        format!("{rest}{mark}{pair}")
     }
 }
 
@@ -172,6 +183,10 @@ fn read(query: &str) -> Result<Said<'_>> {
             "username" => &mut said.user,
             "password" => &mut said.password,
             "db" => &mut said.db,
+            "protocol" => {
+                said.protocol = Some(pair);
+                continue;
+            }
             "addr" => {
                 said.others.push(address(value)?);
                 continue;
@@ -264,6 +279,26 @@ mod tests {
         }
     }
 
+    #[test]
+    fn sentinels_and_clusters_have_the_protocol_and_ignore_the_identity() {
+        for place in [
+            "redis://a?addr=b:1&",
+            "redis://:p@a?master_name=m&",
+            "redis-cluster://a,b?",
+            "redis-sentinel://a/m?",
+        ] {
+            for (protocol, is_resp2) in [(2, true), (3, false)] {
+                let url =
+                    format!("{place}protocol={protocol}&disableIdentity=true&identitySuffix=x");
+                let target = Target::parse(&url, &ClientOptions::new()).unwrap();
+                assert_eq!(target.access.version.is_resp2(), is_resp2, "{url}");
+                for sentinel in target.sentinels().iter().flat_map(|all| all.sentinels()) {
+                    assert_eq!(sentinel.access.version.is_resp2(), is_resp2, "{url}");
+                }
+            }
+        }
+    }
+
     /// The login before the host belongs to the sentinels, and not to the master.
     #[test]
     fn the_login_before_the_host_belongs_to_the_sentinels() {
@@ -291,7 +326,9 @@ mod tests {
             ("redis://a?addr=:1", "host:port"),
             ("redis://a?addr=b:hunter2", "port"),
             ("redis://a?master_name=m&master_name=hunter2", "master_name is set twice"),
-            ("redis://a/1?master_name=m&db=2", "db is set twice"),
+            ("redis://a?master_name=m&db=1&db=2", "db is set twice"),
+            ("redis://a?master_name=m&protocol=hunter2", "protocol"),
+            ("redis://a?addr=b:1&protocol=hunter2", "protocol"),
             ("redis://a?master_name=", "master"),
             ("redis://a?master_name=hunter2%20", "letters"),
             ("redis://a?master_name=m&hunter2=1", "unknown parameter"),

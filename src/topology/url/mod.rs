@@ -88,10 +88,8 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
         Kind::Server if encrypted => server::parse(&format!("redis:{rest}"), &options).map(single),
         Kind::Server => server::parse(&format!("{scheme}:{rest}"), &options).map(single),
     }?;
-    let has_db =
-        kind == Kind::Cluster || rest.split('?').next().is_some_and(|place| place.ends_with("/0"));
     let mut login = target.login().get();
-    parameters.set_login(&mut login, has_db)?;
+    parameters.set_login(&mut login, kind)?;
     target.login().set(login);
     target.access.is_fixed = is_fixed;
     target.reservation_times.set_least(parameters.reservation_time()?);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 
 use super::error::{invalid, twice, unknown};
+use super::scheme::Kind;
 use super::{go_redis, tls};
 use crate::base::error::Result;
 use crate::base::options::{ClientOptions, MAX_SPAN};
@@ -65,7 +66,8 @@ impl Parameters {
         }
         let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (mut taken, mut kept) = (Self::default(), Vec::new());
-        let mut may_be_password = query.contains('@');
+        let has_at = query.contains('@');
+        let mut may_be_password = has_at;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name =
@@ -80,7 +82,7 @@ impl Parameters {
             } else if !IGNORED.contains(&name) && !go_redis::IGNORED.contains(&name) {
                 return Err(unknown(if may_be_password { "" } else { pair }));
             }
-            may_be_password = query.contains('@') || name == "pass" || name.ends_with("password");
+            may_be_password = has_at || name == "pass" || name.ends_with("password");
         }
         let mark = if kept.is_empty() { "" } else { "?" };
         Ok((format!("{place}{mark}{}", kept.join("&")), taken))
@@ -147,19 +149,16 @@ impl Parameters {
         }
     }
 
-    /// `has_db` says that the rest of the URL has decided the database, even if that is 0.
-    pub(super) fn set_login(&self, login: &mut Login, has_db: bool) -> Result<()> {
+    /// As in redis-py and go-redis, the parameter `db` replaces the database of the path.
+    pub(super) fn set_login(&self, login: &mut Login, kind: Kind) -> Result<()> {
         self.fill("username", &mut login.user)?;
         self.fill("password", &mut login.password)?;
         let Some(db) = self.get("db") else { return Ok(()) };
         let db = db
             .parse::<u32>()
             .map_err(|_| invalid("db in the URL is not the number of a database"))?;
-        if (has_db || login.db != 0) && login.db != i64::from(db) {
-            return Err(invalid(format!(
-                "db contradicts the rest of the URL, which means database {}",
-                login.db
-            )));
+        if kind == Kind::Cluster && db != 0 {
+            return Err(invalid("the URL has the parameter db; a cluster has database 0 only"));
         }
         login.db = db.into();
         Ok(())
@@ -190,6 +189,16 @@ mod tests {
     }
 
     #[test]
+    fn the_parameter_db_replaces_the_database_of_the_path() {
+        reads(("redis://h/3?db=1", "h:6379"), (None, None, 1));
+        reads(("redis://h/3?db=0", "h:6379"), (None, None, 0));
+        reads(("redis://h/3?db=", "h:6379"), (None, None, 3));
+        for url in ["redis://h:7/3?master_name=m&db=1", "redis-sentinel://h:7/m/3?db=1"] {
+            reads((url, "master m of the sentinels h:7"), (None, None, 1));
+        }
+    }
+
+    #[test]
     fn a_wrong_parameter_is_named_unless_it_may_be_a_password() {
         for (url, part) in [
             ("redis://h?sockt_timeout=hunter2", "sockt_timeout"),
@@ -200,7 +209,7 @@ mod tests {
             ("redis://h?password=a&rest=b", "not shown"),
             ("redis://me:1?rest=b@h", "not shown"),
             ("redis://:a@h?password=hunter2", "password is set twice"),
-            ("redis://h/0?db=1", "database 0"),
+            ("redis://h?db=1&db=2", "db is set twice"),
             ("redis-cluster://h?db=1", "database 0"),
             ("redis://h?db=hunter2", "db"),
             ("redis://h?socket_timeout=-1", "socket_timeout"),

@@ -21,6 +21,8 @@ struct Settings<'a> {
     accepts_minority: bool,
     /// Only the connection to the master uses TLS.
     plain: bool,
+    /// The whole parameter `protocol`, or nothing. It is for the sentinels and the master.
+    protocol: &'a str,
 }
 
 /// Reads a URL. `rest` is the part after the scheme and its colon.
@@ -34,8 +36,9 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     let (master, db) = path.split_once('/').unwrap_or((path, ""));
     check_master(master)?;
     let settings = read_settings(query)?;
-    // Only the login and the database are used. The host is a placeholder.
-    let of_master = server::parse(&format!("redis://{login}master/{db}"), options)?;
+    let protocol = settings.protocol;
+    // Only the login, the database and the protocol are used. The host is a placeholder.
+    let of_master = server::parse(&format!("redis://{login}master/{db}?{protocol}"), options)?;
     let mut options = options.clone();
     if settings.plain && options.tls.take().is_none() {
         return Err(invalid("sentinel_tls in the URL needs TLS, which is rediss-sentinel://…"));
@@ -44,7 +47,7 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
         login_of([("sentinel_user", settings.user), ("sentinel_password", settings.password)])?;
     let sentinel = |host: &str| {
         let host = with_port(host, PORT)?;
-        server::parse(&format!("redis://{of_sentinels}{host}"), &options)
+        server::parse(&format!("redis://{of_sentinels}{host}?{protocol}"), &options)
     };
     let sentinels = hosts.split(',').map(sentinel).collect::<Result<Vec<_>>>()?;
     let sentinels = Sentinels::new(master.to_owned(), sentinels, settings.accepts_minority);
@@ -75,6 +78,7 @@ fn read_settings(query: &str) -> Result<Settings<'_>> {
     let mut settings = Settings::default();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         match pair.split_once('=') {
+            Some(("protocol", _)) => settings.protocol = pair,
             Some(("sentinel_user", user)) => settings.user = Some(user),
             Some(("sentinel_password", password)) => settings.password = Some(password),
             Some(("sentinel_majority", "required")) => settings.accepts_minority = false,

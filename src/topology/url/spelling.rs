@@ -1,14 +1,22 @@
 //! Turns a URL as people write it into its plain form.
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
 use super::error::invalid;
 use super::server::split_login;
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
+use crate::base::options::check_length;
+
+/// What a login before a host may have, and a parameter may not.
+const NOT_IN_PARAMETER: &AsciiSet = &CONTROLS.add(b' ').add(b'&').add(b'#').add(b'?').add(b'@');
 
 /// Removes white space and quotes around a URL, writes its scheme in lower case, and escapes its password.
+/// The login of a unix socket becomes parameters.
 ///
 /// # Errors
-/// `Invalid`: the text has more than one reading, or is a connection string.
+/// `Invalid`: the text is longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES), has more than one reading, or is a connection string.
 pub fn normalize_url(text: &str) -> Result<String> {
+    check_length("the URL", text)?;
     let url = unquoted(text)?;
     if !url.starts_with("memory:") && is_connection_string(url) {
         return Err(invalid(
@@ -21,6 +29,7 @@ pub fn normalize_url(text: &str) -> Result<String> {
     let has_host = !scheme.ends_with("+unix") && !matches!(&*scheme, "unix" | "memory");
     Ok(match rest.strip_prefix("//") {
         Some(rest) if has_host => format!("{scheme}://{}", escape_password(rest)?),
+        Some(rest) if scheme != "memory" => format!("{scheme}://{}", login_as_parameters(rest)?),
         None if has_host && has_port(authority(url)) && !url.contains('@') => {
             format!("redis://{url}")
         }
@@ -84,13 +93,37 @@ fn escape_password(rest: &str) -> Result<String> {
     // `host:port/0,password=a@b` would send the end of the password to the resolver.
     let may_be_setting = has_port(start.trim_end()) && between.contains(['=', ' ']);
     if may_be_parameter || may_be_setting || !start.contains(':') || rest.matches('@').count() > 1 {
-        return Err(invalid(
-            "it is not clear where the password in the URL ends; \
-             in a user or a password, write / as %2F, ? as %3F, # as %23 and @ as %40",
-        ));
+        return Err(unclear_password());
     }
     let escaped = between.replace('/', "%2F").replace('?', "%3F").replace('#', "%23");
     Ok(format!("{start}{escaped}@{after}"))
+}
+
+/// Moves the login of `user:password@/path`, as go-redis and redis-py have it. A URL without a host cannot have one.
+fn login_as_parameters(rest: &str) -> Result<String> {
+    let is_login = |text: &str| authority(text) == text || authority(text).contains(':');
+    let Some((login, path)) = rest.split_once("@/").filter(|(login, _)| is_login(login)) else {
+        return Ok(rest.to_owned());
+    };
+    if path.contains("@/") {
+        return Err(unclear_password());
+    }
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let mut url = format!("/{path}");
+    for (name, value) in [("username", user), ("password", password)] {
+        if !value.is_empty() {
+            let mark = if url.contains('?') { '&' } else { '?' };
+            url = format!("{url}{mark}{name}={}", utf8_percent_encode(value, NOT_IN_PARAMETER));
+        }
+    }
+    Ok(url)
+}
+
+fn unclear_password() -> Error {
+    invalid(
+        "it is not clear where the password in the URL ends; \
+         in a user or a password, write / as %2F, ? as %3F, # as %23 and @ as %40",
+    )
 }
 
 #[cfg(test)]
@@ -127,6 +160,26 @@ mod tests {
     }
 
     #[test]
+    fn a_unix_socket_may_have_a_login_before_its_path() {
+        for password in ["p", "a/b", "a?b", "a#b", "a&db=2", "a@b", "a:b", "+ ", "\u{e4}"] {
+            let url = format!("unix://me:{password}@/run/redis@1.sock?db=1");
+            reads((&url, "/run/redis@1.sock"), (Some("me"), Some(password), 1));
+        }
+        reads(("redis+unix://:p%40@/s", "/s"), (None, Some("p@"), 0));
+        reads(("unix://me@/s?pass=p", "/s"), (Some("me"), Some("p"), 0));
+        refuses("unix://:a@/hunter2@/s", Status::Invalid, "%40");
+        refuses("unix://:hunter2@/s?pass=p", Status::Invalid, "password is set twice");
+    }
+
+    #[test]
+    fn a_huge_url_is_refused() {
+        let longest = format!("redis://:{}@h", "p".repeat(crate::MAX_TEXT_BYTES - 11));
+        assert_eq!(normalize_url(&longest).unwrap(), longest);
+        let url = format!("redis://:{}@h", "hunter2".repeat(10_000));
+        refuses(&url, Status::Invalid, "the URL is longer than 65536 bytes");
+    }
+
+    #[test]
     fn a_valid_url_is_not_changed() {
         for url in [
             "rediss://h:7/1?tls_ca_file=/etc/a@b",
@@ -135,6 +188,7 @@ mod tests {
             "redis://a:1?master_name=m&password=p@q ",
             "redis-sentinel://a:1,b/m?sentinel_password=p@q ",
             "unix:///run/a:b/redis@1.sock?pass=x'",
+            "unix:///run/a:b@/s?pass=a@/b",
             "memory://Tests",
             "memory://a,password=b",
         ] {

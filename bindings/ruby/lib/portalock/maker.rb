@@ -5,7 +5,8 @@ module Portalock
   # @api private
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
-    private_constant :MODES
+    MAX_NAME_BYTES = 1024
+    private_constant :MODES, :MAX_NAME_BYTES
 
     class << self
       def plain(name)
@@ -34,7 +35,7 @@ module Portalock
       def set(locks)
         raise TypeError, "the locks must be an Array or a Hash, not #{locks.class}" unless locks.is_a?(Enumerable)
 
-        names = locks.map { |name, _| Arguments.text(name, "a name") }
+        names = locks.map { |name, _| name_in_set(name) }
         modes = locks.map { |_, mode| mode_of(mode || :exclusive) }
         texts = names.map { |name| FFI::MemoryPointer.from_string(name) }
         arguments = [array(:pointer, texts), array(:int32, modes), names.size]
@@ -44,6 +45,14 @@ module Portalock
       private
 
       def any_locked(names) = ->(client, timeout) { names.any? { |name| client.locked?(name, timeout:) } }
+
+      # The library checks the length too, but it takes long to copy many huge names.
+      def name_in_set(name)
+        name = Arguments.text(name, "a name")
+        raise Invalid, "the lock name is longer than #{MAX_NAME_BYTES} bytes" if name.bytesize > MAX_NAME_BYTES
+
+        name
+      end
 
       def mode_of(mode)
         MODES.fetch(mode) { raise Invalid, "a mode is :shared or :exclusive, not #{mode.inspect}" }
