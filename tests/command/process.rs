@@ -18,6 +18,7 @@ impl Program {
         for name in ["URL", "NAME", "FENCING_TOKEN", "LOG"] {
             command.env_remove(format!("PORTALOCK_{name}"));
         }
+        command.env_remove("NOTIFY_SOCKET");
         command.env("SHELL", "/bin/sh").env("TERM", "xterm");
         command.stdin(Stdio::null());
         in_new_session(&mut command);

@@ -203,6 +203,17 @@ fn a_waiter_for_a_permit_reports_a_problem_once() {
 }
 
 #[test]
+fn the_largest_set_with_the_longest_names_runs() {
+    let server = Server::start();
+    let names: Vec<_> = (0..256).map(|number| format!("{number:01024}")).collect();
+    let mut run = portalock(&server).args(&["run", "--session-timeout", "1m"]);
+    run.command().args(names[1..].iter().flat_map(|name| ["--with", name]));
+    let ended = run.args(&[&names[0], "printenv", "PORTALOCK_NAMES"]).run();
+    assert!(ended.code() == 0 && ended.err.contains("first 127 of 256 names"), "{}", ended.err);
+    assert_eq!(serde_json::from_str::<Vec<String>>(&ended.out).unwrap(), names[..127]);
+}
+
+#[test]
 fn a_nested_run_warns_of_each_lock_that_it_may_wait_for() {
     let server = Server::start();
     let program = env!("CARGO_BIN_EXE_portalock");

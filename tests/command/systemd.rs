@@ -9,7 +9,8 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg,
 
 use crate::portalock;
 use crate::process::{LONG, Program, Running};
-use crate::support::Server;
+use crate::pty::Pty;
+use crate::support::{Server, signal, wait_until};
 
 /// The manager's end. As with `NotifyAccess=main`, only the main process may speak.
 struct Manager {
@@ -18,6 +19,11 @@ struct Manager {
 }
 
 impl Manager {
+    fn at(server: &Server, service: Program) -> Self {
+        let path = server.dir().join("notify");
+        Self::start(&SocketAddr::from_pathname(&path).unwrap(), path.to_str().unwrap(), service)
+    }
+
     fn start(address: &SocketAddr, name: &str, mut service: Program) -> Self {
         let socket = UnixDatagram::bind_addr(address).unwrap();
         sockopt::set_socket_passcred(&socket, true).unwrap();
@@ -63,10 +69,8 @@ fn a_standby_shows_its_status_and_the_job_makes_the_service_ready() {
     let server = Server::start();
     let active = portalock(&server).args(&["run", "worker", "-c", "echo in; sleep 60"]).start();
     active.await_out("in");
-    let path = server.dir().join("notify");
     let job = ["run", "worker", "python3", "-c", NOTIFY, "MAINPID=1\nREADY=1", "", "FDSTORE=1"];
-    let address = SocketAddr::from_pathname(&path).unwrap();
-    let manager = Manager::start(&address, path.to_str().unwrap(), portalock(&server).args(&job));
+    let manager = Manager::at(&server, portalock(&server).args(&job));
 
     let waits = "STATUS=waiting for \"worker\"\nEXTEND_TIMEOUT_USEC=90000000\n";
     assert_eq!([manager.next().0, manager.next().0], [waits; 2]);
@@ -96,6 +100,114 @@ fn the_watchdog_belongs_to_the_job_and_is_fed_during_each_campaign() {
         manager.service.await_out(&"5000000 for all\n".repeat(term));
         assert!(server.kill_client(&server.member("worker").unwrap()));
     }
+}
+
+/// Gets ready, reloads at SIGHUP, and says that it stops at SIGTERM.
+const DAEMON: &str = "import os, signal, socket
+own = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+own.connect(os.environ['NOTIFY_SOCKET'].replace('@', '\\0'))
+signals = {signal.SIGHUP, signal.SIGTERM}
+signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+own.send(b'READY=1')
+while signal.sigwait(signals) == signal.SIGHUP: own.send(b'STATUS=reloaded')
+own.send(b'STOPPING=1\\nSTATUS=stops')";
+
+#[test]
+fn a_campaign_outlasts_reloads_and_the_stop_of_its_job_and_extends_only_its_start() {
+    let server = Server::start();
+    let run = ["run", "--campaign", "worker", "python3", "-c", DAEMON];
+    let manager = Manager::at(&server, portalock(&server).args(&run));
+    let waits = "STATUS=waiting for \"worker\"\n";
+    assert!(manager.after(&format!("{waits}EXTEND_TIMEOUT_USEC=90000000\n")).contains("holds"));
+    assert_eq!(manager.next().0, "READY=1");
+    manager.service.signal(libc::SIGHUP);
+    assert_eq!(manager.next().0, "STATUS=reloaded");
+
+    let leader = server.member("worker").unwrap();
+    let rival = portalock(&server).args(&["run", "worker", "sleep", "60"]).start();
+    assert!(wait_until(LONG, || server.members("worker") == 2));
+    assert!(server.kill_client(&leader));
+    assert_eq!([manager.next().0, manager.next().0], ["STATUS=stops", waits]);
+
+    manager.service.signal(libc::SIGHUP);
+    manager.service.signal(libc::SIGCONT);
+    assert!(manager.after(waits).starts_with("RELOADING=1\nMONOTONIC_USEC="));
+    assert_eq!(manager.after(waits), "READY=1\n");
+    rival.signal(libc::SIGTERM);
+    assert_eq!(manager.after(waits), "STATUS=holds \"worker\"\n");
+    assert_eq!(manager.next().0, "READY=1");
+    manager.service.signal(libc::SIGTERM);
+    assert_eq!(manager.service.wait().code(), 0);
+}
+
+#[test]
+fn only_a_run_that_ends_with_its_job_says_that_it_stops() {
+    for (span, heard) in [("0", "STOPPING=1\nERRNO=0"), ("0.1", "ERRNO=0")] {
+        let server = Server::start();
+        let run = portalock(&server).args(&["run", "--hold-at-least", span, "worker"]);
+        let job = ["python3", "-c", NOTIFY, "STOPPING=1\nERRNO=0"];
+        let manager = Manager::at(&server, run.args(&job));
+        let mut all = std::iter::repeat_with(|| manager.next().0);
+        assert_eq!(all.find(|text| text.contains("ERRNO")).unwrap(), heard);
+    }
+}
+
+#[test]
+fn a_reload_does_not_end_a_standby_but_a_stop_or_a_terminal_does() {
+    let server = Server::start();
+    let holder = portalock(&server).args(&["run", "worker", "-c", "echo in; sleep 60"]).start();
+    holder.await_out("in");
+    let has_members = |count| assert!(wait_until(LONG, || server.members("worker") == count));
+    let standby = |variable: &str| {
+        let line = format!("{variable} exec \"$0\" run worker echo ran");
+        let mut run = Program::new("sh").args(&["-c", &line, env!("CARGO_BIN_EXE_portalock")]);
+        run.env("PORTALOCK_URL", &server.url());
+        run
+    };
+    let address = format!("NOTIFY_SOCKET={}", server.dir().join("notify").display());
+
+    let stopped = standby(&address).start();
+    has_members(2);
+    stopped.signal(libc::SIGHUP);
+    stopped.signal(libc::SIGCONT);
+    assert_eq!(stopped.wait().code(), 128 + libc::SIGHUP);
+    has_members(1);
+
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_portalock"));
+    command.args(["run", "worker", "true"]).env("PORTALOCK_URL", server.url());
+    command.env("NOTIFY_SOCKET", server.dir().join("notify"));
+    let mut on_terminal = Pty::start(command, 80);
+    has_members(2);
+    signal(on_terminal.child.id().cast_signed(), libc::SIGHUP);
+    assert_eq!(on_terminal.finish(), Some(128 + libc::SIGHUP));
+    has_members(1);
+
+    let reloaded = [&address, "SYSTEMD_EXEC_PID=$$"].map(|variable| standby(variable).start());
+    has_members(3);
+    reloaded.iter().for_each(|run| run.signal(libc::SIGHUP));
+    holder.signal(libc::SIGTERM);
+    assert_eq!(reloaded.map(|run| run.wait().out), ["ran\n"; 2]);
+}
+
+#[test]
+fn the_job_takes_the_sockets_of_portalock_and_no_others() {
+    let server = Server::start();
+    let run = |listener: &str, job: &[&str]| {
+        let line =
+            format!("LISTEN_FDS=1 LISTEN_PID={listener} LISTEN_PIDFDID=7 exec \"$@\" 3</dev/null");
+        let words = ["-c", &line, "sh", env!("CARGO_BIN_EXE_portalock"), "run", "web"];
+        let mut run = Program::new("sh").args(&words).args(job);
+        run.env("PORTALOCK_URL", &server.url());
+        run.run()
+    };
+    let job = [
+        "-c",
+        "echo $((LISTEN_PID == $$)) $LISTEN_FDS ${LISTEN_PIDFDID:-none} $PORTALOCK_NAME <&3",
+    ];
+    assert_eq!(run("$$", &job).out, "1 1 none web\n");
+    assert_eq!(run("1", &job).out, "0 1 7 web\n");
+    let ended = run("$$", &["no-such-program"]);
+    assert!(ended.code() == 127 && ended.err.contains("cannot run"), "{ended:?}");
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod reap;
 mod run;
 mod secret;
 mod server;
+mod service;
 mod signals;
 mod table;
 mod voice;

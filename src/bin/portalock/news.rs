@@ -14,6 +14,7 @@ use portalock::{Client, Error, EventKind, Loss, Status};
 use crate::exit;
 use crate::failure::Failure;
 use crate::obstacles::Obstacles;
+use crate::service::Ends;
 use crate::signals::{Notice, Signals};
 
 /// An event that `portalock run` handles.
@@ -45,6 +46,7 @@ pub struct Inbox {
     outbox: Outbox,
     /// The events that have come and were not returned yet.
     arrived: VecDeque<News>,
+    ends: Ends,
     asked_to_end_by: Option<Notice>,
 }
 
@@ -85,6 +87,7 @@ impl Inbox {
             receiver,
             outbox: Outbox { sender, waker },
             arrived: VecDeque::new(),
+            ends: Ends::new(),
             asked_to_end_by: None,
         })
     }
@@ -128,9 +131,9 @@ impl Inbox {
             self.collect();
             if let Some(news) = self.arrived.pop_front() {
                 if let News::Signal(notice) = news
-                    && notice.is_end()
+                    && let Some(end) = self.ends.hear(notice)
                 {
-                    self.asked_to_end_by.get_or_insert(notice);
+                    self.asked_to_end_by.get_or_insert(end);
                 }
                 return Some(news);
             }

@@ -84,7 +84,7 @@ pub const RUN: Page = Page {
         ("PORTALOCK_NAME", "set for the command: the name of the lock"),
         (
             "PORTALOCK_NAMES",
-            "set for the command: a JSON array with the names of the outer runs and of this one",
+            "set for the command: a JSON array with the names of the outer runs and of this one, up to 128 KiB",
         ),
         (
             "PORTALOCK_FENCING_TOKEN",

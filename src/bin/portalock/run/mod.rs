@@ -5,6 +5,7 @@ pub mod deferral;
 mod guard;
 mod job;
 mod live;
+mod names;
 mod notify;
 mod orphans;
 mod period;
@@ -84,7 +85,9 @@ fn run_once(
 ) -> Result<End, Failure> {
     let begun = Instant::now();
     let standby = guard.manager.standby("waiting for", arguments);
-    if let WaitEnd::GivenUp(code) = waiting::wait_for_lock(client, lock, inbox, arguments)? {
+    if let WaitEnd::GivenUp(code) =
+        waiting::wait_for_lock(client, lock, inbox, &standby, arguments)?
+    {
         return Ok(End::Status(code));
     }
     drop(standby);
@@ -108,6 +111,7 @@ fn run_once(
         }
         return Ok(End::Status(code));
     }
+    names::warn_if_cut(arguments);
     let has_guard = guard.socket.next_report().is_ok();
     let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
@@ -122,8 +126,8 @@ fn run_once(
         {
             // What the command has left in the background is not under the lock.
             guard.socket.order(Order::RunUntil(None));
-            let _standby = guard.manager.standby("keeps", arguments);
-            period.wait(&arguments.name, inbox);
+            let standby = guard.manager.standby("keeps", arguments);
+            period.wait(&arguments.name, inbox, &standby);
             if release_lock(lock, inbox, arguments).is_some() {
                 release_after_loss(client, lock, &reservations);
             }

@@ -6,6 +6,7 @@ use portalock::{Client, Lock};
 use rustix::process::Signal;
 
 use super::job::stop_here;
+use super::notify::Standby;
 use super::orphans;
 use crate::news::{Inbox, News};
 use crate::output::{quote, say};
@@ -47,7 +48,7 @@ impl Period {
     }
 
     /// Waits for the end of the period, a signal that ends the run, or a loss. A loss now has done no harm to the job.
-    pub fn wait(&self, name: &str, inbox: &mut Inbox) {
+    pub fn wait(&self, name: &str, inbox: &mut Inbox, standby: &Standby) {
         while !inbox.was_asked_to_end() {
             match inbox.next(Some(self.end)) {
                 None => return,
@@ -56,6 +57,9 @@ impl Period {
                     return say(&format!("{name} is lost after the end of the command: {why}"));
                 }
                 Some(News::Signal(notice)) if notice.signal == Signal::TSTP => stop_here(),
+                Some(News::Signal(notice)) if notice.signal == Signal::HUP => {
+                    standby.confirm_reload()
+                }
                 Some(_) => _ = orphans::reap(),
             }
         }

@@ -7,15 +7,12 @@ use std::process::Command;
 
 use rustix::process::Pid;
 
+use super::names;
 use super::notify::Manager;
 use crate::arguments::Run;
 use crate::secret;
 use crate::server::URL_VARIABLE;
 
-/// The variable with the name of the lock that the command runs under.
-const NAME_VARIABLE: &str = "PORTALOCK_NAME";
-/// The variable that also has the names of the outer runs, as a JSON array.
-const NAMES_VARIABLE: &str = "PORTALOCK_NAMES";
 const TOKEN_VARIABLE: &str = "PORTALOCK_FENCING_TOKEN";
 const SLOT_VARIABLE: &str = "PORTALOCK_SLOT";
 const SLOTS_VARIABLE: &str = "PORTALOCK_SLOTS";
@@ -35,6 +32,20 @@ pub struct Setup<'a> {
 /// # Errors
 /// The program does not exist or cannot be run, or the system allows no more processes.
 pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid> {
+    let mut command = command_of(setup, token, slots);
+    if !setup.shares_group {
+        command.process_group(0);
+    }
+    #[cfg(target_os = "linux")]
+    {
+        let heir = setup.manager.heritage.clone().map(|it| (it, command_of(setup, token, slots)));
+        prepare_process(&mut command, setup.arguments, heir);
+    }
+    command.spawn().map(|child| Pid::from_child(&child))
+}
+
+/// The words and the variables.
+fn command_of(setup: &Setup, token: Option<u64>, slots: &[u32]) -> Command {
     let mut command = words(setup.arguments);
     set_environment(&mut command, setup.arguments, setup.url, token);
     setup.manager.introduce_to(&mut command);
@@ -43,26 +54,12 @@ pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid
         Some(first) => command.env(SLOT_VARIABLE, first).env(SLOTS_VARIABLE, slots.join(",")),
         None => command.env_remove(SLOT_VARIABLE).env_remove(SLOTS_VARIABLE),
     };
-    if !setup.shares_group {
-        command.process_group(0);
-    }
-    #[cfg(target_os = "linux")]
-    end_with_parent(&mut command, setup.arguments);
-    command.spawn().map(|child| Pid::from_child(&child))
+    command
 }
 
 /// How many permits the next outer run has, if it has any. An older portalock has one.
 pub fn outer_permits() -> usize {
     std::env::var(SLOTS_VARIABLE).unwrap_or_default().split(',').count()
-}
-
-/// The names of the locks that this process runs under, the outermost first.
-pub fn outer_names() -> Vec<String> {
-    let listed = std::env::var(NAMES_VARIABLE).unwrap_or_default();
-    let mut names: Vec<String> = serde_json::from_str(&listed).unwrap_or_default();
-    // An older portalock sets only this variable.
-    names.extend(std::env::var(NAME_VARIABLE).ok().filter(|name| !names.contains(name)));
-    names
 }
 
 /// The program and its arguments.
@@ -81,9 +78,7 @@ pub fn words(arguments: &Run) -> Command {
 
 /// Sets the command's environment. Inside another run, the variables describe the inner lock.
 fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Option<u64>) {
-    command.env(NAME_VARIABLE, &arguments.name);
-    let names = outer_names().into_iter().chain(arguments.names().cloned());
-    command.env(NAMES_VARIABLE, serde_json::Value::from_iter(names).to_string());
+    names::set(command, arguments);
     match token {
         Some(token) => command.env(TOKEN_VARIABLE, token.to_string()),
         None => command.env_remove(TOKEN_VARIABLE),
@@ -98,8 +93,15 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
 }
 
 /// Lets the system end the command if portalock and the guard are killed together.
+///
+/// The variables of `command` are fixed before its process has a number. So if they need that number, the new process
+/// runs the copy in `heir`.
 #[cfg(target_os = "linux")]
-fn end_with_parent(command: &mut Command, arguments: &Run) {
+fn prepare_process(
+    command: &mut Command,
+    arguments: &Run,
+    mut heir: Option<(super::notify::Heritage, Command)>,
+) {
     use crate::arguments::OnLost;
     use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
 
@@ -112,11 +114,13 @@ fn end_with_parent(command: &mut Command, arguments: &Run) {
     let set = move || {
         set_parent_process_death_signal(signal)?;
         // The parent may have been killed before the call above.
-        match getppid() == Some(parent) {
-            true => Ok(()),
-            false => Err(rustix::io::Errno::CHILD.into()),
+        if getppid() != Some(parent) {
+            return Err(rustix::io::Errno::CHILD.into());
         }
+        let Some((heritage, copy)) = &mut heir else { return Ok(()) };
+        heritage.take(copy);
+        Err(copy.exec())
     };
-    // SAFETY: between fork and exec, the closure makes only two system calls that are safe there.
+    // SAFETY: the guard has only one thread, so after its fork no other one holds a lock of the allocator or the environment.
     unsafe { command.pre_exec(set) };
 }

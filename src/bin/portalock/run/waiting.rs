@@ -8,8 +8,10 @@ use rustix::process::Signal;
 use super::deferral;
 use super::job::stop_here;
 use super::live::Live;
+use super::names::outer_names;
+use super::notify::Standby;
 use super::orphans;
-use super::spawn::{outer_names, outer_permits};
+use super::spawn::outer_permits;
 use crate::arguments::Run;
 use crate::failure::Failure;
 use crate::news::{self, Inbox, News};
@@ -40,6 +42,7 @@ pub fn wait_for_lock(
     client: &Client,
     lock: &Lock,
     inbox: &mut Inbox,
+    standby: &Standby,
     arguments: &Run,
 ) -> Result<WaitEnd, Failure> {
     announce(arguments);
@@ -54,6 +57,7 @@ pub fn wait_for_lock(
         client,
         lock,
         arguments,
+        standby,
         live,
         begun,
         was_reached: arguments.campaign,
@@ -132,6 +136,7 @@ struct Waiting<'a> {
     client: &'a Client,
     lock: &'a Lock,
     arguments: &'a Run,
+    standby: &'a Standby,
     live: Live<'a>,
     begun: Instant,
     /// Whether the server has answered since the start. A campaign outlasts an absent server.
@@ -150,7 +155,7 @@ impl Waiting<'_> {
                     self.live.end();
                     return self.wait_end(outcome);
                 }
-                Some(News::Signal(notice)) => self.handle_signal(notice),
+                Some(News::Signal(notice)) => self.handle_signal(notice, inbox.asked_to_end_by()),
                 Some(News::Trouble(error)) => self.ping_server(error, inbox),
                 Some(News::Ping(trouble, answer)) => self.handle_ping(&trouble, answer),
                 Some(News::Paused) => {
@@ -176,12 +181,13 @@ impl Waiting<'_> {
         given_up(self.failure.unwrap_or(error), self.client, self.arguments)
     }
 
-    fn handle_signal(&mut self, notice: Notice) {
+    fn handle_signal(&mut self, notice: Notice, end: Option<Notice>) {
         match notice.signal {
-            _ if notice.is_end() => {
-                self.signal.get_or_insert(notice);
+            _ if end.is_some() => {
+                self.signal = end;
                 self.lock.cancel();
             }
+            Signal::HUP => self.standby.confirm_reload(),
             Signal::TSTP => {
                 self.live.erase();
                 voice::settle();

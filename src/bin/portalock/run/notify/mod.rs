@@ -1,6 +1,8 @@
 //! The notifications of a service manager, as in sd_notify(3): portalock tells its own status, and passes on what the job says.
 
 #[cfg(target_os = "linux")]
+mod heritage;
+#[cfg(target_os = "linux")]
 mod relay;
 mod socket;
 
@@ -10,21 +12,27 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
+
+#[cfg(target_os = "linux")]
+pub use self::heritage::Heritage;
 use self::socket::{Socket, WATCHDOG_VARIABLE, has_watchdog};
 use crate::arguments::Run;
 use crate::output::quote;
+use crate::service::{self, SOCKET_VARIABLE};
 
-const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 /// The time between two messages while no job runs.
 const EVERY: Duration = Duration::from_secs(1);
 /// Puts off the manager's timeout by its usual time for a start. The job has that time after the grant.
-const MORE_TIME: &str = "EXTEND_TIMEOUT_USEC=90000000";
+const MORE_TIME: &str = "EXTEND_TIMEOUT_USEC=90000000\n";
 
 /// The service manager, if there is one. Without it, nothing here has an effect.
 pub struct Manager {
     socket: Option<Arc<Socket>>,
     #[cfg(target_os = "linux")]
     relay: Option<relay::Relay>,
+    #[cfg(target_os = "linux")]
+    pub heritage: Option<Heritage>,
 }
 
 impl Manager {
@@ -35,6 +43,8 @@ impl Manager {
         Self {
             #[cfg(target_os = "linux")]
             relay: socket.clone().and_then(|socket| relay::Relay::open(socket).ok()),
+            #[cfg(target_os = "linux")]
+            heritage: Heritage::find(),
             socket,
         }
     }
@@ -54,22 +64,25 @@ impl Manager {
     /// Shows what the run does without a job, and keeps the manager from timing out, until the result is dropped.
     pub fn standby(&self, doing: &str, arguments: &Run) -> Standby {
         let Some(socket) = self.socket.clone() else { return Standby(None) };
-        let message = message(doing, arguments);
-        socket.send(&message);
-        let (alive, ends) = mpsc::channel::<()>();
+        let status = status(doing, arguments);
+        socket.send(&message(&status));
+        let ((alive, ends), own) = (mpsc::channel::<()>(), socket.clone());
         let repeat = thread::Builder::new().spawn(move || {
             while ends.recv_timeout(EVERY) == Err(RecvTimeoutError::Timeout) {
-                socket.send(&message);
+                own.send(&message(&status));
             }
         });
-        Standby(repeat.ok().map(|thread| (alive, thread)))
+        Standby(repeat.ok().map(|thread| (socket, alive, thread)))
     }
 
     /// Shows that the job starts, and passes on its messages until [`finish`](Self::finish).
     pub fn start_job(&self, arguments: &Run) {
-        self.socket.iter().for_each(|socket| socket.send(&message("holds", arguments)));
+        self.socket.iter().for_each(|socket| socket.send(&message(&status("holds", arguments))));
         #[cfg(target_os = "linux")]
-        self.relay.iter().for_each(relay::Relay::start);
+        if let Some(relay) = &self.relay {
+            let has_period = arguments.hold_at_least.is_some_and(|span| !span.is_zero());
+            relay.start(arguments.campaign || has_period);
+        }
     }
 
     /// Passes on the last messages of the job.
@@ -80,22 +93,38 @@ impl Manager {
 }
 
 /// See [`Manager::standby`].
-pub struct Standby(Option<(Sender<()>, JoinHandle<()>)>);
+pub struct Standby(Option<(Arc<Socket>, Sender<()>, JoinHandle<()>)>);
+
+impl Standby {
+    /// Answers SIGHUP in place of a job. With `Type=notify-reload` the manager waits for these two messages.
+    pub fn confirm_reload(&self) {
+        let Some((socket, ..)) = self.0.as_ref().filter(|_| service::is_ready()) else { return };
+        let now = Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default();
+        socket.send(&format!("RELOADING=1\nMONOTONIC_USEC={}\n", now.as_micros()));
+        socket.send("READY=1\n");
+    }
+}
 
 impl Drop for Standby {
     fn drop(&mut self) {
         // A late message would replace the next status.
-        if let Some((alive, thread)) = self.0.take() {
+        if let Some((_, alive, thread)) = self.0.take() {
             drop(alive);
             let _ = thread.join();
         }
     }
 }
 
-fn message(doing: &str, arguments: &Run) -> String {
+fn status(doing: &str, arguments: &Run) -> String {
     let names: Vec<_> = arguments.names().map(|name| quote(name)).collect();
     // The manager drops a message of more than 4,096 bytes.
     let names: String = names.join(" and ").chars().take(500).collect();
+    format!("STATUS={doing} {names}\n")
+}
+
+fn message(status: &str) -> String {
+    // After the start, the manager would put off a stop, a reload, or the end of `RuntimeMaxSec`.
+    let more_time = if service::is_ready() { "" } else { MORE_TIME };
     let watchdog = if has_watchdog() { "WATCHDOG=1\n" } else { "" };
-    format!("STATUS={doing} {names}\n{MORE_TIME}\n{watchdog}")
+    format!("{status}{more_time}{watchdog}")
 }

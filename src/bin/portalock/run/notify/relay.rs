@@ -21,6 +21,7 @@ use rustix::process::{geteuid, getpid};
 
 use super::socket::{Socket, has_watchdog};
 use crate::run::tree::Tree;
+use crate::service;
 
 /// The most bytes that the manager accepts in one message, and the most descriptors that Linux passes.
 const MAX_BYTES: usize = 4096;
@@ -58,11 +59,13 @@ impl Relay {
         self.has_watchdog
     }
 
-    pub fn start(&self) {
+    /// `may_go_on` says whether the run can outlast the job.
+    pub fn start(&self, may_go_on: bool) {
         let (socket, manager) = (self.socket.clone(), self.manager.clone());
         let pass_on = move || {
-            while let Some(message) = Message::receive(&socket) {
+            while let Some(mut message) = Message::receive(&socket) {
                 if message.is_from_the_job() {
+                    message.adopt(may_go_on);
                     let _ = message.send(&manager);
                 }
             }
@@ -121,10 +124,23 @@ impl Message {
             || Tree::below(getpid()).all().iter().any(|one| one.pid == pid)
     }
 
+    /// Leaves only the lines that are true of the whole run.
+    fn adopt(&mut self, may_go_on: bool) {
+        let is_true = |line: &&[u8]| match line.trim_ascii_end() {
+            // The manager never takes that back. It would send no signal for a stop, and kill the run after its timeout.
+            b"STOPPING=1" => !may_go_on,
+            // portalock has to stay the main process: it holds the lock, and its signals end the job.
+            line => !line.starts_with(b"MAINPID"),
+        };
+        let lines: Vec<_> =
+            self.text.split_inclusive(|byte| *byte == b'\n').filter(is_true).collect();
+        if lines.iter().any(|line| line.trim_ascii_end() == b"READY=1") {
+            service::note_ready();
+        }
+        self.text = lines.concat();
+    }
+
     fn send(&self, to: &Socket) -> io::Result<usize> {
-        // portalock has to stay the main process: it holds the lock, and its signals end the job.
-        let lines = self.text.split_inclusive(|byte| *byte == b'\n');
-        let text = lines.filter(|line| !line.starts_with(b"MAINPID")).collect::<Vec<_>>().concat();
         let address = match (to.manager.as_pathname(), to.manager.as_abstract_name()) {
             (Some(path), _) => SocketAddrUnix::new(path)?,
             (None, name) => SocketAddrUnix::new_abstract_name(name.unwrap_or_default())?,
@@ -135,7 +151,7 @@ impl Message {
         if !files.is_empty() {
             control.push(SendAncillaryMessage::ScmRights(&files));
         }
-        let text = [IoSlice::new(&text)];
+        let text = [IoSlice::new(&self.text)];
         Ok(retry_on_intr(|| {
             sendmsg_addr(&to.own, &address, &text, &mut control, SendFlags::empty())
         })?)
