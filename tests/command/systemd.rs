@@ -102,7 +102,7 @@ fn the_watchdog_belongs_to_the_job_and_is_fed_during_each_campaign() {
     }
 }
 
-/// Gets ready, reloads at SIGHUP, and says that it stops at SIGTERM.
+/// Gets ready, reloads at SIGHUP, and at SIGTERM says that it stops, and sets a watchdog.
 const DAEMON: &str = "import os, signal, socket
 own = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 own.connect(os.environ['NOTIFY_SOCKET'].replace('@', '\\0'))
@@ -110,7 +110,7 @@ signals = {signal.SIGHUP, signal.SIGTERM}
 signal.pthread_sigmask(signal.SIG_BLOCK, signals)
 own.send(b'READY=1')
 while signal.sigwait(signals) == signal.SIGHUP: own.send(b'STATUS=reloaded')
-own.send(b'STOPPING=1\\nSTATUS=stops')";
+own.send(b'STOPPING=1\\nWATCHDOG_USEC=9000000')";
 
 #[test]
 fn a_campaign_outlasts_reloads_and_the_stop_of_its_job_and_extends_only_its_start() {
@@ -127,14 +127,15 @@ fn a_campaign_outlasts_reloads_and_the_stop_of_its_job_and_extends_only_its_star
     let rival = portalock(&server).args(&["run", "worker", "sleep", "60"]).start();
     assert!(wait_until(LONG, || server.members("worker") == 2));
     assert!(server.kill_client(&leader));
-    assert_eq!([manager.next().0, manager.next().0], ["STATUS=stops", waits]);
+    let waits = &*format!("{waits}WATCHDOG=1\n");
+    assert_eq!([manager.next().0, manager.next().0], ["WATCHDOG_USEC=9000000", waits]);
 
     manager.service.signal(libc::SIGHUP);
     manager.service.signal(libc::SIGCONT);
     assert!(manager.after(waits).starts_with("RELOADING=1\nMONOTONIC_USEC="));
     assert_eq!(manager.after(waits), "READY=1\n");
     rival.signal(libc::SIGTERM);
-    assert_eq!(manager.after(waits), "STATUS=holds \"worker\"\n");
+    assert_eq!(manager.after(waits), waits.replace("waiting for", "holds"));
     assert_eq!(manager.next().0, "READY=1");
     manager.service.signal(libc::SIGTERM);
     assert_eq!(manager.service.wait().code(), 0);

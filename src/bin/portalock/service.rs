@@ -15,11 +15,18 @@ pub const MAIN_VARIABLE: &str = "SYSTEMD_EXEC_PID";
 const TOGETHER: Duration = Duration::from_secs(1);
 
 static IS_READY: AtomicBool = AtomicBool::new(false);
+static ASKED_FOR_WATCHDOG: AtomicBool = AtomicBool::new(false);
 
-/// Notes that the manager hears `READY=1`.
+/// Notes a line of the job that the manager hears, if its effect outlasts the job.
 #[cfg(target_os = "linux")]
-pub fn note_ready() {
-    IS_READY.store(true, Ordering::Relaxed);
+pub fn note(line: &[u8]) {
+    IS_READY.fetch_or(line == b"READY=1", Ordering::Relaxed);
+    ASKED_FOR_WATCHDOG.fetch_or(line.starts_with(b"WATCHDOG_USEC="), Ordering::Relaxed);
+}
+
+/// Whether a job has set a watchdog, which the unit may not have had.
+pub fn asked_for_watchdog() -> bool {
+    ASKED_FOR_WATCHDOG.load(Ordering::Relaxed)
 }
 
 /// Whether a job has told the manager that the start is over.

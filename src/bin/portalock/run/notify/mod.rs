@@ -125,6 +125,7 @@ fn status(doing: &str, arguments: &Run) -> String {
 fn message(status: &str) -> String {
     // After the start, the manager would put off a stop, a reload, or the end of `RuntimeMaxSec`.
     let more_time = if service::is_ready() { "" } else { MORE_TIME };
-    let watchdog = if has_watchdog() { "WATCHDOG=1\n" } else { "" };
+    let watchdog =
+        if has_watchdog() || service::asked_for_watchdog() { "WATCHDOG=1\n" } else { "" };
     format!("{status}{more_time}{watchdog}")
 }

@@ -134,9 +134,7 @@ impl Message {
         };
         let lines: Vec<_> =
             self.text.split_inclusive(|byte| *byte == b'\n').filter(is_true).collect();
-        if lines.iter().any(|line| line.trim_ascii_end() == b"READY=1") {
-            service::note_ready();
-        }
+        lines.iter().for_each(|line| service::note(line.trim_ascii_end()));
         self.text = lines.concat();
     }
 
