@@ -8,11 +8,9 @@ use super::seen::span;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
-use crate::resp::{Dialogue, Said};
+use crate::resp::{DEMOTED_WITHIN, Dialogue, SENTINELS_CHANNEL, Said};
 use crate::topology::Target;
 
-/// For how long after a failover a master may go on before the sentinels make it a replica.
-const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
 /// The default session timeout and grace of the command, which are longer than those of the library.
 const OF_COMMAND: Duration = Duration::from_secs(20);
 
@@ -21,12 +19,12 @@ pub(super) fn is_plain(target: &Target) -> bool {
     target.sentinels().is_none() && target.cluster().is_none()
 }
 
-/// Returns how many sentinels watch a server that the URL names by its address. They all subscribe to one channel there.
+/// Returns how many sentinels watch a server that the URL names by its address.
 pub(super) fn hidden_sentinels(dialogue: &mut Dialogue, target: &Target) -> Result<i64> {
     if !is_plain(target) {
         return Ok(0);
     }
-    let said = questions(dialogue, [&["PUBSUB", "NUMSUB", "__sentinel__:hello"][..]])?.remove(0);
+    let said = questions(dialogue, [&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL][..]])?.remove(0);
     Ok(match said.pairs().pop() {
         Some((_, Said::Number(count))) => count,
         _ => 0,

@@ -198,7 +198,7 @@ fn mode(seen: &ServerInfo) -> Finding {
             "mode",
             "cluster",
             "the nodes pass messages on to each other, but each node counts only its own subscribers",
-            "use a redis-cluster:// URL, or cluster_node=pinned if all clients use this one node",
+            "use a redis-cluster:// URL in all clients, or give all the same URL parameter cluster_node with the CLUSTER MYID of one node",
         ),
         Some("sentinel") => Finding::danger(
             "mode",

@@ -106,7 +106,7 @@ impl Right {
                 "this user cannot see whether a lock is free, so it cannot acquire any lock"
             }
             Self::Name => {
-                "other clients could not find the connection of a silent member, so the library acquires no lock"
+                "other clients cannot find the connection of a holder: all wait for one that is stopped, and nobody can evict"
             }
             Self::Publish => "waiters cannot ping the holder, and holders cannot answer",
             Self::Unsubscribe => "a member can leave a lock only by closing its connection",
@@ -136,7 +136,7 @@ impl Right {
     /// Whether every lock needs this right.
     fn is_essential(self) -> bool {
         use Right::*;
-        !matches!(self, List | Kill | Script | Token | Line | Slots | State)
+        !matches!(self, Name | List | Kill | Script | Token | Line | Slots | State)
     }
 
     fn finding(self, standing: &Permission, named: bool, sharded: bool) -> Option<Finding> {

@@ -27,8 +27,12 @@ pub(crate) enum Expect {
     BestEffort,
     /// To an answer on a channel that another client has chosen. In a cluster, another node may serve that channel.
     PongElsewhere,
-    /// To a command that has to succeed.
-    Done,
+    /// To the name of a member's connection.
+    Named,
+    /// The number of sentinels that watch the server.
+    Sentinels,
+    /// The id of the node of a cluster.
+    NodeId,
     /// To a pong, or to a message that has to come back. A server that is busy with a script may refuse it. That ends
     /// nothing: the client that sent the ping repeats it, and a timeout detects a health check that does not come back.
     Publish,
@@ -104,7 +108,12 @@ impl Expect {
     pub(super) fn is_of_login(self) -> bool {
         matches!(
             self,
-            Self::Hello | Self::Login | Self::Role(_) | Self::ClusterInfo | Self::ConnectionCheck
+            Self::Hello
+                | Self::Login
+                | Self::Role(_)
+                | Self::ClusterInfo
+                | Self::NodeId
+                | Self::ConnectionCheck
         )
     }
 }

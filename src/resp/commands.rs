@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
+use super::cluster_node::NodeQuestions;
 use super::hello::Product;
+use super::hidden_sentinels::SENTINELS_CHANNEL;
 use super::login::Login;
 use super::usual::Usual;
 use super::writer::{self, Word};
@@ -122,7 +124,7 @@ impl Commands {
     }
 
     /// Logs in: protocol, user, database and the name of the library.
-    pub(super) fn login(&mut self, login: &Login, asks_cluster: bool) {
+    pub(super) fn login(&mut self, login: &Login, of_node: NodeQuestions) {
         if login.user.is_some() || login.password.is_some() {
             // Users without a password are let in with any password. Users with one are refused without it.
             let password = login.password.as_deref().unwrap_or_default();
@@ -131,9 +133,7 @@ impl Commands {
             self.push(Expect::Hello, words!["HELLO", "3"]);
         }
         self.select(Side::Rest, login);
-        if asks_cluster {
-            self.ask_cluster();
-        }
+        self.ask_cluster(of_node);
         self.introduce();
     }
 
@@ -144,20 +144,22 @@ impl Commands {
     }
 
     /// Logs in on the two connections of RESP2.
-    pub(super) fn login_twice(&mut self, login: &Login, asks_cluster: bool) {
+    pub(super) fn login_twice(&mut self, login: &Login, of_node: NodeQuestions) {
         self.authenticate(Side::Rest, Expect::Login, login);
         // Without a password, no earlier command shows whether the server refuses the connection.
         self.push(Expect::ConnectionCheck, words!["PING"]);
         self.select(Side::Rest, login);
         self.ask_role(RoleQuestion::Hello2);
         self.ask_role(RoleQuestion::Role);
-        if asks_cluster {
-            self.ask_cluster();
-        }
+        self.ask_cluster(of_node);
         self.authenticate(Side::Channels, Expect::Login, login);
         self.push_to(Side::Channels, Expect::ConnectionCheck, words!["PING"], &[]);
         // Waiters read the database of a member from this connection.
         self.select(Side::Channels, login);
+        // An endpoint may lead the two connections to different nodes.
+        if of_node == NodeQuestions::Id {
+            self.ask_node_id(Side::Channels);
+        }
         self.introduce();
     }
 
@@ -185,7 +187,7 @@ impl Commands {
 
     /// Sets the connection's name before it joins a lock channel.
     pub(crate) fn set_name(&mut self, client_name: Name<'_>) {
-        self.client_setname(Expect::Done, client_name);
+        self.client_setname(Expect::Named, client_name);
     }
 
     /// Sets the connection's name for an observer. The server may refuse it.
@@ -439,8 +441,22 @@ impl Commands {
         }
     }
 
-    fn ask_cluster(&mut self) {
-        self.push(Expect::ClusterInfo, words!["CLUSTER", "INFO"]);
+    fn ask_cluster(&mut self, questions: NodeQuestions) {
+        if let NodeQuestions::Id | NodeQuestions::IdAndMasters = questions {
+            self.ask_node_id(Side::Rest);
+        }
+        if let NodeQuestions::Masters | NodeQuestions::IdAndMasters = questions {
+            self.push(Expect::ClusterInfo, words!["CLUSTER", "INFO"]);
+        }
+    }
+
+    fn ask_node_id(&mut self, side: Side) {
+        self.push_to(side, Expect::NodeId, words!["CLUSTER", "MYID"], &[]);
+    }
+
+    /// Counts the sentinels that watch the server.
+    pub(super) fn count_sentinels(&mut self) {
+        self.push(Expect::Sentinels, words!["PUBSUB", "NUMSUB", SENTINELS_CHANNEL]);
     }
 
     /// Sends a harmless command with a key of the lock, which the usual rules of a user allow.

@@ -31,7 +31,7 @@ impl ConnectionError {
         {
             return Error::new(Status::Tls, format!("cannot use {server}: {why}"));
         }
-        let hint = if logged_in { "" } else { server.tls_hint() };
+        let hint = if logged_in { String::new() } else { server.causes_of_hang_up() };
         match self {
             Self::Connect(error) if descriptors::lacking(error).is_some() => {
                 descriptors::failure(error, Status::Unreachable, "no socket")

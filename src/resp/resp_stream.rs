@@ -17,6 +17,7 @@ use super::frame::{Frame, Owner, Purpose};
 use super::framed::Framed;
 use super::hello::Product;
 use super::login::Login;
+use super::naming::Naming;
 use super::redirect::{self, Node};
 use super::reply::{self, Refusal, Setting};
 use super::reservations::Support;
@@ -61,6 +62,7 @@ pub(crate) struct RespStream<T> {
     /// The node of a cluster at the other end, if it is one.
     node: Option<Node>,
     role: RoleWatch,
+    naming: Naming,
     product: Product,
     database: i64,
     /// The id of a connection that several locks share. They can be in different slots. The layers above ask this field
@@ -114,6 +116,7 @@ impl<T: Transport> RespStream<T> {
             version: server.version().clone(),
             node: server.node(),
             role: RoleWatch::new(server, now),
+            naming: Naming::default(),
             product: Product::default(),
             database: current.db,
             shared_id: None,
@@ -134,10 +137,10 @@ impl<T: Transport> RespStream<T> {
             checks: 0,
         };
         let mut login = Commands::default();
-        let asks_cluster = stream.role.asks_cluster(stream.second.is_some());
+        let of_node = stream.role.node_questions(stream.second.is_some());
         match stream.second {
-            None => login.login(&current, asks_cluster),
-            Some(_) => login.login_twice(&current, asks_cluster),
+            None => login.login(&current, of_node),
+            Some(_) => login.login_twice(&current, of_node),
         }
         stream.queue(&mut login, now, None);
         stream
@@ -166,7 +169,13 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// Does the same for an observer.
+    /// Prepares the connection for a lock. `reserved_for` is the time after which its holder counts as gone, if it has a
+    /// reservation.
+    pub(crate) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
+        self.role.beware_of_sentinels(server, reserved_for);
+    }
+
+    /// Does the same as [`need_master`](Self::need_master) for an observer.
     pub(super) fn observe_master(&mut self) {
         self.need_master();
         self.role.only_observes = true;
@@ -432,7 +441,9 @@ impl<T: Transport> RespStream<T> {
         let (length, outcome) = batch.usual?;
         self.usual.drain(..length);
         self.pending = None;
-        self.expected.drain(..batch.left);
+        if self.expected.drain(..batch.left).any(|expect| expect == Expect::Named) {
+            self.naming = Naming::Named;
+        }
         self.backlog.vacate(batch.window);
         self.confirmation.answered(batch.at, self.timeline.time(now));
         self.answered_to = batch.owner;
@@ -602,6 +613,7 @@ impl<T: Transport> RespStream<T> {
             );
         }
         self.check_server(expect, value)?;
+        self.naming.read(expect, value).map_err(ConnectionError::Refused)?;
         self.role.note_answer(expect, now);
         let login = self.pending.as_ref().map(|pending| &pending.login);
         let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };

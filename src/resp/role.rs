@@ -12,10 +12,11 @@ use std::time::{Duration, Instant};
 use redis::Value;
 
 use super::answer::{Expect, RoleQuestion, text_of};
-use super::cluster_node::NodeCheck;
+use super::cluster_node::{NodeCheck, NodeQuestions};
 use super::commands::Commands;
+use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::server::Server;
-use super::{hello, refusal, rule, writer};
+use super::{hello, refusal, reply, rule, writer};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
 
@@ -43,6 +44,14 @@ pub(super) struct RoleWatch {
     usual: Option<Vec<u8>>,
     /// `None` if the URL may lead to a node of a cluster.
     node: Option<NodeCheck>,
+    sentinels: Sentinels,
+}
+
+/// The question whether sentinels watch a server that the URL names itself.
+enum Sentinels {
+    Unasked,
+    Due(Arc<HiddenSentinels>),
+    Asked(Arc<HiddenSentinels>),
 }
 
 impl RoleWatch {
@@ -58,6 +67,7 @@ impl RoleWatch {
             answered: now,
             usual: None,
             node: server.node_check(),
+            sentinels: Sentinels::Unasked,
         }
     }
 
@@ -66,9 +76,23 @@ impl RoleWatch {
         self.is_on = true;
     }
 
-    /// Whether the login has to ask for the masters of a cluster. With RESP2, there may be no `HELLO` that shows one.
-    pub(super) fn asks_cluster(&self, is_resp2: bool) -> bool {
-        self.node.as_ref().is_some_and(|node| is_resp2 || node.is_suspected())
+    /// What the login has to ask a server that may be a node of a cluster.
+    pub(super) fn node_questions(&self, is_resp2: bool) -> NodeQuestions {
+        self.node.as_ref().map_or(NodeQuestions::None, |node| node.questions(is_resp2))
+    }
+
+    /// Lets the next questions count the sentinels, unless the lock's reservation outlasts their failover.
+    pub(super) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
+        let access = &server.access;
+        let outlasts =
+            |time: Duration| access.reservation_time >= time.saturating_add(DEMOTED_WITHIN);
+        if matches!(self.sentinels, Sentinels::Unasked)
+            && !access.hidden_sentinels.is_known()
+            && server.may_hide_sentinels()
+            && !reserved_for.is_some_and(outlasts)
+        {
+            self.sentinels = Sentinels::Due(access.hidden_sentinels.clone());
+        }
     }
 
     /// Whether the server has shown its role within this time, or need not show it.
@@ -107,6 +131,10 @@ impl RoleWatch {
         {
             commands.touch_key(names);
         }
+        if let Sentinels::Due(hidden) = &self.sentinels {
+            self.sentinels = Sentinels::Asked(hidden.clone());
+            commands.count_sentinels();
+        }
         commands
     }
 
@@ -124,6 +152,13 @@ impl RoleWatch {
             }
             (Expect::Role(question), _) => self.read_role(question, reply),
             (Expect::ClusterInfo, Some(node)) => node.read_info(reply),
+            (Expect::NodeId, Some(node)) => node.read_id(reply),
+            (Expect::Sentinels, _) => {
+                if let Sentinels::Asked(hidden) = &self.sentinels {
+                    hidden.read(reply::members_of(reply).unwrap_or(0));
+                }
+                Ok(())
+            }
             (Expect::Touched, _) if is_read_only(reply) => Err(not_the_master("replica", None)),
             (Expect::Touched, Some(node)) => node.read_touch(reply, self.only_observes),
             _ => Ok(()),

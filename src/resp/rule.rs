@@ -16,6 +16,8 @@ pub(crate) const EXPIRE: &str = "+expire";
 pub(crate) const GUARD: &str = "+persist";
 pub(crate) const SLOTS: &str = "+cluster|slots";
 pub(crate) const STATE: &str = "+cluster|info";
+/// Only a URL with the id of a node needs it.
+pub(super) const NODE_ID: &str = "+cluster|myid";
 /// Only servers before Redis 6.2.2 need it.
 pub(crate) const HELLO: &str = "+hello";
 /// Only servers without `HELLO` need it.
@@ -83,7 +85,6 @@ fn missing_of_one(expect: Expect, words: &str) -> Option<&'static str> {
 fn command_rule(expect: Expect) -> Option<&'static str> {
     match expect {
         Expect::Login => Some(DATABASE),
-        Expect::Done => Some(NAME),
         Expect::Publish | Expect::Pong | Expect::Receivers(_) => Some(PUBLISH),
         Expect::Subscribed(_) => Some(SUBSCRIBE),
         Expect::Dropped(_) | Expect::Left(_) | Expect::AfterLeave { .. } => Some(UNSUBSCRIBE),
@@ -110,6 +111,9 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         | Expect::LoginAgain
         | Expect::Role(_)
         | Expect::ClusterInfo
+        | Expect::NodeId
+        | Expect::Named
+        | Expect::Sentinels
         | Expect::Touched
         | Expect::ConnectionCheck
         | Expect::BestEffort

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
+use super::hidden_sentinels::HiddenSentinels;
 use super::login::CurrentLogin;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
@@ -22,12 +24,15 @@ pub(crate) struct Access {
     pub(crate) version: Arc<RespVersion>,
     /// Whether the server is a node of a cluster. Connections can find it out.
     pub(crate) cluster_node: Arc<ClusterNode>,
+    pub(crate) hidden_sentinels: Arc<HiddenSentinels>,
     pub(crate) memory_policy: Arc<MemoryPolicy>,
     pub(crate) node_timeout: Arc<NodeTimeout>,
     /// Whether a server has had no replication id, so that claims also ask for its run id.
     pub(crate) needs_run_id: Arc<AtomicBool>,
     /// Whether the URL states that only one process answers at its address, and never as a replica.
     pub(crate) is_fixed: bool,
+    /// The URL parameter of this name, or zero.
+    pub(crate) reservation_time: Duration,
 }
 
 impl Access {
@@ -119,19 +124,19 @@ impl Server {
 
     /// The check for a new connection, if the URL must not lead to one of several masters.
     pub(super) fn node_check(&self) -> Option<NodeCheck> {
-        let node = &self.access.cluster_node;
-        if self.was_found() || node.is_pinned() {
-            return None;
-        }
-        if !node.is_found() {
-            return Some(NodeCheck::Unsuspected(node.clone()));
-        }
-        let scheme = if self.access.options.tls.is_some() { "rediss" } else { "redis" };
-        let url = match &self.location {
-            Location::Tcp(..) => format!("{scheme}-cluster://{}", self.location),
-            _ => format!("{scheme}-cluster://HOST:PORT"),
+        let cluster_url = || {
+            let scheme = if self.access.options.tls.is_some() { "rediss" } else { "redis" };
+            match &self.location {
+                Location::Tcp(..) => format!("{scheme}-cluster://{}", self.location),
+                _ => format!("{scheme}-cluster://HOST:PORT"),
+            }
         };
-        Some(NodeCheck::Suspected { url: url.into(), is_alone: false })
+        (!self.was_found()).then(|| self.access.cluster_node.check(cluster_url))?
+    }
+
+    /// Whether sentinels that the URL does not name may watch the server.
+    pub(super) fn may_hide_sentinels(&self) -> bool {
+        !self.was_found() && !matches!(self.location, Location::Local(_))
     }
 
     /// Whether sentinels or a cluster have named the server.
@@ -156,14 +161,19 @@ impl Server {
         Error::new(Status::Unresponsive, format!("cannot connect to {self} in time{hint}"))
     }
 
-    /// A hint for the case that the server closes the connection before its first answer.
-    pub(super) fn tls_hint(&self) -> &'static str {
-        match (&self.kind, &self.location) {
-            _ if self.access.options.tls.is_some() => "",
-            (Kind::Named, Location::Tcp(..)) => "; perhaps it expects TLS (rediss://)",
-            (Kind::Named, _) => "",
-            (Kind::Master(_), _) => "; perhaps it expects TLS (rediss-sentinel://)",
-            (Kind::Node(..), _) => "; perhaps it expects TLS (rediss-cluster://)",
+    /// The likely causes if the server closes the connection before its first answer.
+    pub(super) fn causes_of_hang_up(&self) -> String {
+        const PROXY: &str = "a proxy that has no master behind it, or no pub/sub";
+        let scheme = match (&self.kind, &self.location) {
+            (_, Location::Local(_)) => return String::new(),
+            (_, Location::Unix(_)) => None,
+            (Kind::Named, _) => Some("rediss"),
+            (Kind::Master(_), _) => Some("rediss-sentinel"),
+            (Kind::Node(..), _) => Some("rediss-cluster"),
+        };
+        match scheme.filter(|_| self.access.options.tls.is_none()) {
+            Some(scheme) => format!("; perhaps it expects TLS ({scheme}://), or it is {PROXY}"),
+            None => format!("; perhaps it is {PROXY}"),
         }
     }
 }

@@ -46,7 +46,12 @@ impl<T: Transport> Session<T> {
         }
         self.checks.set_terms(membership.terms());
         self.usage = membership.usage();
-        self.stream.iter_mut().for_each(|stream| stream.confirmation.mutate(membership.mutation()));
+        if let Ok(stream) = &mut self.stream {
+            stream.confirmation.mutate(membership.mutation());
+            let reserved_for =
+                (self.usage != Usage::Plain).then(|| membership.terms().reap_after());
+            stream.beware_of_sentinels(&self.server, reserved_for);
+        }
         self.channels.prepare(&mut membership);
         if let Some(id) = self.shared_id() {
             membership.move_to_shared_connection(id);

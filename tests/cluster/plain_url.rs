@@ -33,13 +33,20 @@ fn as_documented_user(node: &Server, user: &str) -> String {
 }
 
 #[track_caller]
-fn assert_names_both_ways(error: &Error, node: &Server) {
+fn assert_names_cluster(error: &Error, node: &Server) {
     let (text, url) = (error.message(), format!("redis-cluster://127.0.0.1:{}", node.port()));
     assert_eq!(error.status(), Status::Unsupported, "{error}");
-    assert!(
-        text.contains(&url) && text.contains("cluster_node=pinned") && !text.contains("secret"),
-        "{error}"
-    );
+    assert!(text.contains(&url) && !text.contains("pinned") && !text.contains("secret"), "{error}");
+}
+
+fn parameter_of(node: &Server) -> String {
+    format!("cluster_node={}", node.run::<String>(&["CLUSTER", "MYID"]))
+}
+
+#[track_caller]
+fn assert_names_both_ways(error: &Error, node: &Server) {
+    assert_names_cluster(error, node);
+    assert!(error.message().contains(&parameter_of(node)), "{error}");
 }
 
 #[test]
@@ -55,12 +62,24 @@ fn clients_of_different_masters_never_hold_together() {
         assert_names_both_ways(&client(&url).holders("jobs", LONG).unwrap_err(), node);
         lone_lock(&pinned(node), "pinned").acquire(Wait::Once).unwrap();
 
+        // An endpoint can lead the same URL to each node.
+        let parameter = parameter_of(&cluster.nodes[0]);
+        for version in ["2", "3"] {
+            let url = format!("{url}?{parameter}&protocol={version}");
+            let outcome = lone_lock(&url, version).try_acquire().map_err(|error| error.status());
+            assert_eq!(outcome, if at == 0 { Ok(()) } else { Err(Status::Server) });
+            assert_eq!(client(&url).holders("free", LONG).is_ok(), at == 0);
+        }
+
         let url = as_documented_user(node, "portalock");
+        let unverified =
+            lone_lock(&format!("{url}?{parameter}"), "jobs").try_acquire().unwrap_err();
+        assert!(unverified.message().contains("+cluster|myid"), "{unverified}");
         let outcome = lone_lock(&url, "jobs").acquire(Wait::Once);
         assert_eq!(outcome.is_ok(), at == home, "{outcome:?}");
-        outcome.unwrap_or_else(|error| assert_names_both_ways(&error, node));
+        outcome.unwrap_or_else(|error| assert_names_cluster(&error, node));
         node.run::<()>(&["ACL", "SETUSER", "portalock", "-expire"]);
-        assert_names_both_ways(&lone_lock(&url, "jobs").acquire(Wait::Once).unwrap_err(), node);
+        assert_names_cluster(&lone_lock(&url, "jobs").acquire(Wait::Once).unwrap_err(), node);
     }
 }
 

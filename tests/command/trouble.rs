@@ -103,6 +103,7 @@ fn a_server_that_hangs_up_before_the_login_ends_a_run() {
     let ended = portalock(&server).args(&["--url", &url, "run", "x", "true"]).run();
     assert_eq!(ended.code(), 69, "{ended:?}");
     assert_eq!(ended.err.lines().count(), 1, "{ended:?}");
+    assert!(ended.err.contains("expects TLS") && ended.err.contains("a proxy"), "{ended:?}");
 }
 
 /// The server answers a ping, and refuses to draw a token.

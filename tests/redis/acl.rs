@@ -184,7 +184,7 @@ impl Setup {
             EventKind::Acquired(end) => end?,
             other => panic!("{other:?}"),
         }
-        assert!(self.server.kill_client(&lock.client_name().unwrap()));
+        self.server.run::<()>(&["CLIENT", "KILL", "USER", "portalock", "TYPE", "pubsub"]);
         assert!(matches!(next()?, EventKind::Lost(_)));
         Ok(())
     }

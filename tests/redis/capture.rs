@@ -71,7 +71,7 @@ fn essential(lines: Vec<String>) -> Vec<String> {
             skipped[way] += 1;
             continue;
         }
-        if line == "> HELLO 3" || line.contains(" role master ") {
+        if line == "> HELLO 3" || line.contains(" role master ") || line.contains("__sentinel__") {
             continue;
         }
         kept.push(line);

@@ -176,7 +176,8 @@ fn each_missing_right_is_found_by_a_dry_run() {
     for right in COMMANDS {
         let (_server, url) = with_user(&NAMES, &[without(right).as_slice(), &DOCTOR].concat());
         let may_do_without =
-            ["+client|list", "+client|kill", "+eval", "+incr", "+expire"].contains(&right);
+            ["+client|setname", "+client|list", "+client|kill", "+eval", "+incr", "+expire"]
+                .contains(&right);
         let severity = if may_do_without { Severity::Warning } else { Severity::Danger };
         assert_eq!(problems(&url, Some("jobs")), one_problem(right, severity), "{right}");
     }
@@ -199,7 +200,9 @@ fn each_missing_right_is_found_without_a_dry_run() {
             right != "+subscribe"
                 || (subject.as_str(), *severity) != ("+unsubscribe", Severity::Unclear)
         });
-        let may_do_without = ["+client|list", "+client|kill", "+eval", "+expire"].contains(&right);
+        let may_do_without =
+            ["+client|setname", "+client|list", "+client|kill", "+eval", "+expire"]
+                .contains(&right);
         let wanted = match right {
             "+incr" => vec![],
             _ if may_do_without => one_problem(right, Severity::Warning),

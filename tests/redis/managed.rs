@@ -246,3 +246,18 @@ fn a_silent_address_family_costs_one_second() {
     // The system chooses which family comes first.
     assert!(waits.iter().any(|wait| *wait >= ms(900)), "no packet was dropped: {waits:?}");
 }
+
+/// Waiters would take the name of an earlier member for a silent one, and end the connection of a holder.
+#[test]
+fn no_holder_keeps_the_name_of_an_earlier_member_if_the_server_begins_to_refuse_names() {
+    let server = Server::start();
+    let held = lone_lock(&server.url(), "jobs");
+    held.acquire(wait(5_000)).unwrap();
+    let earlier = held.client_name().unwrap();
+    server.run::<()>(&["ACL", "SETUSER", "default", "-client|setname"]);
+    held.release_wait(LONG).unwrap();
+    held.try_acquire().unwrap();
+    assert!(wait_until(LONG, || server.clients().iter().all(|line| !line.contains(&earlier))));
+    assert!(held.is_held());
+    assert_eq!(status(lone_lock(&server.url(), "jobs").try_acquire()), Status::Locked);
+}

@@ -124,7 +124,9 @@ pub(super) fn read(
         | Expect::PongElsewhere
         | Expect::ConnectionCheck
         | Expect::BestEffort
-        | Expect::Done
+        | Expect::Named
+        | Expect::Sentinels
+        | Expect::NodeId
         | Expect::Publish
         | Expect::Pong
         | Expect::NoteRemoved
@@ -163,6 +165,9 @@ fn read_error(
         | Expect::PongElsewhere
         | Expect::Role(_)
         | Expect::ClusterInfo
+        | Expect::NodeId
+        | Expect::Named
+        | Expect::Sentinels
         | Expect::Touched => Ok(Answer::Nothing),
         // The server refuses only the `PING`: to this user, or because it cannot save its data. That is an answer too.
         Expect::AfterLeave { confirm } if code == "MISCONF" || words.contains("'ping'") => {
@@ -380,7 +385,7 @@ fn followed(value: &Value) -> Option<Vec<bool>> {
 }
 
 /// The count in the reply to `PUBSUB NUMSUB` for one channel.
-fn members_of(value: &Value) -> Option<u64> {
+pub(super) fn members_of(value: &Value) -> Option<u64> {
     match counts(value)?[..] {
         [count] => Some(count),
         _ => None,

@@ -93,6 +93,7 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     target.login().set(login);
     target.access.is_fixed = is_fixed;
     target.reservation_times.set_least(parameters.reservation_time()?);
+    target.access.reservation_time = target.least_reservation_time();
     Ok(target)
 }
 
@@ -211,7 +212,7 @@ mod tests {
             ("redis://u:hunter2%ff@h", "Password"),
             ("redis://:hunter2@h?protocol=hunter2", "protocol"),
             ("redis://:hunter2@h?hunter2=1", "unknown parameter"),
-            ("redis://h?cluster_node=hunter2", "cluster_node is pinned"),
+            ("redis://h?cluster_node=hunter2", "cluster_node takes the id of a node"),
             ("unix:///s#hunter2", "fragment"),
             ("redis://h#hunter2", "fragment"),
             ("rediss://h?hunter2=1", "unknown parameter"),

@@ -67,11 +67,10 @@ fn read_query(url: &str, known: &[&str]) -> Result<Access> {
                 access.version = Arc::new(RespVersion::resp2_only())
             }
             "protocol" => {}
-            "cluster_node" if value == "pinned" => {
-                access.cluster_node = Arc::new(ClusterNode::pinned())
-            }
             "cluster_node" => {
-                return Err(invalid("the only value of the URL parameter cluster_node is pinned"));
+                let why = "the URL parameter cluster_node takes the id of a node, as CLUSTER MYID shows it";
+                access.cluster_node =
+                    Arc::new(ClusterNode::pinned(&value).ok_or_else(|| invalid(why))?);
             }
             key if known.contains(&key) => {}
             _ => return Err(unknown(&format!("{key}="))),

@@ -7,7 +7,7 @@ pub const WITHOUT_A_RULE: &str = r"
 | `&jobs*` | PL_DENIED: exclusive, shared, hand-over, late, events, verify, token, probe, reap, reap_silent, pattern | no |
 | `+subscribe` | PL_DENIED: exclusive, shared, hand-over, late, events, verify, token, probe, reap, reap_silent, pattern | no |
 | `+pubsub\|numsub` | PL_DENIED: exclusive, shared, hand-over, late, events, verify, token, probe, reap, reap_silent, pattern | no |
-| `+client\|setname` | PL_DENIED: exclusive, shared, hand-over, late, events, verify, token, reap, pattern | no |
+| `+client\|setname` | nothing | with `+exists`, if no waiter has to get past a silent holder of this user |
 | `+publish` | PL_DENIED: hand-over, late, probe, reap, reap_silent, pattern; PL_LOST: verify | no |
 | `+unsubscribe` | anything | no |
 | `+hello` | nothing | from Redis 6.2.2 on. Older servers then [hide their role](managed.md#replicas) |
