@@ -2,6 +2,7 @@
 //! to the program, the log and the counters.
 
 use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -36,6 +37,8 @@ pub(crate) struct LockCore {
     pub(super) started: Mutex<Option<HoldId>>,
     /// Its reservation time, for the pauses of the client's other lock objects.
     pub(super) own_time: Mutex<Option<Arc<Duration>>>,
+    /// Whether another acquire has met this one, since a recipe last asked.
+    pub(super) was_met: AtomicBool,
     /// Locked after the mutex of a connection.
     inner: Mutex<Inner>,
     changed: Condvar,
@@ -91,6 +94,7 @@ impl LockCore {
             alarm: Alarm::default(),
             started: Mutex::default(),
             own_time: Mutex::default(),
+            was_met: AtomicBool::new(false),
             inner: Mutex::new(inner),
             changed: Condvar::new(),
         });
@@ -273,6 +277,7 @@ impl LockCore {
             }
             Notice::Stalled(_)
             | Notice::Queued(_)
+            | Notice::Silence(_)
             | Notice::InPeriod(_)
             | Notice::Period(_)
             | Notice::Renewed(_)
@@ -308,6 +313,9 @@ impl LockCore {
 
 impl RequestObserver for LockCore {
     fn notify(&self, attempt: AttemptId, event: RequestEvent) {
+        if let RequestEvent::Met = event {
+            return self.was_met.store(true, Ordering::Release);
+        }
         if let RequestEvent::Reaped(_) = event {
             self.pool.counters().reaped(1);
         }
@@ -393,6 +401,9 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
         ),
         Notice::Queued(ahead) => {
             log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
+        }
+        Notice::Silence(why) => {
+            log::info!(target: "portalock::silence", channel, holder:%, state = "waiting"; "{why}");
         }
         Notice::InPeriod(until) => log::info!(
             channel, holder:%, state = "waiting",

@@ -1,6 +1,5 @@
 //! One acquire. It makes attempts until one is granted, the time is up, or a retry cannot help.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
@@ -9,6 +8,7 @@ use super::io::{Action, Call, Input, Notice, Remedy};
 use super::join::{Expected, Join, Purpose};
 use super::retry::{Next, RetryPolicy, is_passing, worth_another};
 use super::settings::Settings;
+use super::silence::Silence;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{HolderId, Mode, Stop};
 use crate::session::{Ask, AttemptId, Obstacle, RequestEvent, Stopped};
@@ -56,6 +56,8 @@ pub(super) struct Acquire<C> {
     hops: u8,
     /// Whether another address or connection can be tried at once if the latest attempt fails.
     has_alternative: bool,
+    /// Whether it has reported members that do not answer.
+    has_told_silence: bool,
     /// The status of the last reported problem.
     trouble: Option<Status>,
     /// The status of the problem that has made it back off, until a server has answered a join.
@@ -96,8 +98,7 @@ pub(super) struct Attempt<C> {
     pub(super) ahead: Option<usize>,
     /// Whether that number is up to date.
     pub(super) is_queued: bool,
-    /// The command against silent members that the server refuses, with its error.
-    hindrance: Option<Arc<str>>,
+    silence: Silence,
     /// Before this time the server makes no reservation.
     deferred_until: Option<Instant>,
     /// What it waits for, if that is no holder.
@@ -112,7 +113,7 @@ impl<C> Attempt<C> {
             failure: None,
             ahead: None,
             is_queued: false,
-            hindrance: None,
+            silence: Silence::default(),
             deferred_until: None,
             obstacle: None,
         }
@@ -156,6 +157,7 @@ impl<C: Clone> Acquire<C> {
             tried: 0,
             hops: 0,
             has_alternative: false,
+            has_told_silence: false,
             trouble: None,
             stalled_by: None,
         }
@@ -179,7 +181,13 @@ impl<C: Clone> Acquire<C> {
     }
 
     /// Takes an event of the latest attempt. Returns `true` if the acquire has to act on it.
-    pub(super) fn notify(&mut self, event: RequestEvent, notices: &mut Vec<Notice>) -> bool {
+    pub(super) fn notify(
+        &mut self,
+        event: RequestEvent,
+        notices: &mut Vec<Notice>,
+        unavailable: Duration,
+        now: Instant,
+    ) -> bool {
         let Stage::Attempting(attempt) = &mut self.stage else { return false };
         let is_news = matches!(
             event,
@@ -191,7 +199,7 @@ impl<C: Clone> Acquire<C> {
         match event {
             RequestEvent::Blocked(obstacle) => {
                 attempt.obstacle = obstacle;
-                self.notify(RequestEvent::Queued(0), notices);
+                self.notify(RequestEvent::Queued(0), notices, unavailable, now);
                 notices.extend(obstacle.map(|obstacle| match obstacle {
                     Obstacle::Period(end) => Notice::InPeriod(end),
                     Obstacle::Pause(end) => Notice::Deferred(end),
@@ -213,12 +221,25 @@ impl<C: Clone> Acquire<C> {
                 attempt.deferred_until = None;
                 self.policy.forget_pause();
             }
-            RequestEvent::Unanswered => (self.has_waited, self.stalled_by) = (true, None),
-            RequestEvent::Hindered(what) => attempt.hindrance = Some(what),
+            RequestEvent::Unanswered => {
+                (self.has_waited, self.stalled_by) = (true, None);
+                attempt.silence.note_late();
+                if attempt.silence.is_lasting(unavailable, now) {
+                    self.tell_silence(notices);
+                }
+            }
+            RequestEvent::Scanning(is_scanning) => attempt.silence.note_scan(is_scanning, now),
+            RequestEvent::Hindered(what) => attempt.silence.note_hindrance(what),
             RequestEvent::Freed => attempt.is_hand_over = attempt.ahead.is_some(),
             _ => {}
         }
         is_news
+    }
+
+    fn tell_silence(&mut self, notices: &mut Vec<Notice>) {
+        if !std::mem::replace(&mut self.has_told_silence, true) {
+            notices.extend(self.attempt().map(|its| Notice::Silence(its.silence.describe())));
+        }
     }
 
     /// The next action. `End` always has an error: a grant ends the acquire from outside.
@@ -255,6 +276,11 @@ impl<C: Clone> Acquire<C> {
             }
             Input::Stopped { stopped, silence, holder } => {
                 let error = self.why_stopped(stopped, silence, holder, cx);
+                if matches!(error.status(), Status::Locked | Status::Timeout)
+                    && self.blames_silence(cx)
+                {
+                    self.tell_silence(cx.notices);
+                }
                 self.fail(error, false)
             }
             Input::Diagnosed(error, remedy) => match self.after_failure(error, remedy, cx) {
@@ -375,7 +401,11 @@ impl<C: Clone> Acquire<C> {
             return pause_error(until.saturating_duration_since(cx.now), cx.settings.may_be_fixed);
         }
         let silence = (stopped == Stopped::Joining && !attempt.is_queued).then_some(silence);
-        let ahead = attempt.ahead.ok_or_else(|| attempt.hindrance.clone());
+        let ahead = match attempt.ahead {
+            _ if self.blames_silence(cx) => Err(attempt.silence.describe()),
+            Some(ahead) => Ok(ahead),
+            None => Err("the time was too short for the answers".to_owned()),
+        };
         let obstacle = attempt.obstacle.and_then(|obstacle| describe(obstacle, cx.now));
         let holder = obstacle.unwrap_or_else(|| holder.to_owned());
         self.policy.overdue(
@@ -386,6 +416,12 @@ impl<C: Clone> Acquire<C> {
             ahead,
             cx.now,
         )
+    }
+
+    fn blames_silence(&self, cx: &Context<'_>) -> bool {
+        let unavailable = cx.settings.timing.unavailable;
+        self.attempt()
+            .is_some_and(|its| its.silence.is_to_blame(its.ahead.is_some(), unavailable, cx.now))
     }
 
     /// In a pause, a member that comes first need not hold the lock. So what an earlier attempt has heard counts too.

@@ -139,6 +139,8 @@ pub enum Notice {
     Stalled(Error),
     /// This number of waiters comes first.
     Queued(usize),
+    /// The acquire does not get past members that do not answer. It is reported once, with this description.
+    Silence(String),
     /// A period keeps the lock until this time.
     InPeriod(Instant),
     /// A new master makes no reservation before this time.

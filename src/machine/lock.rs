@@ -415,7 +415,14 @@ impl<C: Clone> Machine<C> {
             (State::Acquiring(_) | State::Releasing(_), RequestEvent::Away(_, entry)) => {
                 notices.push(Notice::Orphaned(attempt, entry));
             }
-            (State::Acquiring(acquire), event) => return acquire.notify(event, notices),
+            (State::Acquiring(acquire), event) => {
+                return acquire.notify(
+                    event,
+                    notices,
+                    self.settings.timing.unavailable,
+                    now.instant,
+                );
+            }
             (State::Held(_) | State::Suspended(..), event) => {
                 return self.notify_holder(event, now);
             }

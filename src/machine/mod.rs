@@ -15,6 +15,7 @@ mod release;
 mod retry;
 mod returning;
 mod settings;
+mod silence;
 
 pub use arrival::Arrival;
 pub(crate) use errors::{

@@ -1,7 +1,6 @@
 //! Decides what follows a failed attempt, and how long an acquire tries. It receives the time as an argument and has no
 //! side effects.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Status};
@@ -223,15 +222,15 @@ impl RetryPolicy {
     /// The error of an attempt that was stopped because its time was up, or because another member comes first and the
     /// acquire does not wait (`queued`).
     ///
-    /// `silence` is the error of a server that has not answered yet. `ahead` is the number of waiters that come first.
-    /// If that is unknown, it is the command against silent members that the server refuses, if there is one.
+    /// `silence` is the error of a server that has not answered yet. `ahead` is the number of waiters that come first,
+    /// or why that is unknown.
     pub fn overdue(
         &self,
         name: &str,
         holder: &str,
         queued: bool,
         silence: Option<Error>,
-        ahead: std::result::Result<usize, Option<Arc<str>>>,
+        ahead: std::result::Result<usize, String>,
         now: Instant,
     ) -> Error {
         let waited = self.elapsed(now).as_millis();
@@ -244,11 +243,7 @@ impl RetryPolicy {
         }
         let status = if self.non_blocking { Status::Locked } else { Status::Timeout };
         let who = match ahead {
-            Err(None) => "some members of the channel do not answer".to_owned(),
-            // Usually an ACL forbids the command, or the server has renamed it.
-            Err(Some(what)) => {
-                format!("some members of the channel do not answer, and the server refuses {what}")
-            }
+            Err(why) => why,
             Ok(0) => format!("{holder} holds it, and no other waiter is ahead"),
             Ok(n) => format!("{holder} holds it (waiters ahead: {n})"),
         };

@@ -17,6 +17,8 @@ pub const MAX_SET_NAMES: usize = 256;
 const FEW_NAMES: usize = 4;
 /// The pause before a set that has let go of its locks begins again.
 const PAUSE: Duration = Duration::from_millis(250);
+/// The pause before a set that does not wait asks again for a lock that a rival may be about to give up.
+const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 impl Client {
     /// Makes a lock object that holds all these locks or none. Sends nothing to the server. A repeated name counts
@@ -71,6 +73,7 @@ impl Client {
             patience: options.unavailable_timeout,
             fails_when_locked: options.fail_when_locked,
             step: Step::Start,
+            insists_until: None,
         };
         Ok(Lock::new(
             Composite::new((pool, &self.events), first, options, recipe, parts),
@@ -85,6 +88,9 @@ struct InOrder {
     patience: Duration,
     fails_when_locked: bool,
     step: Step,
+    /// A set that does not wait may have made a rival fail, by a lock that it had out of turn. Then one of them has to win. So
+    /// it asks again until this time, by which the rival has let go.
+    insists_until: Option<Instant>,
 }
 
 enum Step {
@@ -92,6 +98,8 @@ enum Step {
     Taking(Batch),
     /// It holds nothing until the lock with this number can use its server again.
     Stalled(usize),
+    /// It holds the locks before the one with this number, and asks for that again at this time.
+    Insisting(usize, Instant),
     /// It begins again at this time.
     Resting(Instant),
 }
@@ -108,24 +116,41 @@ struct Batch {
 
 impl Recipe for InOrder {
     fn restart(&mut self) {
-        self.step = Step::Start;
+        (self.step, self.insists_until) = (Step::Start, None);
     }
 
     fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
         loop {
             self.step = match &mut self.step {
                 Step::Start => {
+                    parts.iter().for_each(|part| _ = part.take_met());
                     // Two equal sets that do not wait must not take one half each, and both fail.
                     let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
                     let size = if is_try { 1 } else { parts.len() };
                     Step::Taking(Batch::new(0..size, parts.len()))
                 }
-                Step::Taking(batch) => match batch.take(parts, limit, self.patience)? {
-                    Some(stalled) => Step::Stalled(stalled),
-                    None if batch.next == parts.len() => return Ok(Some(Granted::default())),
-                    None if batch.next < batch.range.end => return Ok(None),
-                    None => Step::Taking(batch.following(parts.len(), limit, self.patience)?),
+                Step::Taking(batch) => match batch.take(parts, limit, self.patience) {
+                    Ok(Some(stalled)) => Step::Stalled(stalled),
+                    Ok(None) if batch.next == parts.len() => return Ok(Some(Granted::default())),
+                    Ok(None) if batch.next < batch.range.end => return Ok(None),
+                    Ok(None) => Step::Taking(batch.following(parts.len(), limit, self.patience)?),
+                    Err(error) => {
+                        let (at, now) = (batch.next, Instant::now());
+                        batch.cut(parts, at + 1);
+                        if self.insists_until.is_none()
+                            && parts[at + 1..].iter().any(Part::take_met)
+                        {
+                            self.insists_until = Some(limit.bounded(now + self.patience));
+                        }
+                        if error.status() != Status::Locked || self.insists_until < Some(now) {
+                            return Err(error);
+                        }
+                        Step::Insisting(at, now + ASK_AGAIN)
+                    }
                 },
+                &mut Step::Insisting(at, until) if parts[at].is_due(until) => {
+                    Step::Taking(Batch::new(at..at + 1, 1))
+                }
                 &mut Step::Stalled(at) => {
                     if !parts[at].acquire(limit.rest())? && parts[at].is_stalled() {
                         return Ok(None);
@@ -134,7 +159,7 @@ impl Recipe for InOrder {
                     Step::Resting(limit.bounded(Instant::now() + PAUSE))
                 }
                 Step::Resting(until) if parts[0].is_due(*until) => Step::Start,
-                Step::Resting(_) => return Ok(None),
+                Step::Resting(_) | Step::Insisting(..) => return Ok(None),
             };
         }
     }
@@ -188,7 +213,11 @@ impl Batch {
                     return Err(error);
                 }
                 // It has another attempt when its turn has come. A rival may have asked for it out of turn, too.
-                Err(_) => self.cut(parts, at),
+                Err(_) => {
+                    // Whoever has refused this lock has also refused those that met it.
+                    part.take_met();
+                    self.cut(parts, at);
+                }
             }
             at += 1;
         }

@@ -173,6 +173,7 @@ impl ChannelState {
             return self.readers.push(new.into_request());
         }
         active.pass_on_deferral(&new, now);
+        active.request.notify(RequestEvent::Met);
         if active.has_rivals() && new.needs_ticket() {
             new.draw_early(now, stream);
         }

@@ -39,6 +39,10 @@ pub enum RequestEvent {
     MetLine(bool),
     /// Other members do not answer. The request waits for them.
     Unanswered,
+    /// Whether it searches for silent members now.
+    Scanning(bool),
+    /// Another acquire has asked this one, or waits behind it. It may have been refused because of this one.
+    Met,
     /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
     /// server's error.
     Hindered(Arc<str>),

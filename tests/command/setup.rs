@@ -79,3 +79,57 @@ fn an_untested_server_is_reported_once() {
     let ended = at(&server, port, 0).args(&["holders", "x", "y"]).run();
     assert_eq!((ended.code(), ended.err.matches("untested").count()), (0, 1), "{}", ended.err);
 }
+
+#[test]
+fn without_names_for_connections_locks_exclude_and_warn_once() {
+    let server = Server::with(&[("user", "default on nopass ~* &* +@all -client")]);
+    let _holder = hold(portalock(&server));
+    for (name, code) in [("x", 1), ("free", 0)] {
+        let ended = portalock(&server).args(&["run", "-n", name, "--with", "y", "true"]).run();
+        assert_eq!(ended.code(), code, "{ended:?}");
+        assert_eq!(ended.err.matches("cannot be disconnected").count(), 1, "{ended:?}");
+    }
+}
+
+/// Sentinels show themselves by their subscription, as this one.
+#[test]
+fn sentinels_behind_a_plain_url_are_reported_once_unless_reservations_outlast_their_failover() {
+    let server = Server::start();
+    let mut connection = redis::Client::open(server.url()).unwrap().get_connection().unwrap();
+    let mut sentinel = connection.as_pubsub();
+    sentinel.subscribe("__sentinel__:hello").unwrap();
+    let warnings = |query: &str, options: &[&str]| {
+        let mut run = portalock(&server);
+        run.env("PORTALOCK_URL", &format!("redis://127.0.0.1:{}?{query}", server.port()));
+        let ended =
+            run.arg("run").args(options).args(&["-w", "0.1", "x", "--with", "y", "true"]).run();
+        ended.err.matches("use redis-sentinel://").count()
+    };
+    assert_eq!(warnings("protocol=3", &[]), 1);
+    assert_eq!(warnings("protocol=2&reservation_time=60", &[]), 1);
+    assert_eq!(warnings("reservation_time=30", &["--reconnect"]), 1);
+    assert_eq!(warnings("reservation_time=60", &["--reconnect"]), 0);
+}
+
+#[test]
+fn a_run_that_does_not_get_past_a_stopped_holder_says_so() {
+    let server = Server::with(&[]);
+    server.run::<()>(&["ACL", "SETUSER", "u", "on", ">p", "~*", "&*", "+@all", "-@dangerous"]);
+    let stopped = hold(portalock(&server));
+    stopped.signal(libc::SIGSTOP);
+    let limited = || {
+        let mut run = portalock(&server);
+        run.env("PORTALOCK_URL", &server.tcp_url().replace("//", "//u:p@"));
+        run
+    };
+    let single = limited().args(&["run", "-n", "-E", "0", "x", "true"]).start();
+    let patient = limited().args(&["run", "x", "true"]).start();
+    let allowed = portalock(&server).args(&["run", "-w", "1.5", "x", "true"]).start();
+    for run in [&single, &patient] {
+        run.await_err("do not answer, and the server refuses what the rule +client|list allows");
+    }
+    allowed.await_err("\"x\" is not acquired: some members of the channel do not answer\n");
+    stopped.signal(libc::SIGKILL);
+    let ended = patient.wait();
+    assert_eq!((ended.code(), ended.err.lines().count()), (0, 1), "{ended:?}");
+}

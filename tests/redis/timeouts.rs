@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::locks::{census, lone_locks};
 use crate::support::{Server, wait_until};
 use crate::{LONG, SOON, lone_lock, ms, status, wait};
 
@@ -294,4 +295,22 @@ fn a_single_attempt_at_a_stopped_server_ends_soon() {
     server.cont();
     assert_eq!(status(outcome), Status::Unresponsive);
     assert!(took < SOON, "{took:?}");
+}
+
+/// The way through the line takes five round trips.
+#[test]
+fn a_short_timeout_gets_a_free_lock_at_which_the_client_has_just_met_a_line() {
+    let server = Server::with(&[]);
+    let path = long_path(server.port(), 140);
+    let far = crate::client(&path.url());
+    let crowd = lone_locks(&server.url(), "jobs", 7);
+    crowd[0].acquire(wait(5_000)).unwrap();
+    for waiter in &crowd[1..] {
+        waiter.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+    }
+    assert!(wait_until(LONG, || census(&server.url(), "jobs").1 == 6));
+    assert_eq!(status(crate::lock(&far, "jobs").try_acquire()), Status::Locked);
+    drop(crowd);
+    assert!(wait_until(LONG, || server.members("jobs") == 0));
+    crate::lock(&far, "jobs").acquire(wait(300)).unwrap();
 }

@@ -1,5 +1,6 @@
 //! One of the ordinary locks from which a composite is made.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -145,6 +146,11 @@ impl Part {
     /// Whether another member, or a reservation, is known to come first.
     pub(crate) fn is_queued(&self) -> bool {
         self.core.inner().machine.is_queued()
+    }
+
+    /// Whether another acquire has met this one since the last call, and so may have been refused.
+    pub(crate) fn take_met(&self) -> bool {
+        self.core.was_met.swap(false, Ordering::AcqRel)
     }
 
     /// How many waiters come first, as far as it knows.

@@ -6,17 +6,19 @@ use std::time::{Duration, SystemTime};
 use env_logger::{Builder, Env, Logger, Target};
 use log::{LevelFilter, Log, Metadata, Record};
 
-use crate::output::plain;
+use crate::output::{plain, quote, say};
 use crate::pages::LOG_VARIABLE;
 use crate::run::deferral;
 use crate::voice;
 
 /// The target of the line that reports the pause of a new master.
 const PAUSE: &str = "portalock::pause";
+/// The target of the line that reports members that do not answer.
+const SILENCE: &str = "portalock::silence";
 
 /// Starts the log at the level that the environment names. Without it there are only warnings of an unsafe setup,
 /// because the command itself reports what else the user has to know. `acquires` says that it also needs
-/// to hear of pauses.
+/// to hear of pauses and of silent members.
 pub fn start(acquires: bool) {
     let mut builder =
         Builder::from_env(Env::new().filter_or(LOG_VARIABLE, "portalock::setup=warn"));
@@ -37,12 +39,12 @@ pub fn start(acquires: bool) {
     let _ = log::set_boxed_logger(Box::new(Listener(logger)));
 }
 
-/// Passes pauses on to the wait, whatever the level of the log.
+/// Passes pauses on to the wait and reports silent members, whatever the level of the log.
 struct Listener(Logger);
 
 impl Log for Listener {
     fn enabled(&self, metadata: &Metadata) -> bool {
-        metadata.target() == PAUSE || self.0.enabled(metadata)
+        [PAUSE, SILENCE].contains(&metadata.target()) || self.0.enabled(metadata)
     }
 
     fn log(&self, record: &Record) {
@@ -50,6 +52,11 @@ impl Log for Listener {
             && let Some(left) = record.key_values().get("wait_ms".into()).and_then(|it| it.to_u64())
         {
             deferral::hear(Duration::from_millis(left));
+        }
+        if record.target() == SILENCE
+            && let Some(lock) = record.key_values().get("channel".into())
+        {
+            say(&format!("{} is not acquired: {}", quote(&lock.to_string()), record.args()));
         }
         self.0.log(record);
     }

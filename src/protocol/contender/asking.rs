@@ -20,10 +20,9 @@ impl Contender {
     /// count them separately. A reap scan asks all members, because the names of the connections do
     /// not say who is a reader.
     pub(super) fn audience(&self) -> Audience {
-        let scans = self.waiting().is_some_and(|waiting| waiting.reap_scan.is_some());
         let separates = self.precision != Precision::Refused && !self.miscounted;
         match self.wants {
-            Mode::Shared if separates && !scans => Audience::Writers,
+            Mode::Shared if separates && !self.is_scanning() => Audience::Writers,
             _ => Audience::All,
         }
     }

@@ -89,8 +89,8 @@ impl Contender {
     }
 
     /// Makes the acquire go straight into the line if there is one. Use this for a lock that had to
-    /// wait in the line a moment ago. If there is no line any more, the acquire takes two round trips
-    /// more. Call this before any input. It has no effect on readers, which never go into the line,
+    /// wait in the line a moment ago. If there is no line any more, the acquire takes up to four round
+    /// trips more. Call this before any input. It has no effect on readers, which never go into the line,
     /// and on an acquire that does not wait.
     #[must_use]
     pub fn expecting_line(mut self) -> Self {
@@ -144,6 +144,16 @@ impl Contender {
             self.join_first();
         }
         self.shared_id = Some(shared_id);
+    }
+
+    /// Tells whether the contender searches for members that do not answer.
+    pub fn is_scanning(&self) -> bool {
+        self.waiting().is_some_and(|waiting| waiting.reap_scan.is_some())
+    }
+
+    /// Returns the time that the server has taken for its first answer.
+    pub fn round_trip(&self) -> Time {
+        self.round_trip
     }
 
     /// Returns the shared connection, if the contender is on one.

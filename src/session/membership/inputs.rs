@@ -74,15 +74,21 @@ impl Membership {
 
     fn feed(&mut self, now: Instant, input: Input) {
         self.report_wait(&input);
+        let was_scanning = self.contender.is_scanning();
         self.contender.handle(self.time(now), input);
+        if self.contender.is_scanning() != was_scanning {
+            self.request.notify(RequestEvent::Scanning(!was_scanning));
+        }
         if self.joined.is_none() && !self.joins_first() {
             self.joined = Some(now);
         }
     }
 
-    /// Tells the request what it is waiting for. The input itself can end the wait.
+    /// Tells the request whom it meets, and what it is waiting for. The input itself can end the wait.
     fn report_wait(&self, input: &Input) {
         let event = match input {
+            Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
+            Input::Ping(_) => RequestEvent::Met,
             _ if self.contender.phase() != Phase::Waiting => return,
             Input::Timer(Timer::AskAgain | Timer::ReapScan) => RequestEvent::Unanswered,
             Input::Event(Event::Left(_)) => RequestEvent::Freed,

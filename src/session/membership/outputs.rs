@@ -150,7 +150,7 @@ impl Membership {
                 }
             }
             // The hold decides whether it counts.
-            Output::Granted => {}
+            Output::Granted => self.joined = Some(now),
             Output::Queued { ahead } => {
                 self.is_queued = true;
                 self.request.notify(RequestEvent::Queued(ahead));

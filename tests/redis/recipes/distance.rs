@@ -1,14 +1,18 @@
 //! The round trips of recipes, which matter if the server is far away.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
 use super::far_from;
-use crate::support::Server;
+use crate::support::network::{Direction, Network};
 use crate::support::recipes::set;
+use crate::support::{Server, wait_until};
 use crate::{LONG, client, ms};
 
 const FAR: Duration = Duration::from_millis(200);
@@ -74,4 +78,45 @@ fn of_equal_sets_that_do_not_wait_one_is_granted() {
         }
     });
     assert_eq!(sets.iter().filter(|set| set.is_held()).count(), 1);
+}
+
+/// One set has `x`, and the other has `y` out of turn. Each hears that the other holds before any of them lets go.
+#[test]
+fn of_two_sets_that_refuse_each_other_one_is_granted() {
+    let server = Server::with(&[]);
+    let [of_a, of_b] = [(); 2].map(|()| Network::to(&server.url(), &[server.port()]));
+    let stage = Arc::new(AtomicU8::new(0));
+    let reach =
+        |stage: &AtomicU8, wanted| assert!(wait_until(LONG, || stage.load(SeqCst) >= wanted));
+    let own = stage.clone();
+    of_a.on_data(move |_, text| {
+        if text.contains("SUBSCRIBE\r\n$1\r\ny") {
+            reach(&own, 2);
+        }
+    });
+    let own = stage.clone();
+    of_b.on_data(move |direction, text| {
+        if text.contains("SUBSCRIBE\r\n$1\r\nx") {
+            reach(&own, 1);
+        } else if direction == Direction::ToClient
+            && text.contains("\r\nx-")
+            && text.contains("\"held\"")
+        {
+            own.fetch_max(2, SeqCst);
+            reach(&own, 3);
+        }
+    });
+    let (a, b) =
+        (set(&client(&of_a.url), &["a", "x", "y"]), set(&client(&of_b.url), &["b", "x", "y"]));
+    let outcomes = thread::scope(|scope| {
+        let second = scope.spawn(|| b.try_acquire());
+        assert!(wait_until(LONG, || server.members("y") == 1));
+        let first = scope.spawn(|| a.try_acquire());
+        assert!(wait_until(LONG, || server.members("x") == 1));
+        stage.store(1, SeqCst);
+        let first = first.join().unwrap();
+        stage.store(3, SeqCst);
+        [first, second.join().unwrap()]
+    });
+    assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "{outcomes:?}");
 }
