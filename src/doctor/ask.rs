@@ -54,8 +54,7 @@ fn is_only_node(dialogue: &mut Dialogue) -> Result<bool> {
     let info = info_fields(&question(dialogue, &["CLUSTER", "INFO"])?.text().unwrap_or_default());
     // Just after its start, a node says 1 before it has counted the masters.
     let is_up = info.get("cluster_state").is_some_and(|state| state == "ok");
-    let id = question(dialogue, &["CLUSTER", "MYID"])?.text().unwrap_or_default();
-    Ok(dialogue.server().access.cluster_node.is_pinned_to(&id)
+    Ok(dialogue.server().access.cluster_node.is_pinned()
         || is_up && number(&info, "cluster_size") == Some(1))
 }
 

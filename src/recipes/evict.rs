@@ -497,7 +497,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
     }
 
     fn unconfirmed(&self) -> Error {
-        let text = "a holder has not confirmed its eviction: it may stand still, be away, or be unable to log in again";
+        let text = "a holder has not confirmed its eviction: it may stand still, be away, be unable to log in again, or lack +client|setname";
         self.incomplete(Status::Unclear, text)
     }
 

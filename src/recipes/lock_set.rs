@@ -140,7 +140,8 @@ impl Recipe for InOrder {
                         if self.insists_until.is_none()
                             && parts[at + 1..].iter().any(Part::take_met)
                         {
-                            self.insists_until = Some(limit.bounded(now + self.patience));
+                            self.insists_until =
+                                Some(limit.bounded(now + batch.rivals_time(self.patience)));
                         }
                         if error.status() != Status::Locked || self.insists_until < Some(now) {
                             return Err(error);
@@ -168,6 +169,12 @@ impl Recipe for InOrder {
 impl Batch {
     fn new(range: Range<usize>, next_size: usize) -> Self {
         Self { next: range.start, range, since: Instant::now(), next_size }
+    }
+
+    /// The time in which the rival that has just refused the next lock lets go, if it fails too. Its answer has shown how far
+    /// away it is.
+    fn rivals_time(&self, patience: Duration) -> Duration {
+        patience.min(ASK_AGAIN * 5 + self.since.elapsed() * 3)
     }
 
     /// The batch after this one, which is complete.

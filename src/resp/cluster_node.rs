@@ -40,9 +40,8 @@ impl ClusterNode {
         Some(Self { pin: Some(pin), ..Self::default() })
     }
 
-    /// Whether the URL allows the node with this id.
-    pub(crate) fn is_pinned_to(&self, id: &str) -> bool {
-        self.pin.as_ref().is_some_and(|pin| !matches!(pin, Pin::Id(wanted) if **wanted != *id))
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.pin.is_some()
     }
 
     /// The check for a new connection. `url` makes that of the cluster.

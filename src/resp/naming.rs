@@ -15,8 +15,8 @@ pub(super) enum Naming {
     Unnamed,
     /// It has had a name, and may still have it.
     Named,
-    /// An ACL has denied the name with these words. The look behind the join shows whether the user may do more than observe.
-    Denied(String),
+    /// The server has refused the name with these words. The look behind the join shows whether the user may do more than observe.
+    Refused(String),
 }
 
 impl Naming {
@@ -27,11 +27,11 @@ impl Naming {
             (Expect::Named, None, _) => *self = Self::Named,
             (Expect::Named, Some(error), _) => return self.refused(error),
             // The documented user for observers differs from one that locks by these two commands.
-            (Expect::Looked(_), Some(error), Self::Denied(why)) if error.code() == "NOPERM" => {
+            (Expect::Looked(_), Some(error), Self::Refused(why)) if error.code() == "NOPERM" => {
                 let text = format!("the server says: {why} (missing rule: {})", rule::NAME);
                 return Err(Error::new(Status::Denied, text));
             }
-            (Expect::Looked(_) | Expect::Claimed { .. }, None, Self::Denied(why)) => warn(why),
+            (Expect::Looked(_) | Expect::Claimed { .. }, _, Self::Refused(why)) => warn(why),
             _ => {}
         }
         Ok(())
@@ -45,8 +45,7 @@ impl Naming {
                 let text = format!("the server does not rename the connection: {why}");
                 return Err(Error::new(Status::Disconnected, text));
             }
-            (_, "NOPERM") => *self = Self::Denied(why),
-            (_, "ERR") => warn(&why),
+            (_, "NOPERM" | "ERR") => *self = Self::Refused(why),
             // A server that is busy refuses the join, too.
             _ => {}
         }

@@ -141,6 +141,7 @@ impl RoleWatch {
     /// Fails if a reply shows that the server must not grant locks.
     pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> Result<()> {
         match (expect, &mut self.node) {
+            (Expect::NodeId, Some(node)) => node.read_id(reply),
             _ if !self.is_on => Ok(()),
             (Expect::Hello, _) => {
                 let mut text = Vec::new();
@@ -152,7 +153,6 @@ impl RoleWatch {
             }
             (Expect::Role(question), _) => self.read_role(question, reply),
             (Expect::ClusterInfo, Some(node)) => node.read_info(reply),
-            (Expect::NodeId, Some(node)) => node.read_id(reply),
             (Expect::Sentinels, _) => {
                 if let Sentinels::Asked(hidden) = &self.sentinels {
                     hidden.read(reply::members_of(reply).unwrap_or(0));

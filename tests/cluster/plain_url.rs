@@ -69,6 +69,7 @@ fn clients_of_different_masters_never_hold_together() {
             let outcome = lone_lock(&url, version).try_acquire().map_err(|error| error.status());
             assert_eq!(outcome, if at == 0 { Ok(()) } else { Err(Status::Server) });
             assert_eq!(client(&url).holders("free", LONG).is_ok(), at == 0);
+            assert_eq!(client(&url).list("*", LONG).is_ok(), at == 0);
         }
 
         let url = as_documented_user(node, "portalock");

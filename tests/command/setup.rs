@@ -128,8 +128,14 @@ fn a_run_that_does_not_get_past_a_stopped_holder_says_so() {
     for run in [&single, &patient] {
         run.await_err("do not answer, and the server refuses what the rule +client|list allows");
     }
-    allowed.await_err("\"x\" is not acquired: some members of the channel do not answer\n");
+    allowed.await_err("\"x\" may be stuck: some members of the channel do not answer\n");
+    // In the line a run meets no holder.
+    let crowd = [(); 5].map(|()| limited().args(&["run", "x", "true"]).start());
+    assert!(wait_until(LONG, || server.members("x") >= 7));
+    let last = limited().args(&["run", "-n", "-E", "0", "x", "true"]).run();
+    assert!(last.code() == 0 && last.err.contains("\"x\" may be stuck"), "{last:?}");
     stopped.signal(libc::SIGKILL);
+    assert_eq!(crowd.map(|run| run.wait().code()), [0; 5]);
     let ended = patient.wait();
     assert_eq!((ended.code(), ended.err.lines().count()), (0, 1), "{ended:?}");
 }

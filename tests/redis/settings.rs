@@ -90,7 +90,7 @@ fn a_long_command_costs_only_locks_that_check_meanwhile() {
 
 #[test]
 fn only_renamed_commands_that_locks_need_fail_an_acquire() {
-    for (command, works) in [("CLIENT", false), ("PUBSUB", false), ("EVAL", true), ("CONFIG", true)]
+    for (command, works) in [("CLIENT", true), ("PUBSUB", false), ("EVAL", true), ("CONFIG", true)]
     {
         let server = Server::with(&[("rename-command", &format!("{command} hidden"))]);
         let lock = lone_lock(&server.url(), "jobs");

@@ -140,7 +140,9 @@ class InterruptsTest < PortalockTest
     lock = client.lock(ARGV[1])
     random = Random.new
     200.times do
-      other = Thread.new { sleep(random.rand * 0.004); Process.kill(:INT, Process.pid) }
+      begun = Queue.new
+      other = Thread.new { begun.pop; sleep(random.rand * 0.004); Process.kill(:INT, Process.pid) }
+      begun << true
       begin
         lock.acquire(timeout: nil)
       rescue Interrupt

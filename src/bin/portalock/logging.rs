@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 use env_logger::{Builder, Env, Logger, Target};
 use log::{LevelFilter, Log, Metadata, Record};
 
-use crate::output::{plain, quote, say};
+use crate::output::plain;
 use crate::pages::LOG_VARIABLE;
-use crate::run::deferral;
+use crate::run::{deferral, silence};
 use crate::voice;
 
 /// The target of the line that reports the pause of a new master.
@@ -56,7 +56,7 @@ impl Log for Listener {
         if record.target() == SILENCE
             && let Some(lock) = record.key_values().get("channel".into())
         {
-            say(&format!("{} is not acquired: {}", quote(&lock.to_string()), record.args()));
+            silence::tell(&lock.to_string(), &record.args().to_string());
         }
         self.0.log(record);
     }

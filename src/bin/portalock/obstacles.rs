@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Holder, Member, Mode, Pause, Period};
+use portalock::{Client, Error, Holder, Member, Mode, Pause, Period, Status};
 
 use crate::arguments::Run;
 use crate::member;
@@ -62,16 +62,34 @@ impl Wanted {
         Ok(pauses.into_iter().max_by_key(|(_, pause)| pause.ends_ms))
     }
 
+    fn members(
+        &self,
+        client: &Client,
+        name: &str,
+        patience: Duration,
+    ) -> Result<Vec<Member>, Error> {
+        match self.permits {
+            Some(_) => client.permits(name, patience).map(|permits| permits.members),
+            None => client.members(name, patience),
+        }
+    }
+
+    /// Returns the first lock whose members do not all answer within `patience`. No question begins after that time.
+    pub fn silence(&self, client: &Client, patience: Duration) -> Option<(&str, Error)> {
+        let until = Instant::now() + patience;
+        self.locks.iter().take_while(|_| Instant::now() < until).find_map(|(name, _)| {
+            let error = self.members(client, name, patience).err()?;
+            (error.status() == Status::Unclear).then_some((name.as_str(), error))
+        })
+    }
+
     /// Asks as an observer, within `patience`. A lock of a set that cannot be examined is left out.
     pub fn look(&self, client: &Client, patience: Duration) -> Result<Obstacles, Error> {
         let until = Instant::now() + patience;
         let (mut members, mut periods) = (Vec::new(), Vec::new());
         for (name, wants) in &self.locks {
             let Some(left) = until.checked_duration_since(Instant::now()) else { break };
-            let found = match self.permits {
-                Some(_) => client.permits(name, left).map(|permits| permits.members),
-                None => client.members(name, left),
-            };
+            let found = self.members(client, name, left);
             let found = if self.count() > 1 { found.unwrap_or_default() } else { found? };
             let excludes =
                 |one: &&Member| *wants == Mode::Exclusive || one.holder.mode != Some(Mode::Shared);

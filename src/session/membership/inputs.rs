@@ -88,7 +88,7 @@ impl Membership {
     fn report_wait(&self, input: &Input) {
         let event = match input {
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
-            Input::Ping(_) => RequestEvent::Met,
+            Input::Ping(ping) if ping.asker != Asker::Observer => RequestEvent::Met,
             _ if self.contender.phase() != Phase::Waiting => return,
             Input::Timer(Timer::AskAgain | Timer::ReapScan) => RequestEvent::Unanswered,
             Input::Event(Event::Left(_)) => RequestEvent::Freed,

@@ -11,6 +11,7 @@ mod orphans;
 mod period;
 mod processes;
 mod release;
+pub mod silence;
 mod spawn;
 mod tree;
 mod waiting;

@@ -12,6 +12,7 @@ use super::names::outer_names;
 use super::notify::Standby;
 use super::orphans;
 use super::spawn::outer_permits;
+use super::silence::{self, Looks};
 use crate::arguments::Run;
 use crate::failure::Failure;
 use crate::news::{self, Inbox, News};
@@ -46,6 +47,7 @@ pub fn wait_for_lock(
     arguments: &Run,
 ) -> Result<WaitEnd, Failure> {
     announce(arguments);
+    silence::forget();
     let begun = Instant::now();
     match lock.begin_acquire(None, patience(arguments)) {
         Ok(true) => return Ok(WaitEnd::Held),
@@ -81,6 +83,7 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
     {
         say(&format!("{}: {}{}", quote(name), pause::reason(found.left), pause::REMEDY));
     }
+    silence::look(client, &Wanted::of(arguments));
     if arguments.verbose {
         say(error.message());
         // The acquire does not learn the period of a holder that is still there.
@@ -149,8 +152,11 @@ struct Waiting<'a> {
 
 impl Waiting<'_> {
     fn until_it_ends(mut self, inbox: &mut Inbox) -> Result<WaitEnd, Failure> {
+        let mut looks = Looks::new();
         loop {
-            match inbox.next(self.live.next_drawing()) {
+            looks.attend(self.client, self.arguments);
+            let until = self.live.next_drawing().map_or(looks.next, |at| at.min(looks.next));
+            match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {
                     self.live.end();
                     return self.wait_end(outcome);
