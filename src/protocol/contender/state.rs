@@ -151,11 +151,6 @@ impl Contender {
         self.waiting().is_some_and(|waiting| waiting.reap_scan.is_some())
     }
 
-    /// Returns the time that the server has taken for its first answer.
-    pub fn round_trip(&self) -> Time {
-        self.round_trip
-    }
-
     /// Returns the shared connection, if the contender is on one.
     pub fn shared_id(&self) -> Option<SharedConnectionId> {
         self.shared_id

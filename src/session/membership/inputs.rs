@@ -140,6 +140,12 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) -> Option<Input> {
         use resp::Answer;
+        // These steps lie between the contender's grant and that of the hold.
+        if matches!(answer, Answer::Looked(Ok(Look::Clear)) | Answer::Alive | Answer::Token(_))
+            && self.phase() == Phase::Held
+        {
+            self.joined = Some(now);
+        }
         Some(match answer {
             // In a cluster, the slot has just moved away. With two connections, the other one reports that.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,

@@ -30,8 +30,6 @@ use crate::transport::Transport;
 /// After how much silence the system closes a connection without health checks.
 const UNCHECKED_SILENCE: Duration = Duration::from_secs(20);
 const LEAST_SILENCE: Duration = Duration::from_secs(1);
-/// The most round trips between the contender's grant and that of the hold: for entries, the role and a token.
-const TRIPS_TO_GRANT: u32 = 3;
 
 /// One membership on one connection.
 pub(crate) struct Membership {
@@ -42,7 +40,7 @@ pub(crate) struct Membership {
     owner: Owner,
     /// The contender's time zero.
     epoch: Instant,
-    /// When the server answered its first join, or when it left the line or came first.
+    /// When the server answered its first join, or a later step that needs no other member.
     joined: Option<Instant>,
     /// The database of the connection, from the first command on.
     database: i64,
@@ -190,12 +188,9 @@ impl Membership {
         self.contender.phase()
     }
 
-    /// When the server answered its first join, or was due to answer a later step for which no other member has to
-    /// answer. `None` before that.
+    /// When the server answered its first join, or a later step that needs no other member. `None` before that.
     pub(super) fn joined(&self) -> Option<Instant> {
-        let needs_only_server = self.phase() == Phase::Held || self.has_ticket() && !self.is_queued;
-        let trips = if needs_only_server { TRIPS_TO_GRANT } else { 0 };
-        self.joined?.checked_add(self.contender.round_trip().saturating_mul(trips))
+        self.joined
     }
 
     /// The next timer of the contender.
