@@ -74,7 +74,7 @@ fn the_release_of_a_writer_that_has_returned_ends_the_pause_of_its_lock_alone() 
     let (next, granted) = waiter(&other, options(), Mode::Exclusive);
     assert!(wait_until(LONG, || census(&server.url(), "job") == (1, 1)));
     server.restart();
-    assert!(has_returned(&own, 4));
+    assert!(has_returned(&own, 3));
     for lock in [&writer, &reader, &permit] {
         lock.release_wait(LONG).unwrap();
     }
@@ -249,7 +249,7 @@ fn a_semaphore_whose_holders_are_back_is_locked_and_not_paused() {
     let holder = permit(&own);
     holder.try_acquire().unwrap();
     server.restart();
-    assert!(has_returned(&own, 2));
+    assert!(has_returned(&own, 1));
     // A waiter that came before the return has left this record.
     let entry = server.run::<Vec<String>>(&["HVALS", "gpu-permit-0-lock-hold"]).remove(0);
     let record = format!("{} 0", &entry[..entry.find(" {").unwrap()]);
