@@ -22,16 +22,22 @@ impl Contender {
         if self.ticket().is_none_or(|own| record.ticket < Some(own)) {
             self.latest_earlier = self.latest_earlier.map(|latest| latest.max(*id));
         }
+        // The waiter that was to learn whom it follows has crashed, and the call to this one did not say it.
+        let is_passed = record.ticket.is_some() && record.ticket < self.ticket() && *id > self.id;
+        if is_passed && self.latest_earlier.is_some() {
+            self.latest_passed = self.latest_passed.max(Some(*id));
+        }
     }
 
     /// Returns a new id for the contender if the clocks differ. Waiters that answered the first
     /// ping were there before the contender. If the id of one of them is in the future by the own
-    /// clock, the contender has to take an id after it. So the order of arrival holds.
+    /// clock, or its ticket is lower, the contender has to take an id after it. So the order of
+    /// arrival holds.
     pub(super) fn behind_earlier(&mut self, now: Time) -> Option<HolderId> {
-        let latest = self.latest_earlier.take()?;
-        let latest =
-            Some(latest).filter(|latest| *latest > self.id && !self.timing.non_blocking)?;
-        self.clock_before(now, latest).map(|_| self.id.just_after(latest))
+        let latest = Some(self.latest_earlier.take()?)
+            .filter(|latest| *latest > self.id && self.clock_before(now, *latest).is_some());
+        let latest = latest.max(self.latest_passed.take()).filter(|_| !self.timing.non_blocking);
+        latest.map(|latest| self.id.just_after(latest))
     }
 
     /// Returns the present time by the own clock, as an id, if `id` is in the future by that clock.

@@ -34,6 +34,8 @@ pub struct Contender {
     pub(super) line: Line,
     /// The highest id of the waiters that were there first. `None` once all members have answered.
     pub(super) latest_earlier: Option<HolderId>,
+    /// The highest of these ids that is above the own one, although its waiter has a lower ticket.
+    pub(super) latest_passed: Option<HolderId>,
     /// The time that the first join took. It shows how far away the server is.
     pub(super) round_trip: Time,
     /// The time at which the contender sends its first join.
@@ -77,6 +79,7 @@ impl Contender {
             counting: false,
             line: Line::new(timing.seats()),
             latest_earlier: Some(HolderId(0)),
+            latest_passed: None,
             round_trip: Time::ZERO,
             begun_at: Time::ZERO,
             gives_up_at: None,
@@ -284,7 +287,7 @@ impl Hash for Contender {
         match &self.stage {
             Stage::Joining { .. } => (&self.roster, &self.late).hash(hasher),
             Stage::Waiting(waiting) => {
-                (&self.roster, &self.late).hash(hasher);
+                (&self.roster, &self.late, self.latest_passed).hash(hasher);
                 // An answer to the ping before still shows that a member is alive.
                 let call = waiting.reap_scan.as_ref();
                 call.map(|call| (call.first() < self.number, call.timed < self.number))

@@ -72,6 +72,22 @@ fn a_writer_comes_back_if_the_server_refuses_a_ticket_or_a_call() {
 }
 
 #[test]
+fn a_called_waiter_goes_behind_a_lower_ticket_whose_id_the_call_has_not_named() {
+    for (ticket, goes_behind) in
+        [(Some(Ticket(79)), true), (Some(Ticket(81)), false), (None, false)]
+    {
+        let mut bench = in_line(None);
+        bench.on(Input::Come(Come::UNCALLED));
+        bench.on(joined(2, 0));
+        bench.run_ping(1, 1);
+        let standing = waiting(Mode::Exclusive);
+        let record = Record { id: MemberId::Hex(HIGH), shared_id: None, ticket, standing };
+        let outputs = bench.on(Input::Pong { number: 1, record });
+        assert_eq!(outputs.contains(&Output::Leave), goes_behind, "{outputs:?}");
+    }
+}
+
+#[test]
 fn a_called_waiter_follows_the_caller_and_calls_the_next_one() {
     let mut bench = in_line(None);
     let (after, passed) = (HolderId(7 << 80), Some(Passed { head: Ticket(1), until: Ticket(3) }));
