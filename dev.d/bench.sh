@@ -77,7 +77,6 @@ cmd_bench() {
         profile=debug settings=(--features tested) own=$TARGET/debug
         cargo build --locked --features "command simulation" --example leader --bin portalock || exit
     else
-        # Neither library gets a compiler profile. One that fits only one of them would decide the comparison.
         own=$TARGET/bench/library/release
         export CARGO_PROFILE_RELEASE_DEBUG=false
         cargo build --locked --release --features command --target-dir "${own%/*}" &&

@@ -83,35 +83,19 @@ fn a_lock_file_that_lacks_a_dependency_is_found() {
 #[test]
 fn missing_parts_of_the_toolchain_are_named_and_not_downloaded() {
     let (_, said) = run(r#"
-        unset PORTALOCK_RUST_SRC PORTALOCK_PROFDATA
+        unset PORTALOCK_RUST_SRC
         rustc() { echo "$PWD/empty"; }
         cargo() { false; }
         rustup() { echo UNEXPECTED download >&3; }
         apt-get() { rustup; }
         exec 3>&1
-        for step in need_rust_src find_miri need_profdata "need_std some-target"; do
+        for step in need_rust_src find_miri "need_std some-target"; do
             $step && echo UNEXPECTED success
         done"#);
-    for part in ["rust-src", "miri", "llvm-profdata", "the standard library for some-target"] {
+    for part in ["rust-src", "miri", "the standard library for some-target"] {
         assert!(said.contains(&format!("lacks {part}")), "{part}: {said}");
     }
     assert!(!said.contains("UNEXPECTED"), "{said}");
-}
-
-#[test]
-fn a_stale_or_missing_profile_fails_no_check() {
-    let (passed, said) = run(r#"
-        cp -r "$ROOT"/{Cargo.*,build.rs,LICENSE,README.md,src,tests,include,bindings,packaging} .
-        set -e
-        rm -rf packaging/profiles
-        for state in missing stale; do
-            CARGO_NET_OFFLINE=true ./dev package check
-            flags=$(packaging/profile "$(host)")
-            [ -z "$flags" ]
-            mkdir -p packaging/profiles
-            touch "packaging/profiles/0.0.1-rust-1.0.0-$(host).profdata"
-        done"#);
-    assert!(passed && said.matches("slower").count() == 2, "{said}");
 }
 
 #[test]
