@@ -22,16 +22,21 @@ impl Contender {
         if self.ticket().is_none_or(|own| record.ticket < Some(own)) {
             self.latest_earlier = self.latest_earlier.map(|latest| latest.max(*id));
         }
-        // The waiter that was to learn whom it follows has crashed, and the call to this one did not say it.
-        let is_passed = record.ticket.is_some() && record.ticket < self.ticket() && *id > self.id;
-        if is_passed && self.latest_earlier.is_some() {
+        // The waiters in between have crashed, so the call has not said whom this one follows. Those that are called together
+        // may change places: to leave for that would let a newcomer pass.
+        let between =
+            record.ticket.zip(self.ticket()).map_or(0, |(its, own)| own.0.saturating_sub(its.0));
+        if between > u64::from(self.timing.seats())
+            && *id > self.id
+            && self.latest_earlier.is_some()
+        {
             self.latest_passed = self.latest_passed.max(Some(*id));
         }
     }
 
     /// Returns a new id for the contender if the clocks differ. Waiters that answered the first
     /// ping were there before the contender. If the id of one of them is in the future by the own
-    /// clock, or its ticket is lower, the contender has to take an id after it. So the order of
+    /// clock, or its ticket is far lower, the contender has to take an id after it. So the order of
     /// arrival holds.
     pub(super) fn behind_earlier(&mut self, now: Time) -> Option<HolderId> {
         let latest = Some(self.latest_earlier.take()?)

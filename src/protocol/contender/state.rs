@@ -34,7 +34,7 @@ pub struct Contender {
     pub(super) line: Line,
     /// The highest id of the waiters that were there first. `None` once all members have answered.
     pub(super) latest_earlier: Option<HolderId>,
-    /// The highest of these ids that is above the own one, although its waiter has a lower ticket.
+    /// The highest of these ids that is above the own one, although its waiter has a far lower ticket.
     pub(super) latest_passed: Option<HolderId>,
     /// The time that the first join took. It shows how far away the server is.
     pub(super) round_trip: Time,

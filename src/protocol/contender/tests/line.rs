@@ -72,9 +72,9 @@ fn a_writer_comes_back_if_the_server_refuses_a_ticket_or_a_call() {
 }
 
 #[test]
-fn a_called_waiter_goes_behind_a_lower_ticket_whose_id_the_call_has_not_named() {
+fn a_called_waiter_goes_behind_a_far_lower_ticket_whose_id_the_call_has_not_named() {
     for (ticket, goes_behind) in
-        [(Some(Ticket(79)), true), (Some(Ticket(81)), false), (None, false)]
+        [(Some(Ticket(75)), true), (Some(Ticket(76)), false), (None, false)]
     {
         let mut bench = in_line(None);
         bench.on(Input::Come(Come::UNCALLED));
