@@ -25,6 +25,16 @@ local rivals, writer = is_reader and {other} or {other, own}, is_reader and othe
 -- By the lock's record: the end of the pause by the members' own times, and that of the field PAUSE.
 local ends, stored = 0, 0
 
+-- Most locks are free, and so have no keys. A user who may not ask goes through all steps.
+local is_unused = claim ~= 'renewal' and redis.pcall('exists', own, other) == 0
+
+-- For a command whose reply is `known` if the lock has no keys. It is still sent if the server cannot tell that the user may send
+-- it: a missing rule has to fail the acquire, and not the renewal or the release.
+local function call_if_used(known, ...)
+  if is_unused and select(2, pcall(redis.acl_check_cmd, ...)) == true then return known end
+  return call(...)
+end
+
 -- Earlier versions have one clock for all addresses.
 local function read_common_clock()
   local noted, since = (call('get', common) or ''):match('^(%x+) (%d+)$')
@@ -54,15 +64,14 @@ end
 
 -- Also notes the times in their ids. A holder that is away or cut off answers no ping, so only its entry can tell them.
 local function visit_entries(key, length)
-  local all = length <= MOST_VISITED and call('hgetall', key) or redis.pcall('hscan', key, 0, 'count', MOST_VISITED)[2] or {}
+  local all = length <= MOST_VISITED and call_if_used({}, 'hgetall', key) or redis.pcall('hscan', key, 0, 'count', MOST_VISITED)[2] or {}
   for i = 1, #all, 2 do
     announcement = math.max(announcement, tonumber(all[i]:sub(17, 21), 16) or 0)
   end
   return all
 end
 
-local function has_entry_of_this_term(key)
-  local all = call('hgetall', key)
+local function has_entry_of_this_term(all)
   for i = 2, #all, 2 do
     if all[i]:sub(1, #term) == term then return true end
   end
@@ -97,12 +106,12 @@ end
 local function objection()
   local shared_wait = 0
   for _, key in ipairs(rivals) do
-    local length = call('hlen', key)
+    local length = call_if_used(0, 'hlen', key)
     if length > 0 then
-      local first = visit_entries(key, length)[1]
-      if length == 1 and first == PAUSE then
+      local visited = visit_entries(key, length)
+      if length == 1 and visited[1] == PAUSE then
         shared_wait = call('pttl', key)
-      elseif wait == 0 or has_entry_of_this_term(key) then
+      elseif wait == 0 or has_entry_of_this_term(length <= MOST_VISITED and visited or call('hgetall', key)) then
         return TAKEN
       end
     end
@@ -118,16 +127,16 @@ local function objection()
     if claim == 'early' and is_crowded() then return CROWDED end
   end
   -- These change nothing. They fail if the server is full, or if the release would fail.
-  call('set', master, '', 'nx')
-  call('hdel', own, id)
+  call_if_used(false, 'set', master, '', 'nx')
+  call_if_used(0, 'hdel', own, id)
 end
 
 local function write_entry()
+  local left = math.max(life, call_if_used(-2, 'pttl', own))
   -- After this write, a full server lets the script go on.
-  local left = math.max(life, call('pttl', own))
-  call('pexpire', own, left)
-  local has_period = left > pause and call('hexists', own, PERIOD) == 1
-  local all = visit_entries(own, call('hlen', own))
+  call_if_used(0, 'pexpire', own, left)
+  local has_period = left > pause and call_if_used(0, 'hexists', own, PERIOD) == 1
+  local all = visit_entries(own, call_if_used(0, 'hlen', own))
   for i = 2, #all, 2 do
     local field, its_term, expiry, rest = all[i - 1], all[i]:match('^(%x+) (%d+)(.*)')
     if its_term ~= term and its_term ~= '0' then
@@ -142,7 +151,7 @@ local function write_entry()
   call('pexpire', own, left)
 end
 
-local is_there = call('hexists', own, id) == 1
+local is_there = call_if_used(0, 'hexists', own, id) == 1
 if is_there and claim ~= 'renewal' then
   -- An earlier claim has made it, and has gone by a wrong term.
   call('hdel', own, id)

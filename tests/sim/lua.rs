@@ -8,8 +8,8 @@ use portalock::simulation::{Hash, Reply, ScriptHost};
 
 use crate::scripts::{Data, number};
 
-/// No script is expected to fail here, so `pcall` need not catch anything.
-const PRELUDE: &str = "redis = {call = function(...) return redis.pcall(...) end}";
+/// No script is expected to fail here, so `pcall` need not catch anything. As in Redis 7, a script can ask what is allowed.
+const PRELUDE: &str = "redis = {call = function(...) return redis.pcall(...) end, acl_check_cmd = function() return true end}";
 
 /// The expiry of a key that has none.
 const NEVER: u64 = u64::MAX;
@@ -94,6 +94,9 @@ fn command(data: &mut Data<'_>, name: &[u8], words: &[&[u8]]) -> Option<Reply> {
         (b"SET", [key, value]) => {
             data.keys.set(key, number(value) as i64);
             1
+        }
+        (b"EXISTS", keys) => {
+            keys.iter().filter(|key| data.reservations.hash(key, now).is_some()).count() as i64
         }
         (b"INCR", [key]) => data.keys.increment(key),
         (b"EXPIRE", [key, seconds]) => data.keys.expire(key, number(seconds)).into(),

@@ -150,3 +150,45 @@ fn a_hold_whose_renewals_are_refused_ends_with_the_cause() {
     let (_, loss) = losses.recv_timeout(LONG).unwrap();
     assert!(loss.message.contains("NOREPLICAS"), "{loss:?}");
 }
+
+#[test]
+fn a_user_that_may_not_ask_for_keys_is_kept_out_by_a_reservation() {
+    let server = settled();
+    let own = client(&user_without(&server, &["+exists"]));
+    let holder = own.lock("jobs", options()).unwrap();
+    server.run::<()>(&["HSET", "jobs-lock-hold", &"a".repeat(32), "0 0"]);
+    assert_eq!(failure(holder.try_acquire()).status(), Status::Locked);
+    server.run::<()>(&["DEL", "jobs-lock-hold"]);
+    holder.try_acquire().unwrap();
+    assert!(server.run::<i64>(&["PTTL", "jobs-lock-hold"]) > 0);
+}
+
+#[test]
+fn a_free_lock_costs_sixteen_commands_if_the_server_tells_what_is_allowed() {
+    let server = settled();
+    let tells = "return redis.acl_check_cmd and 1 or 0";
+    if server.run::<i64>(&["EVAL", tells, "0"]) == 0 {
+        return crate::support::skip("the server is older than Redis 7");
+    }
+    let (own, mut options) = (client(&server.url()), portalock::LockOptions::new());
+    options.reconnect(true);
+    let pair = |name: &str| {
+        let lock = own.lock(name, options.clone()).unwrap();
+        lock.acquire(Wait::For(LONG)).unwrap();
+        lock.release_wait(LONG).unwrap();
+    };
+    // The first claim of a connection asks more.
+    pair("first");
+    let total = || {
+        server
+            .command_counts()
+            .into_iter()
+            .filter(|(name, _)| !["hello", "info"].contains(&name.as_str()))
+            .map(|(_, calls)| calls)
+            .sum::<u64>()
+    };
+    let before = total();
+    pair("second");
+    // The other two are one HELLO and one INFO. The test sends those too.
+    assert_eq!(total() - before, 14, "{:?}", server.command_counts());
+}
