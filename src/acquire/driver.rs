@@ -8,7 +8,7 @@ use super::process_holds::describe_holder;
 use super::random::clock;
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
-use crate::keepalive::{Connection, Service, Task, Waiter, Waker};
+use crate::keepalive::{Connection, Reader, Service, Task, Waiter, Waker};
 use crate::machine::{Action, Call, HoldId, Input, Job, Join, Remedy};
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
@@ -178,9 +178,8 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     // A holder never returns on an open connection: what has ended the old one may have ended them, too.
     let may_reuse =
         plan.kind.1 != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
-    if may_reuse && let Some(connection) = pool.join_open(core.names.slot(), plan.kind, membership)
-    {
-        serve(core, plan, &connection, caller);
+    if may_reuse && let Some(reader) = pool.join_open(core.names.slot(), plan.kind, membership) {
+        serve(core, plan, reader, caller);
         return Input::Joined { is_new: false };
     }
     let Some(limit) = plan.connect_within else { return Input::NoConnection };
@@ -188,8 +187,8 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
         return Input::NotJoined(pool.target().not_found_in_time());
     };
     match pool.join_new(&address, limit, plan.kind, membership) {
-        Ok(connection) => {
-            serve(core, plan, &connection, caller);
+        Ok(reader) => {
+            serve(core, plan, reader, caller);
             Input::Joined { is_new: true }
         }
         Err(error) => {
@@ -219,7 +218,8 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
 }
 
 /// Serves the connection on which a membership joins, for as long as the caller can stay.
-fn serve(core: &LockCore, plan: &Join, connection: &Connection, caller: Caller) {
+fn serve(core: &LockCore, plan: &Join, reader: Reader, caller: Caller) {
+    let Reader::Caller(connection) = reader else { return };
     if plan.kind.1 == Usage::Returning {
         return connection.serve_in_background(plan.attempt);
     }

@@ -14,7 +14,7 @@ use super::holder_info;
 use super::process_holds::ProcessHold;
 use super::tally::Tally;
 use crate::base::mutex::lock;
-use crate::keepalive::{Connection, LoginRetry, Pool, uptime};
+use crate::keepalive::{Connection, LoginRetry, Pool, uptime, wake};
 use crate::machine::{
     Action, HoldId, Input, Job, Machine, Notice, Now, Settings, UnusedPeriod, pause_hint,
 };
@@ -208,7 +208,7 @@ impl LockCore {
     /// This costs a system call, so it is skipped if no thread sleeps.
     fn wake_sleepers(&self, inner: &Inner) {
         if inner.sleepers > 0 {
-            self.changed.notify_all();
+            wake(self.own.clone());
         }
     }
 
@@ -227,7 +227,7 @@ impl LockCore {
     }
 
     fn pass_on(&self, inner: &mut Inner) {
-        for notice in inner.machine.take_notices() {
+        while let Some(notice) = inner.machine.next_notice() {
             // The locks of a semaphore or a set all meet the same pause, again and again.
             if !matches!(notice, Notice::Deferred(until) if !self.pool.note_pause(until)) {
                 let hint = pause_hint(inner.machine.settings().may_be_fixed);
@@ -368,6 +368,12 @@ impl RequestObserver for LockCore {
 
     fn evict(&self, attempt: AttemptId) -> bool {
         self.change(&mut self.inner(), |machine, now| machine.evict(attempt, now.instant))
+    }
+}
+
+impl AsRef<Condvar> for LockCore {
+    fn as_ref(&self) -> &Condvar {
+        &self.changed
     }
 }
 

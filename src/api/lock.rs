@@ -349,6 +349,8 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        self.close();
+        if !self.handle().is_closed() {
+            self.close();
+        }
     }
 }

@@ -26,8 +26,7 @@ opaque!(pl_error, ErrorHandle, 1);
 /// Makes a C string. Leaves out NUL bytes, because they would end the string early. No message of this
 /// library has any.
 pub(super) fn c_string(text: &str) -> CString {
-    let bytes: Vec<u8> = text.bytes().filter(|byte| *byte != 0).collect();
-    CString::new(bytes).unwrap_or_default()
+    CString::new(text).or_else(|_| CString::new(text.replace('\0', ""))).unwrap_or_default()
 }
 
 /// Writes the error argument of a call, unless it is `NULL`.

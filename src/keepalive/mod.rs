@@ -22,11 +22,12 @@ mod thread;
 mod timers;
 mod uptime;
 mod waker;
+mod wakeups;
 mod witness;
 
 pub(crate) use awaiting::Awaiting;
 pub(crate) use connection::Connection;
-pub(crate) use connection::caller::{Service, Waiter};
+pub(crate) use connection::caller::{Reader, Service, Waiter};
 pub(crate) use credentials::LoginRetry;
 pub(crate) use dispatch::{await_dispatch, dispatch};
 pub(crate) use pool::Pool;
@@ -34,3 +35,4 @@ pub(crate) use thread::{KeepAlive, Task, Timer, spawn};
 pub use uptime::AtomicUptime;
 pub(crate) use uptime::uptime;
 pub(crate) use waker::Waker;
+pub(crate) use wakeups::wake;

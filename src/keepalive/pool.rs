@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::busy_locks::BusyLocks;
 use super::connection::Connection;
+use super::connection::caller::Reader;
 use super::credentials::Credentials;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
@@ -224,28 +225,27 @@ impl Pool {
         slot: Option<u16>,
         terms: (Terms, Usage),
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
-    ) -> Option<Arc<Connection>> {
+    ) -> Option<Reader> {
         let idle = match &self.connections {
             Connections::Idle(idle) => idle,
             Connections::Shared(shared) => {
                 let connection =
                     shared.find(terms, |other| self.leads_to(slot, other) == Some(true))?;
-                return self
-                    .add(&connection, membership(&connection))
-                    .is_ok()
-                    .then_some(connection);
+                return self.add(&connection, membership(&connection)).ok();
             }
         };
         loop {
             let connection = self.take_idle(idle, slot)?;
-            if connection.takes_locks() && self.add(&connection, membership(&connection)).is_ok() {
-                return Some(connection);
+            if connection.takes_locks()
+                && let Ok(reader) = self.add(&connection, membership(&connection))
+            {
+                return Some(reader);
             }
             connection.retire();
         }
     }
 
-    fn add(&self, connection: &Connection, membership: Box<Membership>) -> Result<()> {
+    fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {
         if let Some(sentinels) = self.target.sentinels()
             && membership.usage() != Usage::Plain
         {
@@ -283,7 +283,7 @@ impl Pool {
         limit: Duration,
         terms: (Terms, Usage),
         membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
-    ) -> Result<Arc<Connection>> {
+    ) -> Result<Reader> {
         let keep_alive = KeepAlive::get_unstarted()?;
         let open = |shared_as| {
             let server = Arc::new(self.target.at(address));
@@ -315,10 +315,10 @@ impl Pool {
                 shared.find_or_open(terms, is_wanted, is_astray, |id| open(Some(id)))?
             }
         };
-        self.add(&connection, membership(&connection))?;
+        let reader = self.add(&connection, membership(&connection))?;
         // Starting a thread takes about as long as the first round trip. So it starts after the first bytes are sent.
         keep_alive.start()?;
-        Ok(connection)
+        Ok(reader)
     }
 
     /// Takes back a connection that its lock does not need any more.

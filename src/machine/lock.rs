@@ -26,7 +26,7 @@ const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// One lock object. `C` is a connection.
 ///
-/// After each call, the caller takes the [notices](Self::take_notices). A function that returns `true` asks it to wake
+/// After each call, the caller takes the [notices](Self::next_notice). A function that returns `true` asks it to wake
 /// all who drive a job or wait for a verification.
 pub struct Machine<C> {
     pub(super) settings: Settings,
@@ -83,9 +83,10 @@ impl<C: Clone> Machine<C> {
         &self.settings
     }
 
-    /// Removes and returns the changes since the last call.
-    pub fn take_notices(&mut self) -> Vec<Notice> {
-        take(&mut self.outbox.notices)
+    /// Removes and returns the earliest change that the caller does not know yet.
+    pub fn next_notice(&mut self) -> Option<Notice> {
+        let notices = &mut self.outbox.notices;
+        (!notices.is_empty()).then(|| notices.remove(0))
     }
 
     /// Whether [`Job::Upkeep`] has work, now or later.

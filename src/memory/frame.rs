@@ -53,7 +53,7 @@ pub(super) fn read_command(parser: &mut Parser, bytes: &mut &[u8]) -> Result<Opt
 /// Appends a frame.
 pub(super) fn write(out: &mut Vec<u8>, frame: &Frame) {
     match frame {
-        Frame::Bulk(bytes) => writer::bulk(out, [bytes, b""]),
+        Frame::Bulk(bytes) => writer::bulk(out, bytes),
         Frame::Number(number) => writer::header(out, b':', *number),
         Frame::Signed(number) => write_line(out, b':', &number.to_string()),
         Frame::Simple(text) => write_line(out, b'+', text),
@@ -63,7 +63,7 @@ pub(super) fn write(out: &mut Vec<u8>, frame: &Frame) {
         Frame::Map(pairs) => {
             writer::header(out, b'%', pairs.len());
             for (key, value) in pairs {
-                writer::bulk(out, [key.as_bytes(), b""]);
+                writer::bulk(out, key.as_bytes());
                 write(out, value);
             }
         }

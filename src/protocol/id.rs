@@ -43,9 +43,7 @@ impl HolderId {
 
     /// Returns the 32 hex digits.
     pub fn hex(self) -> [u8; 32] {
-        let mut digits = [0; 32];
-        hex(self.0, &mut digits);
-        digits
+        hex(self.0)
     }
 
     /// Reads exactly 32 lower-case hex digits. Returns `None` for any other text.
@@ -61,7 +59,7 @@ impl HolderId {
 
 impl fmt::Display for HolderId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(hex(self.0, &mut [0; 32]))
+        f.write_str(str::from_utf8(&self.hex()).map_err(|_| fmt::Error)?)
     }
 }
 

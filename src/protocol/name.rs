@@ -3,9 +3,6 @@
 
 use std::fmt;
 
-use uuid::Uuid;
-use uuid::fmt::Simple;
-
 /// The name of a channel, of a key or of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name<'a> {
@@ -31,17 +28,30 @@ impl<'a> Name<'a> {
     }
 
     /// Calls `read` with the parts of the name, in their order.
-    pub fn with_parts<R>(&self, read: impl FnOnce([&str; 2]) -> R) -> R {
+    pub fn with_parts<R>(&self, read: impl FnOnce([&[u8]; 2]) -> R) -> R {
         match self.end {
-            End::Word(word) => read([self.stem, word]),
-            End::Id(id) => read([self.stem, hex(id, &mut [0; Simple::LENGTH])]),
+            End::Word(word) => read([self.stem.as_bytes(), word.as_bytes()]),
+            End::Id(id) => read([self.stem.as_bytes(), &hex(id)]),
         }
     }
 }
 
-/// Writes an id as 32 lower-case hex digits.
-pub(super) fn hex(id: u128, buffer: &mut [u8; Simple::LENGTH]) -> &str {
-    Uuid::from_u128(id).simple().encode_lower(buffer)
+/// An id as 32 lower-case hex digits.
+pub(super) fn hex(id: u128) -> [u8; 32] {
+    /// The two digits of each byte.
+    const PAIRS: [[u8; 2]; 256] = {
+        let (digits, mut pairs, mut byte) = (b"0123456789abcdef", [[0; 2]; 256], 0);
+        while byte < 256 {
+            pairs[byte] = [digits[byte >> 4], digits[byte & 0xf]];
+            byte += 1;
+        }
+        pairs
+    };
+    let mut digits = [0; 32];
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(id.to_be_bytes()) {
+        *pair = PAIRS[usize::from(byte)];
+    }
+    digits
 }
 
 impl<'a> From<&'a str> for Name<'a> {
@@ -58,6 +68,15 @@ impl<'a> From<&'a String> for Name<'a> {
 
 impl fmt::Display for Name<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.with_parts(|parts| parts.into_iter().try_for_each(|part| f.write_str(part)))
+        self.with_parts(|parts| {
+            parts.into_iter().try_for_each(|part| f.write_str(&String::from_utf8_lossy(part)))
+        })
+    }
+}
+
+#[test]
+fn an_id_has_the_digits_of_its_number() {
+    for id in [0, 9, 10, 0x0123_4567_89ab_cdef_fedc_ba98_7654_3210, u128::MAX] {
+        assert_eq!(Name::with_id("a-", id).to_string(), format!("a-{id:032x}"));
     }
 }

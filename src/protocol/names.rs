@@ -94,7 +94,7 @@ impl Names {
     pub fn new(channel: &str) -> Result<Self, NameError> {
         check(channel)?;
         Ok(Self {
-            events: format!("{channel}{EVENTS_SUFFIX}").into(),
+            events: [channel, EVENTS_SUFFIX].concat().into(),
             channel_at: 0,
             channel_len: channel.len() as u16,
             slot: None,

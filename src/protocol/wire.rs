@@ -302,11 +302,10 @@ pub const NOTED: &[u8] = br#"{"message":"noted"}"#;
 
 /// Writes an event.
 pub fn write_event(event: Event) -> Vec<u8> {
-    let fields = match event {
-        Event::Left(id) => json!({"event": "left", "holder_id": id.to_string()}),
-        Event::Turn => json!({"event": "turn"}),
-    };
-    fields.to_string().into_bytes()
+    match event {
+        Event::Left(id) => [br#"{"event":"left","holder_id":""#, &id.hex()[..], br#""}"#].concat(),
+        Event::Turn => br#"{"event":"turn"}"#.into(),
+    }
 }
 
 /// Reads a message on the events channel. Returns `None` for an unknown message.

@@ -65,14 +65,14 @@ impl Commands {
     }
 
     /// Removes the commands, to use the memory for those of another lock.
-    pub(super) fn restart(&mut self, names: &Names) {
+    pub(super) fn restart(&mut self, names: Option<&Names>) {
         self.bytes.clear();
         self.asked.clear();
         self.usual.clear();
         self.leaves.clear();
         self.checks = 0;
         (self.need_master, self.role_age) = (false, Duration::ZERO);
-        self.guard = names.slot().map(|_| names.lasting_key());
+        self.guard = names.filter(|names| names.slot().is_some()).map(Names::lasting_key);
     }
 
     /// Frees the usual replies, because many commands may have to wait.

@@ -77,7 +77,8 @@ pub(crate) struct RespStream<T> {
     /// The usual replies to those batches that have some.
     usual: Vec<u8>,
     /// Commands that were queued. Only their memory is still of use.
-    spare: Option<Box<Commands>>,
+    #[expect(clippy::vec_box, reason = "they are taken out and put back all the time")]
+    spare: Vec<Box<Commands>>,
     /// Who sent the command that was answered last.
     answered_to: Option<Owner>,
     /// What the answers so far prove.
@@ -125,7 +126,7 @@ impl<T: Transport> RespStream<T> {
             expected: VecDeque::new(),
             asked: VecDeque::new(),
             usual: Vec::new(),
-            spare: None,
+            spare: Vec::new(),
             confirmation: Confirmation::default(),
             answered_to: None,
             timeline: Timeline::new(now),
@@ -188,7 +189,11 @@ impl<T: Transport> RespStream<T> {
 
     /// No commands yet, for a lock. They use the memory of earlier ones, which [`keep`](Self::keep) has got.
     pub(crate) fn commands(&mut self, names: &Names) -> Box<Commands> {
-        let mut commands = self.spare.take().unwrap_or_default();
+        self.commands_of(Some(names))
+    }
+
+    fn commands_of(&mut self, names: Option<&Names>) -> Box<Commands> {
+        let mut commands = self.spare.pop().unwrap_or_default();
         commands.restart(names);
         commands.product = self.product;
         commands
@@ -196,7 +201,7 @@ impl<T: Transport> RespStream<T> {
 
     /// Keeps the memory of queued commands.
     pub(crate) fn keep(&mut self, commands: Box<Commands>) {
-        self.spare = Some(commands);
+        self.spare.push(commands);
     }
 
     /// Queues commands. `owner` is `None` for commands of the connection itself.
@@ -208,13 +213,14 @@ impl<T: Transport> RespStream<T> {
             self.expedite(&owner.names, now);
         }
         if commands.need_master {
-            let mut questions =
-                self.role.questions(owner.map(|owner| &owner.names), commands.role_age, now);
+            let mut questions = self.commands_of(None);
+            self.role.ask(&mut questions, owner.map(|owner| &owner.names), commands.role_age, now);
             match self.second {
                 _ if questions.asked.is_empty() => {}
                 None => self.append(&mut questions, now, None),
                 Some(_) => commands.insert_for_second(&questions),
             }
+            self.keep(questions);
         }
         self.append(commands, now, owner);
     }
@@ -226,7 +232,8 @@ impl<T: Transport> RespStream<T> {
 
     /// Asks for the role, before all later commands.
     pub(crate) fn ask_role(&mut self, names: &Arc<Names>, now: Instant) {
-        let mut questions = self.role.questions(Some(names), Duration::ZERO, now);
+        let mut questions = Commands::default();
+        self.role.ask(&mut questions, Some(names), Duration::ZERO, now);
         self.queue(&mut questions, now, None);
     }
 

@@ -106,14 +106,14 @@ impl RoleWatch {
         }
     }
 
-    /// The questions that go with commands for a master, which can rely on one of this age.
-    pub(super) fn questions(
+    /// Adds the questions that go with commands for a master, which can rely on one of this age.
+    pub(super) fn ask(
         &mut self,
+        commands: &mut Commands,
         names: Option<&Arc<Names>>,
         age: Duration,
         now: Instant,
-    ) -> Commands {
-        let mut commands = Commands::default();
+    ) {
         if names.is_some() && (self.may_refuse || self.names.is_none()) {
             self.names = names.cloned();
         }
@@ -135,7 +135,6 @@ impl RoleWatch {
             self.sentinels = Sentinels::Asked(hidden.clone());
             commands.count_sentinels();
         }
-        commands
     }
 
     /// Fails if a reply shows that the server must not grant locks.

@@ -63,12 +63,12 @@ impl Usual {
     }
 
     pub(super) fn subscribed(&mut self, channels: &[Name<'_>]) {
-        self.confirmed("subscribe", channels);
+        self.confirmed(b">3\r\n$9\r\nsubscribe\r\n", channels);
     }
 
     pub(super) fn unsubscribed(&mut self, channels: &[Name<'_>]) {
         self.outcome = Some(Outcome::Left);
-        self.confirmed("unsubscribe", channels);
+        self.confirmed(b">3\r\n$11\r\nunsubscribe\r\n", channels);
     }
 
     /// The server says the same of itself as before.
@@ -78,11 +78,10 @@ impl Usual {
         self.text.extend_from_slice(hello);
     }
 
-    fn confirmed(&mut self, what: &str, channels: &[Name<'_>]) {
+    fn confirmed(&mut self, push: &[u8], channels: &[Name<'_>]) {
         self.commands += 1;
         for channel in channels {
-            header(&mut self.text, b'>', 3);
-            name(&mut self.text, what.into());
+            self.text.extend_from_slice(push);
             name(&mut self.text, *channel);
             // The number of all subscriptions of the connection.
             self.text.extend_from_slice(&[b':', ANY, b'\r', b'\n']);
@@ -113,9 +112,10 @@ pub(super) enum Match {
 }
 
 pub(super) fn compare(usual: &[u8], received: &[u8]) -> Match {
-    let mut rest = received;
-    for (number, part) in usual.split(|byte| *byte == ANY).enumerate() {
-        if number > 0 {
+    let (mut rest, mut from) = (received, 0);
+    for end in memchr::memchr_iter(ANY, usual).chain([usual.len()]) {
+        let part = &usual[from..end];
+        if std::mem::replace(&mut from, end + 1) > 0 {
             rest = &rest[rest.iter().take(20).take_while(|byte| byte.is_ascii_digit()).count()..];
         }
         match rest.strip_prefix(part) {

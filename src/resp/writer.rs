@@ -42,22 +42,22 @@ impl From<u64> for Word<'_> {
 pub(super) fn command(out: &mut Vec<u8>, words: &[Word<'_>], names: &[Name<'_>]) {
     header(out, b'*', words.len() + names.len());
     words.iter().for_each(|word| match word {
-        Word::Bytes(bytes) => bulk(out, [bytes, b""]),
+        Word::Bytes(bytes) => bulk(out, bytes),
         Word::Name(name) => self::name(out, *name),
-        Word::Number(number) => bulk(out, [Buffer::new().format(*number).as_bytes(), b""]),
+        Word::Number(number) => bulk(out, Buffer::new().format(*number).as_bytes()),
     });
     names.iter().for_each(|name| self::name(out, *name));
 }
 
 /// Writes a name as a bulk string.
 pub(super) fn name(out: &mut Vec<u8>, name: Name<'_>) {
-    name.with_parts(|parts| bulk(out, parts.map(str::as_bytes)));
+    name.with_parts(|parts| joined(out, parts));
 }
 
 /// Writes a reply as the server has sent it. `None` if it contains a value of a rare kind.
 pub(super) fn reply(out: &mut Vec<u8>, value: &Value) -> Option<()> {
     match value {
-        Value::BulkString(bytes) => bulk(out, [bytes, b""]),
+        Value::BulkString(bytes) => bulk(out, bytes),
         Value::Int(number) => header(out, b':', usize::try_from(*number).ok()?),
         Value::Array(items) => {
             header(out, b'*', items.len());
@@ -75,26 +75,37 @@ pub(super) fn reply(out: &mut Vec<u8>, value: &Value) -> Option<()> {
     Some(())
 }
 
-/// Writes a bulk string that consists of two parts.
-pub(crate) fn bulk(out: &mut Vec<u8>, [stem, end]: [&[u8]; 2]) {
-    header(out, b'$', stem.len() + end.len());
-    out.extend_from_slice(stem);
-    out.extend_from_slice(end);
+/// Writes a bulk string.
+#[inline]
+pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
+    joined(out, [bytes]);
+}
+
+/// Writes a bulk string that consists of these parts. Inlined, a part of known length is a few stores.
+#[inline(always)]
+fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
+    header(out, b'$', parts.iter().map(|part| part.len()).sum());
+    for part in parts {
+        out.extend_from_slice(part);
+    }
     out.extend_from_slice(b"\r\n");
 }
 
 /// Writes a line with a number: an integer, or the length of what follows.
+#[inline(always)]
 pub(crate) fn header(out: &mut Vec<u8>, kind: u8, number: usize) {
     match u8::try_from(number) {
         // A pair has about sixty of these lines. With a fixed length each is one store.
         Ok(n @ ..10) => out.extend_from_slice(&[kind, b'0' + n, b'\r', b'\n']),
         Ok(n @ ..100) => out.extend_from_slice(&[kind, b'0' + n / 10, b'0' + n % 10, b'\r', b'\n']),
-        _ => {
-            out.push(kind);
-            out.extend_from_slice(Buffer::new().format(number).as_bytes());
-            out.extend_from_slice(b"\r\n");
-        }
+        _ => long_header(out, kind, number),
     }
+}
+
+fn long_header(out: &mut Vec<u8>, kind: u8, number: usize) {
+    out.push(kind);
+    out.extend_from_slice(Buffer::new().format(number).as_bytes());
+    out.extend_from_slice(b"\r\n");
 }
 
 #[cfg(test)]

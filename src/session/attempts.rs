@@ -36,7 +36,11 @@ impl<T: Transport> Session<T> {
         now: Instant,
         clock: impl Fn() -> Instant,
     ) -> Result<()> {
-        self.read(now, &clock);
+        // Another thread waits for the answers that a shared connection owes. They say nothing about a new lock.
+        let is_read = self.is_shared() && self.owed_since().is_some();
+        if !is_read || self.channels.get(membership.names()).is_some() {
+            self.read(now, &clock);
+        }
         let stream = self.stream.as_ref().map_err(Clone::clone)?;
         let is_slow = |since| now.saturating_duration_since(since) > SLOW_LEAVE;
         let is_late = stream.owed_since().is_some_and(is_slow);

@@ -12,7 +12,7 @@ use std::time::Instant;
 use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
 use super::membership::Membership;
-use super::request::Request;
+use super::request::{Ended, Request};
 use super::usage::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
@@ -122,7 +122,7 @@ impl ChannelState {
         &mut self,
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) {
         let Some(last) = self.memberships.back_mut() else { return };
         last.tend(None, now, stream);
@@ -249,7 +249,7 @@ impl ChannelState {
         (stop, asks): (Stop, bool),
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) -> Stopped {
         if let Some(at) = self.waiting.iter().position(|next| next.attempt() == attempt) {
             let is_undecided = self.has_undecided && self.first_readers().nth(at).is_some();
@@ -305,7 +305,7 @@ impl ChannelState {
         (stop, asks): (Stop, bool),
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) -> Stopped {
         let is_held = self.readers[at].hold.is_held();
         if is_held && stop != Stop::Release {
@@ -330,7 +330,7 @@ impl ChannelState {
         asks: bool,
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) {
         // If the connection ends before the server has removed a reservation, another one has to do that.
         let waits = asks && request.hold.is_releasing() || request.hold.may_have_entry();
@@ -347,7 +347,7 @@ impl ChannelState {
     }
 
     /// Ends the released requests that the server's answer to a command from the time `at` confirms.
-    fn confirm_released(&mut self, at: Time, ended: &mut Vec<Request>) {
+    fn confirm_released(&mut self, at: Time, ended: &mut Ended) {
         for (_, mut request) in self.released.extract_if(.., |(since, _)| *since <= at) {
             request.depart();
             ended.push(request);
@@ -379,7 +379,7 @@ impl ChannelState {
         answer: Answer,
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) {
         if answer == Answer::Alive {
             let time = stream.timeline.time(now);
@@ -530,7 +530,7 @@ impl ChannelState {
         self.memberships.iter().find_map(|membership| membership.fault())
     }
 
-    fn remove_gone(&mut self, ended: &mut Vec<Request>) {
+    fn remove_gone(&mut self, ended: &mut Ended) {
         let is_gone = |first: &Membership| first.phase() == Phase::Gone && first.fault().is_none();
         while self.memberships.front().is_some_and(|first| is_gone(first)) {
             ended.extend(self.memberships.pop_front().map(|first| first.into_request()));
@@ -546,7 +546,7 @@ impl ChannelState {
         (reason, error): (LossReason, &Error),
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) {
         let mut serials = self.memberships.iter().map(|membership| membership.serial());
         let Some(at) = serials.position(|own| serial.is_none_or(|serial| serial == own)) else {
@@ -573,7 +573,7 @@ impl ChannelState {
         why: &Error,
         now: Instant,
         stream: &mut RespStream<T>,
-        ended: &mut Vec<Request>,
+        ended: &mut Ended,
     ) {
         let mut memberships = self.memberships.iter();
         let Some(membership) = memberships.find(|own| own.serial() == serial) else { return };
@@ -607,7 +607,7 @@ impl ChannelState {
     }
 
     /// Ends all requests, because the connection has ended.
-    pub(super) fn abort(self, reason: LossReason, error: &Error, ended: &mut Vec<Request>) {
+    pub(super) fn abort(self, reason: LossReason, error: &Error, ended: &mut Ended) {
         let into_request = |membership: Box<Membership>| membership.into_request();
         let requests = self.memberships.into_iter().map(into_request).chain(self.readers);
         let requests = requests.chain(self.released.into_iter().map(|(_, request)| request));

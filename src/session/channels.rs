@@ -11,7 +11,7 @@ use std::time::Instant;
 use super::channel::ChannelState;
 use super::fault::Fault;
 use super::membership::Membership;
-use super::request::Request;
+use super::request::Ended;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::{Names, Stake};
@@ -59,8 +59,7 @@ pub(super) struct Channels {
     holds: usize,
     /// The source of serial numbers for memberships and channels.
     next_number: u64,
-    /// Requests that have ended. The caller drops them when it holds no mutex that they may need.
-    ended: Vec<Request>,
+    ended: Ended,
 }
 
 impl Channels {
@@ -92,7 +91,7 @@ impl Channels {
     pub(super) fn change<R>(
         &mut self,
         names: &Names,
-        change: impl FnOnce(&mut ChannelState, &mut Vec<Request>) -> R,
+        change: impl FnOnce(&mut ChannelState, &mut Ended) -> R,
     ) -> Option<(R, Option<Fault>)> {
         let state = self.states.get_mut(names.channel().as_bytes())?;
         let before = state.stake();
@@ -154,7 +153,7 @@ impl Channels {
     }
 
     /// Removes and returns the requests that have ended.
-    pub(super) fn take_ended(&mut self) -> Vec<Request> {
+    pub(super) fn take_ended(&mut self) -> Ended {
         take(&mut self.ended)
     }
 

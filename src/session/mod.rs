@@ -31,6 +31,6 @@ pub use channel::Stopped;
 pub use events::{AttemptId, Obstacle, RequestEvent};
 pub(crate) use events::{Eviction, RequestObserver};
 pub(crate) use membership::Membership;
-pub(crate) use request::Request;
+pub(crate) use request::{Ended, Request};
 pub(crate) use session::{Counted, HoldersKnown, Session};
 pub use usage::{Comeback, Usage};

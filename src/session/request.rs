@@ -37,6 +37,20 @@ pub(crate) struct Request {
     listing: Option<Box<Listing>>,
 }
 
+/// The observers of requests that have ended. The caller drops them when it holds no mutex that they may need.
+#[derive(Default)]
+pub(crate) struct Ended(Vec<Arc<dyn RequestObserver>>);
+
+impl Ended {
+    pub(super) fn push(&mut self, request: Request) {
+        self.0.push(request.observer);
+    }
+
+    pub(super) fn extend(&mut self, requests: impl IntoIterator<Item = Request>) {
+        requests.into_iter().for_each(|request| self.push(request));
+    }
+}
+
 struct Reserved {
     entry: Entry,
     /// What the holder has brought along, until it is back.

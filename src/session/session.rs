@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::channel::ChannelState;
 use super::channels::Channels;
 use super::linger::Lingering;
-use super::request::Request;
+use super::request::Ended;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
@@ -216,7 +216,7 @@ impl<T: Transport> Session<T> {
     }
 
     /// Removes and returns the requests that have ended.
-    pub(crate) fn take_ended(&mut self) -> Vec<Request> {
+    pub(crate) fn take_ended(&mut self) -> Ended {
         self.channels.take_ended()
     }
 
@@ -281,7 +281,7 @@ impl<T: Transport> Session<T> {
         &mut self,
         names: &Names,
         now: Instant,
-        change: impl FnOnce(&mut ChannelState, &mut RespStream<T>, &mut Vec<Request>) -> R,
+        change: impl FnOnce(&mut ChannelState, &mut RespStream<T>, &mut Ended) -> R,
     ) -> Option<R> {
         let stream = self.stream.as_mut().ok()?;
         let change = |channel: &mut ChannelState, ended: &mut _| {

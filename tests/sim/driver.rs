@@ -34,7 +34,7 @@ pub trait Driver {
     fn change<R>(&mut self, actor: usize, change: impl FnOnce(&mut Machine<usize>, Now) -> R) -> R {
         let now = self.time(actor);
         let result = change(self.machine(actor), now);
-        for notice in self.machine(actor).take_notices() {
+        while let Some(notice) = self.machine(actor).next_notice() {
             self.notice(actor, notice);
         }
         result

@@ -1,8 +1,10 @@
 //! What the locks ask of a connection: to add an attempt, to check its hold, and to end it.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::caller::Reader;
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
 use crate::protocol::{Entry, HolderId, Names, Stop, Terms};
@@ -43,9 +45,9 @@ impl Connection {
         !passes
     }
 
-    /// Adds a membership and lets it join. The caller has to call [`serve`](Self::serve) next. Fails without an effect
-    /// if the connection has ended, or if the server is slow to confirm the last leave.
-    pub(crate) fn add(&self, membership: Box<Membership>) -> Result<()> {
+    /// Adds a membership and lets it join. Fails without an effect if the connection has ended, or if the server is slow
+    /// to confirm the last leave.
+    pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<Reader> {
         let mut core = self.lock_to_write();
         let now = core.now();
         let attempt = membership.attempt();
@@ -54,19 +56,17 @@ impl Connection {
         self.write_or_pass(&mut core, now);
         if added.is_err() || !core.session.is_open() {
             self.update(&mut core);
-            return added;
+            return added.map(|()| Reader::Other);
         }
         core.session.transports().for_each(|transport| transport.tune(limit));
         core.rest = Rest::No;
-        // A calling thread serves all locks of the connection.
-        if let ServedBy::KeepAlive(polled) = core.served_by {
-            core.served_by = ServedBy::Caller(attempt);
-            if polled.is_some() {
-                // After a failure, the keep-alive thread may look at the connection meanwhile, which does no harm.
-                let _ = self.keep_alive.disarm(self.key, &self.sockets);
-            }
+        let ServedBy::KeepAlive(polled) = core.served_by else { return Ok(Reader::Other) };
+        core.served_by = ServedBy::Caller(attempt);
+        if polled.is_some() {
+            // After a failure, the keep-alive thread may look at the connection meanwhile, which does no harm.
+            let _ = self.keep_alive.disarm(self.key, &self.sockets);
         }
-        Ok(())
+        Ok(Reader::Caller(self.clone()))
     }
 
     /// When the server last showed progress towards the first join of an attempt.

@@ -21,6 +21,15 @@ pub(crate) trait Waiter {
     fn set_waker(&self, waker: &Arc<Waker>);
 }
 
+/// Who reads the answers to a join. One thread reads for all locks of a connection.
+#[must_use]
+pub(crate) enum Reader {
+    /// The thread that has joined. It has to [serve](Connection::serve) this connection next.
+    Caller(Arc<Connection>),
+    /// Another thread, or nobody if the connection has ended.
+    Other,
+}
+
 /// How long a calling thread serves the connection.
 #[derive(Clone, Copy)]
 pub(crate) enum Service {

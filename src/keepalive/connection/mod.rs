@@ -10,12 +10,13 @@ mod polling;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::thread::{KeepAlive, Timer};
 use super::uptime::{AtomicUptime, uptime};
+use super::wakeups::Wakeups;
 use crate::base::error::{Error, Result};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
@@ -23,7 +24,7 @@ use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::SharedConnectionId;
 use crate::resp::{Server, dial};
-use crate::session::{AttemptId, Request, Session};
+use crate::session::{AttemptId, Ended, Session};
 use crate::topology::SharedBallot;
 use crate::transport::{Address, Sockets, Stream};
 
@@ -42,6 +43,8 @@ pub(crate) struct Connection {
     idle_timeout: Duration,
     /// How many threads wait for the mutex in order to join or to release.
     writers: AtomicUsize,
+    /// `false` after its end, or if a socket has an old login that it cannot renew. Each acquire asks, so this needs no mutex.
+    takes_locks: AtomicBool,
     core: Mutex<Core>,
 }
 
@@ -54,8 +57,6 @@ struct Core {
     counted: bool,
     /// Whether to close the connection as soon as no lock uses it.
     retired: bool,
-    /// Whether a socket has an old login that it cannot renew. New locks then use another connection.
-    has_old_login: bool,
     /// How many calls in a row have left their write to the next one.
     put_off: u8,
     /// When it became idle after its last lock.
@@ -107,7 +108,8 @@ enum ServedBy {
 struct Guard<'a> {
     // The order matters: Rust drops fields from first to last.
     core: MutexGuard<'a, Core>,
-    ended: Vec<Request>,
+    _wakeups: Wakeups,
+    ended: Ended,
 }
 
 impl Deref for Guard<'_> {
@@ -173,7 +175,6 @@ impl Connection {
             rest: Rest::No,
             counted: false,
             retired: false,
-            has_old_login: false,
             put_off: 0,
             idle_since: None,
             server: server.clone(),
@@ -188,6 +189,7 @@ impl Connection {
             counters,
             idle_timeout: options.idle_timeout,
             writers: AtomicUsize::new(0),
+            takes_locks: AtomicBool::new(true),
             core: Mutex::new(core),
         });
         connection.register()?;
@@ -222,8 +224,7 @@ impl Connection {
 
     /// Whether further locks should use the connection.
     pub(super) fn takes_locks(&self) -> bool {
-        let core = self.lock();
-        core.session.is_open() && !core.has_old_login
+        self.takes_locks.load(Ordering::Acquire)
     }
 
     /// Sends the client's current login. With RESP2 only one of the two sockets can, so the connection retires.
@@ -234,7 +235,8 @@ impl Connection {
         let login = core.server.access.login.get();
         core.session.log_in_again(&login, now);
         if core.session.transports().count() > 1 {
-            (core.retired, core.has_old_login) = (true, true);
+            core.retired = true;
+            self.takes_locks.store(false, Ordering::Release);
         }
         self.update(&mut core);
     }
@@ -276,7 +278,7 @@ impl Connection {
     }
 
     fn lock(&self) -> Guard<'_> {
-        Guard { core: lock(&self.core), ended: Vec::new() }
+        Guard { core: lock(&self.core), _wakeups: Wakeups::put_off(), ended: Ended::default() }
     }
 
     fn count(&self, core: &mut Core) {

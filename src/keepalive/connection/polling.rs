@@ -1,6 +1,7 @@
 //! The keep-alive thread serves a connection: which sockets and timers it waits for, and what it does then.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::{Connection, Core, Rest, ServedBy};
@@ -85,6 +86,7 @@ impl Connection {
     }
 
     fn deregister(&self, core: &mut Core) {
+        self.takes_locks.store(false, Ordering::Release);
         if std::mem::replace(&mut core.served_by, ServedBy::Nobody) != ServedBy::Nobody {
             self.keep_alive.remove_sockets(&self.sockets);
         }

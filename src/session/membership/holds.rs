@@ -49,9 +49,10 @@ impl Membership {
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
-        let mut commands = Commands::of(&self.owner.names);
+        let mut commands = stream.commands(&self.owner.names);
         self.add_outputs(other, &mut commands, now, stream);
-        self.send(commands, now, stream);
+        stream.queue(&mut commands, now, Some(&self.owner));
+        stream.keep(commands);
     }
 
     fn add_outputs<T: Transport>(

@@ -266,7 +266,8 @@ impl Membership {
     fn channels(&self) -> Vec<Name<'_>> {
         let names = &self.owner.names;
         let mode_channel = names.mode_channel(self.contender.wants());
-        let mut channels = vec![names.channel().into(), mode_channel];
+        let mut channels = Vec::with_capacity(6);
+        channels.extend([names.channel().into(), mode_channel]);
         channels.extend(self.responses(self.contender.open_pings()));
         channels.push(self.presence_channel());
         channels.extend(self.follows_events.then(|| Name::from(names.events())));
