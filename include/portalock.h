@@ -39,7 +39,7 @@
 /**
  * The minor version. It rises when something is added.
  */
-#define PORTALOCK_VERSION_MINOR 3
+#define PORTALOCK_VERSION_MINOR 4
 
 /**
  * The patch version. It rises when something is fixed.
@@ -49,7 +49,7 @@
 /**
  * The whole version. `pl_version` returns the version of the library at run time.
  */
-#define PORTALOCK_VERSION_STRING "0.3.0"
+#define PORTALOCK_VERSION_STRING "0.4.0"
 
 
 /**
@@ -2396,7 +2396,7 @@ void pl_stats_free(struct pl_stats *stats);
 const char *pl_status_name(pl_status status);
 
 /**
- * Returns the version of the library at run time, such as `"0.3.0"`. The `PORTALOCK_VERSION_…` macros have
+ * Returns the version of the library at run time, such as `"0.4.0"`. The `PORTALOCK_VERSION_…` macros have
  * the version of the header. The string lives forever. Thread-safe.
  */
 const char *pl_version(void);
