@@ -181,7 +181,7 @@ public:
         case errc::forked: return "the parent process made this before the fork";
         case errc::unsupported: return "not supported";
         case errc::internal: return "a bug in the library";
-        case errc::unclear: return "a member does not answer";
+        case errc::unclear: return "a client of the lock does not answer";
         case errc::fence: return "the fencing counter cannot be increased";
         case errc::tls: return "the TLS handshake with the server failed";
         case errc::too_many_files: return "the limit of open files is reached";

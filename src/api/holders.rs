@@ -219,8 +219,8 @@ pub struct Candidate {
 impl fmt::Display for UnknownSubscribers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (who, answer) = match self.count {
-            1 => ("1 subscriber".to_owned(), "answers no ping and has no member's name"),
-            count => (format!("{count} subscribers"), "answer no ping and have no member's name"),
+            1 => ("1 subscriber".to_owned(), "does not answer and is no known client"),
+            count => (format!("{count} subscribers"), "do not answer and are no known clients"),
         };
         write!(f, "{who} of the lock's channel {answer}")?;
         if let Some(refusal) = &self.refusal {
@@ -300,7 +300,7 @@ pub(crate) fn reap_silent(dialogue: &mut Dialogue, names: &Names) -> Result<Reap
     {
         let seconds = time.as_secs();
         let text = format!(
-            "a silent member may go on working for {seconds} s; an acquire gets past it after that time"
+            "a silent client may go on working for {seconds} s; an acquire gets past it after that time"
         );
         return Err(Error::new(Status::Unclear, text));
     }
@@ -567,7 +567,7 @@ impl<'a> Probe<'a> {
             return dialogue.silence();
         };
         let (answered, expected) = (self.pongs.len(), expected + self.in_line.unwrap_or(0));
-        let text = format!("{answered} of {expected} members of the lock answer");
+        let text = format!("{answered} of {expected} clients of the lock answer");
         Error::new(Status::Unclear, text)
     }
 

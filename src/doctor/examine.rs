@@ -122,7 +122,7 @@ fn of_databases(own: i64, members: &[Member]) -> Option<Finding> {
     let others: Vec<_> = others.iter().map(i64::to_string).collect();
     Some(Finding::warning(
         "database",
-        format!("the URL has database {own}, and members of the lock use {}", others.join(", ")),
+        format!("the URL has database {own}, and clients of the lock use {}", others.join(", ")),
         "all databases share the lock, but each has its own counters: fencing tokens repeat and go back",
         "use one database in all clients of a lock, and different lock names for different environments",
     ))
@@ -134,7 +134,7 @@ fn of_unknown(unknown_subscribers: &UnknownSubscribers) -> Option<Finding> {
         Finding::danger(
             "subscribers",
             unknown_subscribers.to_string(),
-            "each subscriber of a lock channel counts as a member: no client can acquire the lock while it stays",
+            "each subscriber to a lock's name may be a holder: no client can acquire the lock while it stays",
             "end that subscription, with CLIENT KILL ID if necessary; to watch a channel, use PSUBSCRIBE",
         )
     })

@@ -77,7 +77,7 @@ fn no_settings(words: &str) -> Finding {
     Finding::unclear(
         "CONFIG",
         format!("cannot read the settings: {words}"),
-        "with some settings the server ends connections of members, or counts members long after they have vanished",
+        "with some settings the server disconnects holders and waiters, or keeps them long after they have vanished",
         fix,
     )
 }
@@ -105,7 +105,7 @@ fn server(seen: &ServerInfo) -> Finding {
     let found = format!("{name} {version}");
     let major: u32 = version.split('.').next().and_then(|part| part.parse().ok()).unwrap_or(0);
     if name == "valkey" && major >= 9 {
-        let why = "with some numbers of members (8, 15, 16, 29) its PUBSUB NUMSUB is far too high: after a holder is \
+        let why = "with some numbers of clients (8, 15, 16, 29) its PUBSUB NUMSUB is far too high: after a holder is \
                    killed, a waiter may get the lock a second late, and readers of older releases of portalock enter \
                    beside a writer";
         return Finding::warning("server", found, why, "use Valkey 8 or Redis");

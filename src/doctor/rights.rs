@@ -108,20 +108,20 @@ impl Right {
             Self::Name => {
                 "other clients cannot find the connection of a holder: all wait for one that is stopped, and nobody can evict"
             }
-            Self::Publish => "waiters cannot ping the holder, and holders cannot answer",
-            Self::Unsubscribe => "a member can leave a lock only by closing its connection",
+            Self::Publish => "waiters cannot ask who holds the lock, and holders cannot answer",
+            Self::Unsubscribe => "a client can leave a lock only by closing its connection",
             Self::List | Self::Kill => {
                 "if the process of a holder is stopped, all waiters wait for it"
             }
             Self::Script => {
                 "while a client subscribes by pattern, waiters do not get the lock; crowds are slower, \
-                 because readers ask readers too, and writers have no line"
+                 because each of their clients has to ask all others"
             }
             Self::Token => {
-                "acquires with a fencing token fail; crowds of writers are slower, because they cannot draw tickets"
+                "acquires with a fencing token fail; crowds of writers are slower, because the server cannot number them"
             }
             Self::Line => {
-                "without the key, crowds of writers are slower; without the command, the counter of tickets stays on \
+                "without the key, crowds of writers are slower; without the command, the key that numbers them stays on \
                  the server"
             }
             Self::Guard => {

@@ -54,7 +54,7 @@ fn pubsub_limits(value: &str) -> Option<[u64; 3]> {
 fn output_buffer(config: &Map) -> Option<Finding> {
     const NAME: &str = "client-output-buffer-limit";
     let value = config.get(NAME)?;
-    let why = "the server ends the connection of a member that does not read for a moment, and its lock is lost";
+    let why = "the server ends the connection of a holder that does not read for a moment, and its lock is lost";
     let fix = "CONFIG SET client-output-buffer-limit \"pubsub 32mb 8mb 60\"";
     let Some([hard, soft, seconds]) = pubsub_limits(value) else {
         return Some(Finding::unclear(NAME, value, why, fix));
@@ -88,7 +88,7 @@ fn memory(config: &Map) -> Option<Finding> {
 fn keepalive(config: &Map) -> Option<Finding> {
     const NAME: &str = "tcp-keepalive";
     let seconds = number(config, NAME)?;
-    let why = "a host that vanishes stays a member for twice this time if the lock has no waiter";
+    let why = "a host that vanishes keeps its lock for twice this time if the lock has no waiter";
     let fix = "CONFIG SET tcp-keepalive 60";
     Some(match seconds {
         0 => Finding::warning(NAME, "0: never", why, fix),

@@ -269,7 +269,7 @@ pub extern "C" fn pl_reap_silent(
         let channel = text("the channel", channel)?;
         let timeout = span("the timeout", timeout_ms)?;
         if timeout.is_zero() {
-            return Err(invalid("the timeout must be at least 1 ms, so that members can answer"));
+            return Err(invalid("the timeout must be at least 1 ms, so that clients can answer"));
         }
         let done = get(client)?.reap_silent(channel, timeout)?;
         put_optional(alive, u32::try_from(done.alive).unwrap_or(u32::MAX));

@@ -49,7 +49,7 @@ impl Silence {
     }
 
     pub(super) fn describe(&self) -> String {
-        const SILENT: &str = "some members of the channel do not answer";
+        const SILENT: &str = "some clients of the lock do not answer";
         // Usually an ACL forbids the command, or the server has renamed it.
         let hindered = |what| format!("{SILENT}, and the server refuses {what}");
         self.hindrance.as_ref().map_or_else(|| SILENT.to_owned(), hindered)

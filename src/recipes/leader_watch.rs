@@ -214,7 +214,7 @@ impl Observer {
             }
             Report::Silence => {
                 drop(belief);
-                let text = "it is unclear who leads: a member of the lock does not answer, or the server cannot show its keys";
+                let text = "it is unclear who leads: a client of the lock does not answer, or the server cannot show its keys";
                 self.fail(Error::new(Status::Unclear, text));
             }
         }

@@ -172,7 +172,7 @@ fn holders_of(dialogue: &mut Dialogue, slots: &[Names]) -> Result<Vec<Member>> {
             return Ok((0..).zip(&all).filter_map(|(slot, one)| holder_of(slot, one)).collect());
         };
         if dialogue.time_left() <= patience {
-            let text = format!("a member of slot {slot} does not answer, and may hold a permit");
+            let text = format!("a client of slot {slot} does not answer, and may hold a permit");
             return Err(Error::new(Status::Unclear, text));
         }
         patience *= 2;

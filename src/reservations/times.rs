@@ -70,7 +70,7 @@ impl ReservationTimes {
         if self.warning.set(()).is_ok() {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();
-                "another member has longer times, which a new client cannot know after a restart or a failover: \
+                "another client has longer times, which a new client cannot know after a restart or a failover: \
                  add reservation_time={} to the URL of all clients",
                 longer.as_secs() + 1
             );

@@ -81,7 +81,7 @@ fn the_exit_status_of_holders_says_whether_the_lock_is_free() {
     stop(holder.pid());
     let ended = portalock(&server).args(&["holders", "--timeout", "0.3", "x", "y"]).run();
     assert_eq!(ended.code(), 2);
-    assert!(ended.out.contains("\"x\": 0 of 1 members"), "{ended:?}");
+    assert!(ended.out.contains("\"x\": 0 of 1 clients"), "{ended:?}");
     assert!(ended.out.contains("\"y\": free"), "{ended:?}");
     let ended = portalock(&server).args(&["holders", "--timeout", "0.3", "--json", "x"]).run();
     assert!(ended.out.contains("\"state\":\"unclear\""), "{ended:?}");
@@ -232,7 +232,7 @@ fn every_command_reports_a_plain_subscriber() {
 
     let ended = portalock(&server).args(&["reap", "--timeout", "1", "x"]).run();
     assert_eq!((ended.code(), ended.out.as_str()), (2, "0 ended, 0 alive\n"), "{ended:?}");
-    assert!(ended.err.contains("1 subscriber of the lock's channel answers no ping"), "{ended:?}");
+    assert!(ended.err.contains("1 subscriber of the lock's channel does not answer"), "{ended:?}");
     assert!(ended.err.contains(&who), "{ended:?}");
 
     let ended = portalock(&server).args(&["holders", "--timeout", "1", "x"]).run();

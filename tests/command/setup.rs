@@ -33,7 +33,7 @@ fn hold(program: Program) -> Running {
 
 #[test]
 fn members_with_different_databases_are_reported() {
-    const WARNING: &str = "members use different databases";
+    const WARNING: &str = "clients use different databases";
     let server = Server::start();
     let with = |database| at(&server, server.port(), database);
     let _holder = hold(with(1));
@@ -41,7 +41,7 @@ fn members_with_different_databases_are_reported() {
     assert!(same.code() == 1 && !same.err.contains(WARNING), "{}", same.err);
     assert!(!with(1).args(&["holders", "x"]).run().out.contains(WARNING));
     let found = with(0).args(&["doctor", "--lock", "x"]).run().out;
-    assert!(found.contains("the URL has database 0, and members of the lock use 1"), "{found}");
+    assert!(found.contains("the URL has database 0, and clients of the lock use 1"), "{found}");
 
     let waiter = with(0).args(&["run", "x", "true"]).start();
     waiter.await_err(WARNING);
@@ -128,7 +128,7 @@ fn a_run_that_does_not_get_past_a_stopped_holder_says_so() {
     for run in [&single, &patient] {
         run.await_err("do not answer, and the server refuses what the rule +client|list allows");
     }
-    allowed.await_err("\"x\" may be stuck: some members of the channel do not answer\n");
+    allowed.await_err("\"x\" may be stuck: some clients of the lock do not answer\n");
     // In the line a run meets no holder.
     let crowd = [(); 5].map(|()| limited().args(&["run", "x", "true"]).start());
     assert!(wait_until(LONG, || server.members("x") >= 7));

@@ -80,22 +80,22 @@ pub enum Command {
     /// Run a command under a lock
     ///
     /// Waits for the lock, runs the command, and releases the lock when the command has ended. No other client
-    /// holds the lock meanwhile, on any host. The letters are those of flock(1).
+    /// holds the lock meanwhile, on any host. The short options are those of flock(1).
     ///
     /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
     #[command(after_long_help = pages::RUN.text())]
     Run(Run),
     /// Show who holds a lock and who waits for it
     ///
-    /// Lists the members of each lock: first the holders, then the waiters in the order of the queue. Each member
-    /// describes itself, and its times are by its own clock. This takes no place in the queue. It also shows the
-    /// pause of a new master, once an acquire has met it.
+    /// Lists the holders of each lock, then its waiters in the order of the queue. Each client describes itself, and
+    /// its times are by its own clock. This takes no place in the queue. It also shows the pause in which a new
+    /// server grants no lock with --reconnect, once a client has tried to acquire it.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
     /// Show all locks that are in use
     ///
     /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster those of all
-    /// masters. It pings only channels that have the marks of a lock. The table also shows locks that a new master pauses.
+    /// masters. It sends nothing to the channels of other programs. The table also shows locks that a new server pauses.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
     /// Show who leads an election
@@ -110,22 +110,23 @@ pub enum Command {
     /// lock by the time that this ends. To hold the lock, use `portalock run`.
     #[command(after_long_help = pages::WAIT.text())]
     Wait(Wait),
-    /// End the connections of members that do not answer
+    /// Disconnect holders and waiters that do not answer
     ///
-    /// Pings the members of the lock, and ends the connection of each member that does not answer. Its process is
-    /// stopped, or its host has vanished and the server has not noticed. Waiters do this by themselves, so this is
-    /// for locks that have no waiters.
+    /// Asks the holders and waiters of the lock for a sign of life, and disconnects each one that does not answer. Its
+    /// process is stopped, or its host has vanished and the server has not noticed. Waiters do this by themselves, so
+    /// this is for locks that have no waiters.
     ///
-    /// A silent member first gets the session timeout and grace that it announces, so that it has stopped its work.
+    /// It first waits for the session timeout and grace of a silent client, so that this client has stopped its work.
     #[command(after_long_help = pages::REAP.text())]
     Reap(Reap),
     /// End the hold of a job that hangs
     ///
     /// Tells each holder that it has lost the lock. It has its grace before the next client gets the lock, and keeps
-    /// its other locks. A holder that does not answer is reaped. The user needs the right to CLIENT KILL.
+    /// its other locks. A holder that does not answer is disconnected. The user needs the right to CLIENT KILL.
     ///
-    /// It also ends a pause that a client has stored for the lock or the semaphore. That pause protects a holder that
-    /// may still run, so first make sure that it has ended. The ordinary pause of a new master stays.
+    /// It also ends a stored pause: the longer wait at a new server that a client has asked for, because it knows of a
+    /// holder with a longer session timeout or grace. That holder may still run, so first make sure that it has ended.
+    /// The ordinary pause of a new server stays.
     #[command(after_long_help = pages::EVICT.text())]
     Evict(Evict),
     /// Check a server for problems that endanger locks
@@ -180,7 +181,7 @@ pub struct Run {
     /// With --hold-at-least: end together with the command, and leave the rest of the time to the server
     #[arg(long, requires = "hold_at_least", help_heading = "Lock")]
     pub no_linger: bool,
-    /// After a loss, wait for the lock again and start the command anew; its own end resigns
+    /// After a loss, wait for the lock again and restart the command; stop when the command ends by itself
     #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
     pub campaign: bool,
     /// Do not wait, whatever -w says. If another client holds the lock, end with the conflict exit code
@@ -198,8 +199,8 @@ pub struct Run {
     pub conflict_exit_code: u8,
     /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a year
     ///
-    /// After this time the lock is lost. Other clients wait for this time and that of --grace before they pass a
-    /// holder that is silent. The default is 10 seconds, and with --reconnect at least the time of a failover.
+    /// After this time the lock is lost. Other clients wait for this time and that of --grace before they take the
+    /// lock from a silent holder. The default is 10 seconds, and with --reconnect at least the time of a failover.
     #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub session_timeout: Option<Duration>,
@@ -221,7 +222,7 @@ pub struct Run {
     /// Tokens then rise even if the server loses its counter.
     #[arg(long, help_heading = "Lock")]
     pub fence_clock: bool,
-    /// Let the server drop its counter so long after the latest token; all clients of the lock need --fence-clock
+    /// Let the fencing counter expire this long after the latest token; all clients of the lock need --fence-clock
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_clock")]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub fence_expiry: Option<Duration>,
@@ -315,7 +316,7 @@ pub struct Holders {
     /// Repeat this every second until interrupted
     #[arg(long)]
     pub watch: bool,
-    /// How long members have to answer
+    /// How long holders and waiters have to answer
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = positive_seconds)]
     pub timeout: Duration,
 }
@@ -385,7 +386,7 @@ impl Wait {
 pub struct Reap {
     /// The lock
     pub name: String,
-    /// How long members have to answer
+    /// How long holders and waiters have to answer
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = positive_seconds)]
     pub timeout: Duration,
 }

@@ -151,7 +151,7 @@ fn of_databases(members: &[Member]) -> &'static str {
     match databases.len() {
         ..=1 => "",
         _ => {
-            "  members use different databases: they share the lock, but not its fencing counter\n"
+            "  clients use different databases: they share the lock, but not its fencing counter\n"
         }
     }
 }

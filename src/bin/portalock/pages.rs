@@ -137,7 +137,7 @@ pub const HOLDERS: Page = Page {
     exits: &[
         (exit::OK, "every lock is free, or only paused"),
         (exit::CONFLICT, "a lock is held or waited for"),
-        (exit::UNCLEAR, "unclear: some members do not answer"),
+        (exit::UNCLEAR, "unclear: some clients of the lock do not answer"),
     ],
     environment: &[URL, LOG],
     examples: &[
@@ -145,7 +145,7 @@ pub const HOLDERS: Page = Page {
         ("portalock holders --watch db", "show them again every second"),
         (
             "portalock holders --json db | jq '.[0].members[].host'",
-            "print the hosts of the members",
+            "print the hosts of the holders and waiters",
         ),
     ],
 };
@@ -165,7 +165,7 @@ pub const LEADER: Page = Page {
     exits: &[
         (exit::OK, "there is a leader"),
         (exit::CONFLICT, "nobody leads"),
-        (exit::UNCLEAR, "a member does not answer, and may lead"),
+        (exit::UNCLEAR, "a client does not answer, and may lead"),
     ],
     environment: &[URL, LOG],
     examples: &[
@@ -193,7 +193,7 @@ pub const WAIT: Page = Page {
             exit::CONFLICT,
             "the lock was not free when -n or -w ended the wait; -E sets another status",
         ),
-        (exit::UNCLEAR, "unclear: some members do not answer"),
+        (exit::UNCLEAR, "unclear: some clients of the lock do not answer"),
     ],
     environment: &[URL, LOG],
     examples: &[(
@@ -205,10 +205,10 @@ pub const WAIT: Page = Page {
 /// The page of `portalock reap`.
 pub const REAP: Page = Page {
     exits: &[
-        (exit::OK, "all remaining members have answered"),
+        (exit::OK, "all remaining holders and waiters have answered"),
         (
             exit::UNCLEAR,
-            "a subscriber of the lock channel does not answer, and is not a member or announces more than a minute",
+            "another program subscribes to the lock's name, or a silent client's session timeout plus grace is above a minute",
         ),
     ],
     environment: &[URL, LOG],

@@ -204,7 +204,7 @@ impl Contender {
             }
         };
         let Some(others) = receivers.checked_sub(1) else {
-            return self.broken("no client received the ping, but this client is subscribed");
+            return self.broken("no client received a message, but this client is subscribed");
         };
         open.expected = Some(others);
         open.members = members;

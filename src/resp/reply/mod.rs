@@ -286,7 +286,7 @@ fn forbidden(what: &str, error: &redis::ServerError) -> String {
     let words = refusal::shown(error);
     SAID.call_once(|| {
         let answer = words.as_str();
-        log::warn!(command = what, answer; "the server refuses a command, so that silent members cannot be ended");
+        log::warn!(command = what, answer; "the server refuses a command, so that silent clients cannot be disconnected");
     });
     words
 }

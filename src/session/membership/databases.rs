@@ -10,7 +10,7 @@ pub(super) fn compare(channel: &str, db: i64, other: Option<i64>) {
     {
         log::warn!(
             target: "portalock::setup", channel, db, other_db;
-            "members use different databases: they share the lock, but not its fencing counter"
+            "clients use different databases: they share the lock, but not its fencing counter"
         );
     }
 }

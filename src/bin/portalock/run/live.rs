@@ -183,7 +183,7 @@ fn whole(time: Duration) -> String {
 
 fn trouble(error: &Error) -> String {
     match error.status() {
-        Status::Unclear => "some members do not answer".to_owned(),
+        Status::Unclear => "some clients do not answer".to_owned(),
         Status::Server | Status::Denied | Status::Auth => plain(error.message()),
         _ => "the server does not answer".to_owned(),
     }
