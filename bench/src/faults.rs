@@ -16,6 +16,9 @@ const WATCH: u64 = 13_000_000_000;
 /// How long the first holder may take to get its free lock on a busy machine, in nanoseconds.
 const START: u64 = 120_000_000_000;
 
+/// A pause that no lock should notice.
+pub const SHORT: Duration = Duration::from_millis(2500);
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fault {
     Crash,
@@ -52,16 +55,19 @@ impl Fault {
     pub fn words(self) -> String {
         match self {
             Self::Crash => "the holder crashes".into(),
-            Self::Pause(span) => format!("the holder is stopped for {} s", span.as_secs_f64()),
+            Self::Pause(SHORT) | Self::Blip(SHORT) | Self::Stall(SHORT) => {
+                format!("holder, network or server pauses for {} s", SHORT.as_secs_f64())
+            }
+            Self::Pause(span) => format!("the holder is frozen for {} s", span.as_secs_f64()),
             Self::Blip(span) => {
                 format!("the holder's network is silent for {} s", span.as_secs_f64())
             }
-            Self::Stall(span) => format!("the server is stopped for {} s", span.as_secs_f64()),
-            Self::Partition => "the holder's network is silent for good".into(),
+            Self::Stall(span) => format!("the server is frozen for {} s", span.as_secs_f64()),
+            Self::Partition => "the holder's network stays silent".into(),
             Self::LateWaiter => "the same, and the waiter comes afterwards".into(),
             Self::Reset => "the holder's connection is closed at both ends".into(),
             Self::HalfClose => "a proxy closes only the server's end".into(),
-            Self::Restart => "the server restarts, empty".into(),
+            Self::Restart => "the server restarts (Redis without its data)".into(),
             Self::Replace => "the same, and the holder's socket stays open".into(),
         }
     }

@@ -19,6 +19,7 @@ use crate::report::{Report, time};
 use crate::work::{now, peer};
 
 const OURS: &str = "portalock";
+const PING: &str = "a PING, for comparison";
 /// The locks that are written in Rust.
 const NATIVE: [&str; 3] = [OURS, "minimal", "rslock"];
 const PEERS: [&str; 6] =
@@ -54,7 +55,6 @@ pub struct Bench {
 /// Measures one section, on a new server.
 pub fn measure(steps: Steps, quick: bool) -> Report {
     let mut bench = Bench::new(quick);
-    bench.report = Report::new(&bench.server.version(), quick);
     steps.iter().for_each(|step| step(&mut bench));
     bench.report
 }

@@ -67,6 +67,8 @@ fn main() {
     }
     own::raise_file_limit();
 
+    let origin = report::origin(&process::Server::start().version(), quick);
+    println!("{origin}\n");
     let mut failed = Vec::new();
     for (name, steps) in figures::SECTIONS {
         if !only.is_empty() && !only.contains(&name) {
@@ -74,14 +76,15 @@ fn main() {
         }
         // The languages share one processor with the server, and a runtime that yields would give it to the spinning thread.
         let _awake = (!quick && name != "languages").then(cores::keep_awake);
+        let (origin, is_alone) = (origin.clone(), !only.is_empty());
         // A section that fails takes its processes with it, and the others still run.
         let section = std::thread::spawn(move || {
             let begun = std::time::Instant::now();
             let report = figures::measure(steps, quick);
-            println!("## {name}\n\n{}\n{}", report.markdown(), report.verdict());
+            println!("## {name}\n\n{}{}", report.in_full(), report.verdict());
             eprintln!("{name}: {:.1} s", begun.elapsed().as_secs_f64());
             // Each run checks that the pages have a place for its figures.
-            let files = pages::updated(name, &report);
+            let files = pages::updated(name, &report, &origin, is_alone);
             if save {
                 files.iter().for_each(|(path, text)| std::fs::write(path, text).unwrap());
             }

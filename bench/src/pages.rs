@@ -4,9 +4,16 @@ use std::path::{Path, PathBuf};
 use crate::report::Report;
 
 /// Returns the files that show a section, each with its new text.
-pub fn updated(section: &str, report: &Report) -> Vec<(PathBuf, String)> {
-    // The comparison with an earlier commit is only printed.
-    if section == "baseline" {
+///
+/// A run of all sections puts its `origin` on the page once. A section that is measured alone names its own.
+pub fn updated(
+    section: &str,
+    report: &Report,
+    origin: &str,
+    is_alone: bool,
+) -> Vec<(PathBuf, String)> {
+    let mut text = report.for_page();
+    if text.is_empty() {
         return Vec::new();
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -15,14 +22,21 @@ pub fn updated(section: &str, report: &Report) -> Vec<(PathBuf, String)> {
     for (name, value) in &report.headlines {
         assert!(fill(&mut readme.1, name, value), "README.md has no place for {name}");
     }
-    let mut text = report.markdown();
+    if is_alone {
+        text += &format!("<sub>{origin}</sub>\n\n");
+    } else {
+        assert!(
+            fill(&mut page.1, "origin", &format!("\n\n{origin}\n\n")),
+            "no place for the origin"
+        );
+    }
     let mut files = Vec::new();
     if let Some(chart) = &report.chart {
         let path = format!("pictures/{section}.svg");
         text = format!("![The medians of the next table, as a chart]({path})\n\n{text}");
         files.push((root.join("docs").join(path), chart.clone()));
     }
-    let found = fill(&mut page.1, section, &format!("\n\n{text}\n"));
+    let found = fill(&mut page.1, section, &format!("\n\n{text}"));
     assert!(found, "docs/performance.md has no place for {section}");
     files.extend([readme, page]);
     files

@@ -5,17 +5,24 @@ use std::process::Command;
 struct Table {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
+    /// The names of the rows and columns that the page leaves out. That of the first column stands for the whole table.
+    details: Vec<String>,
 }
 
 impl Table {
-    fn markdown(&self) -> String {
+    /// Returns the table without these rows and columns.
+    fn markdown(&self, left_out: &[String]) -> String {
+        if left_out.contains(&self.columns[0]) {
+            return String::new();
+        }
         let line = |cells: &Vec<String>| {
-            let mut cells = cells.clone();
-            cells.resize(self.columns.len(), String::new());
+            let shown = (0..self.columns.len()).filter(|at| !left_out.contains(&self.columns[*at]));
+            let cells = Vec::from_iter(shown.map(|at| cells.get(at).map_or("", String::as_str)));
             format!("| {} |\n", cells.join(" | "))
         };
         let rule = vec!["---".to_owned(); self.columns.len()];
-        [&self.columns, &rule].into_iter().chain(&self.rows).map(line).collect()
+        let rows = self.rows.iter().filter(|cells| !left_out.contains(&cells[0]));
+        [&self.columns, &rule].into_iter().chain(rows).map(line).collect::<String>() + "\n"
     }
 }
 
@@ -23,8 +30,6 @@ impl Table {
 pub struct Report {
     tables: Vec<Table>,
     targets: Vec<(String, bool)>,
-    /// When and where the section was measured.
-    origin: String,
     /// Figures for the README, each with the name of its place there.
     pub headlines: Vec<(&'static str, String)>,
     /// A picture in SVG.
@@ -39,36 +44,48 @@ fn find_or_push<T>(items: &mut Vec<T>, is_it: impl Fn(&T) -> bool, new: T) -> us
     })
 }
 
+/// Says when and where this run measures.
+pub fn origin(server_version: &str, quick: bool) -> String {
+    let version = |program: &str| {
+        let said = said(program, &["--version"]);
+        let from_number = said.trim_start_matches(|c: char| !c.is_numeric());
+        from_number.split(' ').next().unwrap_or_default().to_owned()
+    };
+    format!(
+        "Measured on {} at commit {}: {}, {} cores, {}, Redis {server_version}, Rust {}, Python {}, Node.js {}.{}",
+        said("date", &["-u", "+%Y-%m-%d"]),
+        said("git", &["rev-parse", "--short", "HEAD"]),
+        processor(),
+        std::thread::available_parallelism().map_or(0, usize::from),
+        said("uname", &["-sr"]),
+        version("rustc"),
+        version(&std::env::var("PORTALOCK_BENCH_PYTHON").unwrap_or_default()),
+        version("node"),
+        if quick { " **With `--quick`: a debug build, and too few samples.**" } else { "" },
+    )
+}
+
 impl Report {
-    pub fn new(server_version: &str, quick: bool) -> Self {
-        let origin = format!(
-            "Measured on {} at commit {}: {}, {} cores, {}, Redis {server_version}, Rust {}.{}",
-            said("date", &["-u", "+%Y-%m-%d"]),
-            said("git", &["rev-parse", "--short", "HEAD"]),
-            processor(),
-            std::thread::available_parallelism().map_or(0, usize::from),
-            said("uname", &["-sr"]),
-            said("rustc", &["--version"]).split(' ').nth(1).unwrap_or("?"),
-            if quick { " **With `--quick`: a debug build, and too few samples.**" } else { "" },
-        );
-        Self { origin, ..Self::default() }
-    }
-
-    /// Adds the version of an interpreter that the section uses.
-    pub fn interpreter(&mut self, name: &str, program: &str) {
-        let version = said(program, &["--version"]);
-        self.origin +=
-            &format!(" {name} {}.", version.trim_start_matches(|c: char| !c.is_numeric()));
-    }
-
     /// Begins a table. `corner` is the heading of its first column.
     pub fn table(&mut self, corner: &str) {
-        self.tables.push(Table { columns: vec![corner.to_owned()], rows: Vec::new() });
+        let columns = vec![corner.to_owned()];
+        self.tables.push(Table { columns, rows: Vec::new(), details: Vec::new() });
+    }
+
+    /// Begins a table that is printed, but not written to the page.
+    pub fn table_of_details(&mut self, corner: &str) {
+        self.table(corner);
+        self.details(&[corner]);
+    }
+
+    /// Names rows and columns of the latest table that are printed, but not written to the page.
+    pub fn details(&mut self, names: &[&str]) {
+        self.tables.last_mut().unwrap().details.extend(names.iter().map(|name| (*name).to_owned()));
     }
 
     /// Sets a cell of the latest table.
     pub fn cell(&mut self, row: &str, column: &str, value: String) {
-        let Table { columns, rows } = self.tables.last_mut().unwrap();
+        let Table { columns, rows, .. } = self.tables.last_mut().unwrap();
         let column = find_or_push(columns, |name| name == column, column.to_owned());
         let row = find_or_push(rows, |cells| cells[0] == row, vec![row.to_owned()]);
         rows[row].resize(columns.len(), String::new());
@@ -81,8 +98,9 @@ impl Report {
         self.targets[at].1 &= met;
     }
 
-    fn tables(&self) -> String {
-        self.tables.iter().map(|table| table.markdown() + "\n").collect()
+    /// Returns the tables with all details.
+    pub fn in_full(&self) -> String {
+        self.tables.iter().map(|table| table.markdown(&[])).collect()
     }
 
     /// Returns which targets are missed and which are met.
@@ -98,9 +116,9 @@ impl Report {
         text
     }
 
-    /// Returns what a page shows: the tables and their origin.
-    pub fn markdown(&self) -> String {
-        format!("{}<sub>{}</sub>\n", self.tables(), self.origin)
+    /// Returns what a page shows of the tables.
+    pub fn for_page(&self) -> String {
+        self.tables.iter().map(|table| table.markdown(&table.details)).collect()
     }
 }
 

@@ -6,9 +6,11 @@ use std::sync::{Arc, OnceLock};
 
 use super::Member;
 use crate::process::{die_with_parent, signal};
-use crate::work::{LEASE, now};
+use crate::work::now;
 
-pub const ETCD: &str = "etcd with a lease of 10 s, and data that survive a restart";
+pub const ETCD: &str = "etcd with a lease of 5 s";
+/// etcd takes whole seconds. This is the next above the default session timeout plus grace.
+const LEASE_SECONDS: &str = "5";
 
 /// Returns the server when it is ready, or `None` if it has ended.
 pub fn launch(port: u16, dir: &Path) -> Option<Child> {
@@ -44,7 +46,7 @@ impl Etcdctl {
         let mut command = Command::new("etcdctl");
         command
             .args(["--endpoints", url.trim_start_matches("redis://"), "--dial-timeout", "60s"])
-            .args(["lock", "job", "--ttl", &LEASE.as_secs().to_string()])
+            .args(["lock", "job", "--ttl", LEASE_SECONDS])
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
         die_with_parent(&mut command);

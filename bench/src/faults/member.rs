@@ -1,17 +1,21 @@
 //! A process that waits for a lock, and holds it until it learns of a loss.
 use std::sync::OnceLock;
+use std::sync::mpsc::channel;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Wait};
 
-use crate::work::{LEASE, now, options_of};
+use crate::work::{now, options_of};
 
-/// The lock on a key that expires.
-pub const KEY: &str = "a key with a renewed lease of 10 s";
-pub const RENEWAL: Duration = Duration::from_secs(2);
+/// The lock on a key that expires. It has the default times of portalock.
+pub const KEY: &str = "a key with a lease of 4.5 s";
+/// The session timeout plus the grace.
+const LEASE: Duration = Duration::from_millis(4500);
+/// The time between two health checks.
+const RENEWAL: Duration = Duration::from_secs(1);
 /// The holder of the key gives up this long before its lease ends.
-const MARGIN: Duration = Duration::from_secs(1);
+const GRACE: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_millis(100);
 const SOCKET_TIMEOUT: Duration = Duration::from_millis(400);
 
@@ -56,20 +60,31 @@ fn hold_key(url: &str) {
         sleep(RETRY);
     }
     GRANTED.get_or_init(now);
+    // A thread of its own tells the holder, even while a renewal waits for its answer. As with the callback of portalock, a
+    // stopped process is told only when it runs again.
+    let (renewals, heard) = channel::<Instant>();
+    let mut renewed = Instant::now();
+    std::thread::spawn(move || {
+        let mut latest = renewed;
+        while let Ok(next) = heard.recv_timeout((LEASE - GRACE).saturating_sub(latest.elapsed())) {
+            latest = next;
+        }
+        TOLD.get_or_init(now);
+    });
     let renew =
         "return redis.call('get',KEYS[1])==ARGV[1] and redis.call('pexpire',KEYS[1],ARGV[2])";
-    let mut renewed = Instant::now();
-    while renewed.elapsed() < LEASE - MARGIN {
+    loop {
         sleep(RENEWAL.saturating_sub(renewed.elapsed()).max(RETRY));
+        if renewed.elapsed() >= LEASE - GRACE {
+            break;
+        }
         let sent = Instant::now();
         match ask(redis::cmd("EVAL").arg((renew, 1, "job", owner, lease))) {
-            Some(true) => renewed = sent,
-            Some(false) => break,
+            Some(true) if renewals.send(sent).is_ok() => renewed = sent,
+            Some(_) => break,
             None => {}
         }
     }
-    // A program that reads its clock stops at the deadline, even while a renewal still waits for its answer.
-    let overdue = renewed.elapsed().saturating_sub(LEASE - MARGIN);
-    TOLD.get_or_init(|| now() - overdue.as_nanos() as u64);
+    drop(renewals);
     sleep(Duration::MAX);
 }

@@ -23,7 +23,7 @@ impl Bench {
         }
         let mean = waits.iter().sum::<u64>() as f64 / waits.len() as f64;
         let ratio = quantile(&mut waits, 1.0) / mean;
-        self.report.table("time");
+        self.report.table_of_details("time");
         self.times("a wait among 32 waiters that hold for 0.5 ms", "median", &mut waits);
         self.report.target("32 waiters are served in order", in_order);
         self.report.target("the longest wait is at most 2.2 times the mean", ratio <= 2.2);

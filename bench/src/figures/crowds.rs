@@ -59,13 +59,14 @@ impl Bench {
 
     pub fn deadlines(&mut self) {
         self.report.table("short timeouts");
+        self.report.details(&["errors"]);
         let (few, many) = self.pick((128, 256), (32, 64));
         self.short_deadlines(few, Duration::from_millis(100), 300.0);
         self.short_deadlines(many, Duration::from_millis(50), 200.0);
     }
 
     pub fn costs_of_hand_overs(&mut self) {
-        self.report.table("waiters");
+        self.report.table_of_details("waiters");
         let mut of_16 = Cost::default();
         for n in self.pick(&[4, 16, 64, 256, 1000][..], &[4, 16, 64]) {
             let cost = self.cost_of_hand_overs(*n);
@@ -139,7 +140,7 @@ impl Bench {
         let served: Served = readers.json();
         let commands = meter.end(before).each(count).commands;
         let took = served[count - 1][1] - begin;
-        self.report.table("readers that start together");
+        self.report.table_of_details("readers that start together");
         self.report.cell(&count.to_string(), "all hold after", time(took as f64));
         self.report.cell(&count.to_string(), "commands each", format!("{commands:.1}"));
         let met = took <= 3_000_000_000 && commands <= 60.0;
@@ -159,9 +160,9 @@ impl Bench {
         let all = (grants + timeouts + failures).max(1);
         let share = 100.0 * grants as f64 / all as f64;
         let ms = deadline.as_millis();
-        let figure = format!("{clients} clients in {PROCESSES} processes that wait {ms} ms");
+        let figure = format!("{clients} clients that wait up to {ms} ms");
         self.report.cell(&figure, "grants", format!("{rate:.0} /s"));
-        self.report.cell(&figure, "share of the acquires", format!("{share:.0} %"));
+        self.report.cell(&figure, "acquires that succeed", format!("{share:.0} %"));
         self.report.cell(&figure, "errors", failures.to_string());
         self.report
             .target(&format!("{least} grants a second for {clients} clients"), rate >= least);

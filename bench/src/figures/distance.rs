@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portalock::{Client, ClientOptions, LockOptions, Wait};
 
-use super::{Bench, quantile, side_by_side, time};
+use super::{Bench, PING, quantile, side_by_side, time};
 use crate::process::Worker;
 use crate::proxy::distant_url;
 use crate::work::{now, peer};
@@ -26,7 +26,7 @@ const USAGES: [Usage; 4] = [
     PLAIN,
     Usage { name: "with a new lock object for each acquire", new_objects: true, ..PLAIN },
     Usage { name: "on shared connections", shared: true, ..PLAIN },
-    Usage { name: "with fencing", fencing: true, most: 2.4, ..PLAIN },
+    Usage { name: "portalock with fencing", fencing: true, most: 2.4, ..PLAIN },
 ];
 
 /// The time of each grant, and the client that got it.
@@ -34,7 +34,8 @@ type Grants = Vec<(u64, usize)>;
 
 impl Bench {
     pub fn distance(&mut self) {
-        self.report.table("round trips a hand-over");
+        self.report.table("round trips per hand-over");
+        self.report.details(&[PING, USAGES[1].name, USAGES[2].name, "1 ms, 256 clients"]);
         let (many, samples) = self.pick((256, 150), (20, 10));
         for (ms, clients) in
             self.pick(&[(1, 16), (1, many), (10, 16), (10, many)][..], &[(1, many)])
@@ -57,7 +58,7 @@ impl Bench {
                 let trips = hand_over(&processes(who, &url, *clients)) / round_trip;
                 self.report.cell(who, &column, format!("{trips:.2}"));
             }
-            self.report.cell("a PING, for comparison", &column, time(round_trip));
+            self.report.cell(PING, &column, time(round_trip));
         }
     }
 }

@@ -1,15 +1,17 @@
 //! The table of faults: portalock beside a key that expires, and beside etcd.
+use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
 use super::{Bench, OURS, side_by_side, time};
 use crate::faults::etcd::ETCD;
 use crate::faults::failover::Topology;
-use crate::faults::member::{KEY, RENEWAL};
-use crate::faults::{Fault, Outcome};
+use crate::faults::member::KEY;
+use crate::faults::{Fault, Outcome, SHORT};
 use crate::work::RECONNECT;
 
-const SHORT: Duration = Duration::from_millis(2500);
+/// This is longer than the time between two renewals or health checks of each lock.
+const PHASES: Duration = Duration::from_secs(2);
 /// The time between two renewals of a reservation under sentinels with default settings.
 const LONGEST_RENEWAL: Duration = Duration::from_secs(11);
 const FAULTS: [Fault; 11] = [
@@ -19,7 +21,7 @@ const FAULTS: [Fault; 11] = [
     Fault::Stall(SHORT),
     Fault::Partition,
     Fault::LateWaiter,
-    // Longer than the default session timeout with its grace, and shorter than the lease.
+    // Longer than the time after which each lock passes a silent holder.
     Fault::Pause(Duration::from_millis(6500)),
     Fault::Reset,
     Fault::HalfClose,
@@ -40,11 +42,16 @@ impl Bench {
             // Processes that start together would delay each other.
             sleep(gap * number);
             // The runs meet all phases of the renewals and health checks.
-            fault.trial(who, Duration::from_secs(1) + RENEWAL * (number % runs) / runs)
+            fault.trial(who, Duration::from_secs(1) + PHASES * (number % runs) / runs)
         });
         self.report.table("fault");
+        self.report.details(&[&Fault::LateWaiter.words()]);
+        // The short pauses share a row.
+        let mut cells = BTreeMap::<_, Vec<Outcome>>::new();
         for ((fault, who), outcomes) in cases.into_iter().zip(outcomes.chunks(runs as usize)) {
-            self.report.cell(&fault.words(), who, summary(outcomes, fault == Fault::Crash));
+            let cell = cells.entry((fault.words(), who)).or_default();
+            cell.extend(outcomes);
+            self.report.cell(&fault.words(), who, summary(cell, fault == Fault::Crash));
             if [OURS, RECONNECT].contains(&who) {
                 outcomes.iter().for_each(|outcome| self.judge(who, fault, *outcome));
             }
@@ -117,7 +124,7 @@ fn summary(outcomes: &[Outcome], is_crash: bool) -> String {
     let handed_over = if is_crash {
         format!("next holder within {next}")
     } else {
-        format!("told {margin} ahead, next holder within {next}")
+        format!("next holder within {next}, notice {margin}")
     };
     let count = |kind| outcomes.iter().filter(|outcome| **outcome == kind).count();
     let kinds = [

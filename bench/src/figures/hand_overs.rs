@@ -2,7 +2,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{Bench, OURS, PEERS, all_locks, quantile, side_by_side, time};
+use super::{Bench, OURS, PEERS, PING, all_locks, quantile, side_by_side, time};
 use crate::chart::{self, HandOver};
 use crate::cores::on_core;
 use crate::work::now;
@@ -17,6 +17,8 @@ impl Bench {
         let mut crashes = self.crashes().into_iter();
         let mut locks = Vec::new();
         self.report.table("lock");
+        // The page has crashes in the section `faults`, where the locks have equal times.
+        self.report.details(&["after a crash", PING]);
         for (who, mut gaps) in gaps {
             let [release, p99] = self.times(who, "after a release", &mut gaps);
             let crash = crashes.next();
@@ -25,10 +27,12 @@ impl Bench {
                 let met = release <= 2.5 * ping && p99 <= 6.0 * ping;
                 self.report.target("at most 2.5 PINGs after a release (p99: 6)", met);
                 self.report.headlines.push(("hand-over", time(release)));
+            } else if who == "minimal" {
+                self.report.headlines.push(("hand-over-minimal", time(release)));
             }
-            locks.push(HandOver { who, release, crash });
+            locks.push(HandOver { who, release });
         }
-        self.times("a PING, for comparison", "after a release", &mut pings);
+        self.times(PING, "after a release", &mut pings);
         self.report.chart = Some(chart::draw(&locks).unwrap());
     }
 

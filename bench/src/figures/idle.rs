@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use super::{Bench, time};
 use crate::process::Worker;
 
+const BARE: &str = "the same checks on bare sockets";
+
 /// Returns the processor time of a process so far, in seconds.
 fn processor_time(pid: i32) -> f64 {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
@@ -29,6 +31,7 @@ impl Bench {
     pub fn held(&mut self) {
         let (count, many) = self.pick((5000, 50_000), (200, 2000));
         self.report.table("one process with");
+        self.report.details(&[BARE, "health checks"]);
         let (own, kilobytes) =
             self.held_by(&format!("{count} locks, each on its own connection"), count, false);
         self.report.target("at most 12 KB a lock on its own connection", kilobytes <= 12.0);
@@ -37,7 +40,7 @@ impl Bench {
 
         let mut sockets = Worker::own(&["check-sockets", &self.server.url, &count.to_string()]);
         assert!(sockets.json::<bool>());
-        let bare = self.load("the same checks on bare sockets", &sockets);
+        let bare = self.load(BARE, &sockets);
         drop(sockets);
         let met = own.percent_of_core <= 2.5 * bare.percent_of_core;
         self.report.target("at most 2.5 times the processor time of bare sockets", met);
@@ -59,7 +62,7 @@ impl Bench {
         holder.go();
         assert!(holder.json::<bool>(), "a held lock was lost");
         let kilobytes = bytes as f64 / 1024.0;
-        self.report.cell(row, "memory a lock", format!("{kilobytes:.2} KB"));
+        self.report.cell(row, "memory per lock", format!("{kilobytes:.2} KB"));
         self.report.target("one thread for all locks", threads == 1);
         (load, kilobytes)
     }
@@ -102,7 +105,7 @@ impl Bench {
         let parts: Vec<_> = trace.split("getppid()").collect();
         let [.., _, between, _] = parts[..] else { panic!("the trace has no marks: {trace}") };
         let calls = between.lines().count() - 1;
-        self.report.table("call");
+        self.report.table_of_details("call");
         self.report.cell("`is_held`", "mean time", time(each));
         self.report.cell("`is_held`", &format!("system calls in {count} calls"), calls.to_string());
         self.report.target("`is_held` makes no system call", calls == 0);

@@ -1,7 +1,9 @@
 //! The same pair through the C interface, the Go package, the gem and the command.
-use super::Bench;
+use super::{Bench, time};
 use crate::process::installed;
 use crate::work::now;
+
+const ADDED: &str = "added to a pair";
 
 impl Bench {
     /// All run on the processor of the server. Then the time that they need does not depend on how fast another
@@ -10,8 +12,13 @@ impl Bench {
         let all = ["C", "Go", "Ruby"];
         let mut samples = self.pairs_on_one_core(&all);
         self.report.table("language");
+        // The page has the time of a pair in the section `pairs`, where two processors share the work.
+        self.report.details(&["C", "pair", "p99"]);
         let [c, go, ruby] =
             all.map(|who| self.times(who, "pair", &mut samples.get_mut(who).unwrap().pairs)[0]);
+        for (who, pair) in [("Go", go), ("Ruby", ruby)] {
+            self.report.cell(who, ADDED, time((pair - c).max(0.0)));
+        }
         self.report.target("Go takes at most 1.15 times as long as C", go <= 1.15 * c);
         self.report.target("Ruby takes at most 1.5 times as long as C", ruby <= 1.5 * c);
     }
@@ -25,6 +32,8 @@ impl Bench {
             now() - begin
         };
         let mut spans: Vec<_> = (0..self.pick(100, 3)).map(run).collect();
-        self.times("shell: `portalock run NAME -- true`", "pair", &mut spans);
+        let row = "shell: all of `portalock run NAME -- true`";
+        let [median, _] = self.times(row, "pair", &mut spans);
+        self.report.cell(row, ADDED, time(median));
     }
 }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{Bench, NATIVE, OURS, all_locks, quantile, time};
+use super::{Bench, NATIVE, OURS, PING, all_locks, quantile, time};
 use crate::cores::on_core;
 use crate::process::{BASELINE, Server, Worker, baseline};
 use crate::proxy::Proxy;
@@ -60,8 +60,6 @@ impl Bench {
     pub fn pairs(&mut self) {
         let (rounds, count) = self.pick((7, 400), (1, 50));
         let mut two = in_turns(&self.server, &with_reconnect(all_locks()), rounds, count);
-        self.report.interpreter("Python", &std::env::var("PORTALOCK_BENCH_PYTHON").unwrap());
-        self.report.interpreter("Node.js", "node");
         self.report.table("lock");
         for who in with_reconnect(all_locks()) {
             let samples = two.get_mut(who).unwrap();
@@ -69,14 +67,14 @@ impl Bench {
             self.times(who, "pair", &mut samples.pairs);
         }
         let ping = quantile(&mut two.get_mut(OURS).unwrap().pings, 0.5);
-        self.report.cell("a PING, for comparison", "acquire", time(ping));
+        self.report.cell(PING, "acquire", time(ping));
         let [ours, minimal] = [OURS, "minimal"].map(|who| median_pair(&mut two, who));
         self.report.target("a pair is faster than `minimal` on two cores", ours < minimal);
         self.report.headlines.extend([("pair", time(ours)), ("minimal", time(minimal))]);
         self.judge_reconnect(&mut two, "two cores");
 
         let mut one = self.pairs_on_one_core(&with_reconnect(NATIVE));
-        self.report.table("lock");
+        self.report.table_of_details("lock");
         for who in with_reconnect(NATIVE) {
             self.report.cell(who, "pair on one core", time(median_pair(&mut one, who)));
         }
@@ -143,7 +141,7 @@ impl Bench {
 
     /// Runs one C program with this library and with that of the release.
     pub fn baseline(&mut self) {
-        self.report.table("pair");
+        self.report.table_of_details("pair");
         let Some(folder) = baseline() else {
             let why = "it needs the git history, and a run without `--quick`";
             return self.report.cell("the release", "not measured", why.to_owned());

@@ -50,6 +50,11 @@ impl Bench {
         self.report.cell(row, "result", value);
     }
 
+    fn detail(&mut self, row: &str, value: String) {
+        self.figure(row, value);
+        self.report.details(&[row]);
+    }
+
     /// Measures the last free permit, over a slow network.
     pub fn free_permit(&mut self) {
         self.report.table("work");
@@ -90,10 +95,10 @@ impl Bench {
         let opened = connections_so_far(&self.server) - before - 1;
         let used = held.iter().sum::<Duration>().div_duration_f64((until - from) * PERMITS) * 100.0;
         self.figure(
-            &format!("time in use of 8 permits that {clients} clients hold for 20 ms"),
+            &format!("how busy 8 permits are if {clients} clients each want one for 20 ms"),
             format!("{used:.1} %"),
         );
-        self.figure("connections that these clients open", opened.to_string());
+        self.detail("connections that these clients open", opened.to_string());
         self.report.target("8 busy permits are in use 90 % of the time", used >= 90.0);
         self.report.target(
             "at most a connection for each client and permit",
@@ -130,7 +135,7 @@ impl Bench {
             &format!("longest time until {count} watchers know a new leader"),
             time(slowest.as_nanos() as f64),
         );
-        self.figure("messages that they and the leader publish", format!("{rate} /s"));
+        self.detail("messages that they and the leader publish", format!("{rate} /s"));
         self.report.target("all watchers learn of a change within a second", slowest.as_secs() < 1);
         self.report.target("watchers cost no term", own.stats().unwrap().losses == 0);
     }
@@ -156,7 +161,7 @@ impl Bench {
         let listed = client(&self.server.url).list("listed-*", LONG).unwrap();
         let took = begun.elapsed();
         assert_eq!(listed.iter().filter(|lock| lock.holders.len() == 1).count(), count);
-        self.figure(&format!("the list of {count} locks"), time(took.as_nanos() as f64));
+        self.figure(&format!("listing {count} locks"), time(took.as_nanos() as f64));
         self.report.target("10,000 locks are listed within 5 s", took.as_secs() < 5);
     }
 }

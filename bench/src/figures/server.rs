@@ -31,7 +31,7 @@ impl Bench {
     /// Measures the commands per pair. It compares a short run with a long one, so the commands
     /// that a process sends once are left out. Commands inside scripts count, too.
     pub fn commands_of_pairs(&mut self) {
-        self.report.table("lock");
+        self.report.table_of_details("lock");
         let counts_for = |who: &str, count: usize| {
             let before = self.server.command_counts();
             let mut worker = Worker::start(who, "pair", &self.server.url, "commands", count, 0);

@@ -37,7 +37,11 @@ impl Bench {
         let (few, many, permits) = self.pick((100, 1000, 256), (5, 20, 8));
         let rows = [
             (format!("{few} locks with a standby each"), Rest::Standbys(Kind::Own, few), 15.0),
-            (format!("{many} on shared connections"), Rest::Standbys(Kind::Shared, many), 7.0),
+            (
+                format!("{many} such locks on shared connections"),
+                Rest::Standbys(Kind::Shared, many),
+                7.0,
+            ),
             (
                 format!("one waiter at a full semaphore of {permits}"),
                 Rest::Semaphore(permits),
@@ -45,7 +49,7 @@ impl Bench {
             ),
         ];
         let works = side_by_side(&rows, |(_, rest, _)| Self::new(self.quick).work_at_rest(*rest));
-        self.report.table("at rest");
+        self.report.table("after 30 s of waiting");
         for ((row, rest, most), work) in rows.iter().zip(works) {
             let each = work.commands
                 / if let Rest::Standbys(_, locks) = rest { *locks as f64 } else { 1.0 };
@@ -83,9 +87,9 @@ impl Bench {
     }
 
     pub fn uses_at_work(&mut self) {
-        self.report.table("at work");
+        self.report.table("8 threads lock a new name each time");
         let requests = [
-            ("8 threads lock a new name each time: `minimal`", Kind::Key),
+            ("minimal", Kind::Key),
             ("portalock", Kind::Own),
             ("portalock on a shared connection", Kind::Shared),
         ];
@@ -94,14 +98,15 @@ impl Bench {
         self.report.target("a lock for each request is as fast as `minimal`", own >= key);
         self.report.target("so it is on a shared connection", shared >= key);
 
-        let (key, _) =
-            self.row_of_work("16 clients hand one lock over: `minimal`", Kind::Key, 16, true);
+        self.report.table("clients hand one lock over");
+        let (key, _) = self.row_of_work("minimal, 16 clients", Kind::Key, 16, true);
         let (rate, commands) = self.row_of_work("portalock, 16 clients", Kind::Own, 16, true);
         let (of_64, _) = self.row_of_work("portalock, 64 clients", Kind::Own, 64, true);
         self.report.target("45 % of the hand-overs of `minimal`", rate >= 0.45 * key);
         self.report.target("at most 22 commands for such a hand-over", commands <= 22.0);
         self.report.target("64 clients reach 80 % of the rate of 16", of_64 >= 0.8 * rate);
-        self.report.headlines.push(("rate", format!("{rate:.0}")));
+        let rates = [("rate", rate), ("rate-minimal", key)];
+        self.report.headlines.extend(rates.map(|(name, rate)| (name, format!("{rate:.0}"))));
     }
 
     /// Lets threads acquire and release, each time with a new lock object. If the lock `is_busy`, all want the same one, each
@@ -146,11 +151,7 @@ impl Bench {
         });
         self.report.cell(row, "rate", format!("{rate:.0} /s"));
         self.report.cell(row, "commands each", format!("{:.1}", server.commands / rate));
-        self.report.cell(
-            row,
-            "processor time of the server",
-            time(1e9 * server.processor_seconds / rate),
-        );
+        self.report.cell(row, "server time each", time(1e9 * server.processor_seconds / rate));
         (rate, server.commands / rate)
     }
 

@@ -39,7 +39,7 @@ impl Bench {
             let count = workers.len() - 1;
             several.push(Self::kill(&mut workers, count));
         }
-        self.report.table("portalock, when");
+        self.report.table_of_details("portalock, when");
         let row = format!("the holder crashes, with up to {waiters} waiters");
         let [median, worst] = self.times(&row, "median", &mut single);
         let row = "the holder and the next seven waiters crash together";

@@ -27,6 +27,13 @@ struct Rush {
 impl Bench {
     pub fn rushes(&mut self) {
         self.report.table("writers that start together");
+        self.report.details(&[
+            "commands each",
+            "the holder's answer to `holders`",
+            "commands of each at rest",
+            "commands to join behind them",
+            "served",
+        ]);
         let (one, processes, each, many) = self.pick((1000, 20, 50, 250), (100, 4, 10, 20));
         let rush = self.rush(1, one);
         let late = self.late(&rush);
