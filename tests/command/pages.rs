@@ -95,6 +95,8 @@ fn the_examples_in_the_help_run() {
 fn docs_command_md_lists_every_option_status_and_variable() {
     let server = Server::start();
     let page = std::fs::read_to_string(root().join("docs/command.md")).unwrap();
+    // It has the exit statuses that stand for errors of the library.
+    let trouble = std::fs::read_to_string(root().join("docs/trouble.md")).unwrap();
     let documented = options(&page);
     let mut known = BTreeSet::new();
     for name in SUBCOMMANDS {
@@ -105,7 +107,8 @@ fn docs_command_md_lists_every_option_status_and_variable() {
             assert!(documented.contains(option), "docs/command.md: {name} {option}");
         }
         for code in rows(&help, "Exit status") {
-            assert!(page.contains(&format!("| {code}")), "docs/command.md: status {code}");
+            let cell = format!("| {code}");
+            assert!(page.contains(&cell) || trouble.contains(&cell), "no page has status {code}");
         }
         for variable in rows(&help, "Environment") {
             assert!(page.contains(&format!("`{variable}`")), "docs/command.md: {variable}");

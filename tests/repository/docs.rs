@@ -11,4 +11,5 @@ mod manual;
 mod markdown;
 mod names;
 mod run;
+mod statuses;
 mod words;
