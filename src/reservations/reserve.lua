@@ -148,7 +148,8 @@ local function write_entry()
     end
   end
   call('hset', own, id, term .. ' ' .. (now + life) .. ' ' .. pong)
-  call('pexpire', own, left)
+  -- This must not fail, and a server may write a round number with an exponent.
+  call('pexpire', own, string.format('%d', left))
 end
 
 local is_there = call_if_used(0, 'hexists', own, id) == 1

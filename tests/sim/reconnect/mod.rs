@@ -133,7 +133,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_periods() {
             (Lua("if holder then", "if holder then do return 0 end"), &[Reset]),
             (Lua("redis.call('pexpire', key, left)", "redis.call('pexpire', key, 1)"), &[]),
             // reserve.lua
-            (Lua("left = math.max(life, call('pttl', own))", "left = life"), &[]),
+            (Lua("left = math.max(life, call_if_used(-2, 'pttl', own))", "left = life"), &[]),
         ],
     );
 }
@@ -146,6 +146,8 @@ fn the_simulator_finds_a_fault_for_each_rule_of_reservations() {
         &[
             (Client(GrantUnreserved), &[HalfClose]),
             (Client(KeepEarlyEntry), &[]),
+            (Lua("'exists', own, other", "'exists', other"), &[HalfClose]),
+            (Lua("'exists', own, other", "'exists', own"), &[HalfClose]),
             (Client(NoLookAtJoin), &[HalfClose]),
             (Client(NoLookAtPing), &[HalfClose]),
             (Client(LeaveAloud), &[RefuseMessage]),
@@ -166,7 +168,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
         Plan::draw,
         &[
             (Lua("if wait > 0 and mode ~= 'size' then", "if false then"), &[Restart, Partition]),
-            (Lua("wait == 0 or has_entry_of_this_term(key)", "true"), &[Failover]),
+            (Lua("wait == 0 or has_entry_of_this_term(", "true or ("), &[Failover]),
             (NoOverlap, &[Failover]),
             (NoOverlap, &[Failback]),
             (Lua("is_there and claim ~= 'renewal'", "false"), &[Failover, Partition]),
