@@ -1,7 +1,7 @@
 //! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
 
 use crate::portalock;
-use crate::process::{LONG, Running, await_end};
+use crate::process::{Ended, LONG, Running, await_end};
 use crate::support::locks::lone_lock;
 use crate::support::{Server, signal, wait_until};
 
@@ -21,17 +21,24 @@ fn has_run(server: &Server) -> bool {
 fn no_job_runs_again_while_the_server_loads_its_period() {
     let server = Server::with_debug();
     assert!(has_run(&server));
-    // These stretch the loading, as millions of keys would.
-    server.run::<()>(&["DEBUG", "POPULATE", "3000"]);
+    // These stretch the loading, as millions of keys would, until the test ends it.
+    server.run::<()>(&["DEBUG", "POPULATE", "60000"]);
     server.run::<()>(&["CONFIG", "SET", "key-load-delay", "1000"]);
     server.run::<()>(&["CONFIG", "SET", "loading-process-events-interval-bytes", "1024"]);
     let mut waiting = std::thread::scope(|scope| {
         scope.spawn(|| server.run::<()>(&["DEBUG", "RELOAD"]));
         let is_loading = || server.run::<String>(&["INFO", "persistence"]).contains("\nloading:1");
         assert!(wait_until(LONG, is_loading));
-        let (waiting, ended) = (cron(&server, &[]), cron(&server, &["-n"]).wait());
-        let is_told = ended.code() == 69 && ended.err.contains("whether a period runs");
-        assert!(ended.out.is_empty() && (is_told || !is_loading()), "{ended:?}");
+        let is_told =
+            |ended: &Ended| ended.code() == 69 && ended.err.contains("whether a period runs");
+        let alone = cron(&server, &["-n"]).wait();
+        assert!(alone.out.is_empty() && is_told(&alone), "{alone:?}");
+
+        // A run that meets an attempt of the waiter gives way to it, as at any other time.
+        let (waiting, second) = (cron(&server, &[]), cron(&server, &["-n"]).wait());
+        assert!(second.out.is_empty() && (is_told(&second) || second.code() == 0), "{second:?}");
+        waiting.await_err("whether a period runs");
+        server.run::<()>(&["CONFIG", "SET", "key-load-delay", "0"]);
         waiting
     });
     assert!(wait_until(LONG, || server.members("report") == 1) && !waiting.is_over());
