@@ -1,5 +1,6 @@
 //! One acquire. It makes attempts until one is granted, the time is up, or a retry cannot help.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
@@ -134,7 +135,7 @@ impl<C> Attempt<C> {
 pub(super) struct Context<'a> {
     pub(super) settings: &'a Settings,
     pub(super) member: &'a mut Member,
-    pub(super) notices: &'a mut Vec<Notice>,
+    pub(super) notices: &'a mut VecDeque<Notice>,
     pub(super) now: Instant,
 }
 
@@ -184,7 +185,7 @@ impl<C: Clone> Acquire<C> {
     pub(super) fn notify(
         &mut self,
         event: RequestEvent,
-        notices: &mut Vec<Notice>,
+        notices: &mut VecDeque<Notice>,
         unavailable: Duration,
         now: Instant,
     ) -> bool {
@@ -209,13 +210,13 @@ impl<C: Clone> Acquire<C> {
                 (self.has_waited, self.stalled_by) = (true, None);
                 (attempt.ahead, attempt.is_queued, attempt.is_hand_over) =
                     (Some(ahead), true, false);
-                notices.push(Notice::Queued(ahead));
+                notices.push_back(Notice::Queued(ahead));
             }
             RequestEvent::Unqueued => attempt.is_queued = false,
             RequestEvent::Failed(error) => attempt.failure = Some(error),
             RequestEvent::Deferred(until) => {
                 attempt.deferred_until = Some(until);
-                notices.push(Notice::Deferred(until));
+                notices.push_back(Notice::Deferred(until));
             }
             RequestEvent::Taken => {
                 attempt.deferred_until = None;
@@ -236,7 +237,7 @@ impl<C: Clone> Acquire<C> {
         is_news
     }
 
-    fn tell_silence(&mut self, notices: &mut Vec<Notice>) {
+    fn tell_silence(&mut self, notices: &mut VecDeque<Notice>) {
         if !std::mem::replace(&mut self.has_told_silence, true) {
             notices.extend(self.attempt().map(|its| Notice::Silence(its.silence.describe())));
         }
@@ -456,10 +457,10 @@ impl<C: Clone> Acquire<C> {
         // Without these notices, the program would learn of the problem only at the end.
         if matches!(next, Next::Retry(_)) && is_passing(status) {
             if !self.has_alternative && self.stalled_by.replace(status) != Some(status) {
-                cx.notices.push(Notice::Stalled(error.clone()));
+                cx.notices.push_back(Notice::Stalled(error.clone()));
             }
             if self.trouble.replace(status) != Some(status) {
-                cx.notices.push(Notice::Trouble(error));
+                cx.notices.push_back(Notice::Trouble(error));
             }
         }
         next

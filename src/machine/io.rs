@@ -191,7 +191,7 @@ pub struct UnusedPeriod {
 
 /// What the machine has yet to hand out.
 pub(super) struct Outbox<C> {
-    pub(super) notices: Vec<Notice>,
+    pub(super) notices: VecDeque<Notice>,
     /// Actions of the upkeep. They arise in threads that must not call a connection, or must not overtake a return.
     pub(super) chores: VecDeque<Action<C>>,
 }

@@ -1,5 +1,6 @@
 //! The states of a lock object, and the changes between them.
 
+use std::collections::VecDeque;
 use std::mem::{replace, take};
 use std::time::{Duration, Instant};
 
@@ -74,7 +75,7 @@ impl<C: Clone> Machine<C> {
             turn: None,
             period: None,
             late_leaves: Vec::new(),
-            outbox: Outbox { notices: Vec::new(), chores: Default::default() },
+            outbox: Outbox { notices: VecDeque::new(), chores: VecDeque::new() },
         }
     }
 
@@ -85,8 +86,12 @@ impl<C: Clone> Machine<C> {
 
     /// Removes and returns the earliest change that the caller does not know yet.
     pub fn next_notice(&mut self) -> Option<Notice> {
-        let notices = &mut self.outbox.notices;
-        (!notices.is_empty()).then(|| notices.remove(0))
+        let next = self.outbox.notices.pop_front();
+        if next.is_none() && self.is_held() {
+            // A holder has few notices, and there may be many holders. So free the memory.
+            self.outbox.notices = VecDeque::new();
+        }
+        next
     }
 
     /// Whether [`Job::Upkeep`] has work, now or later.
@@ -246,7 +251,7 @@ impl<C: Clone> Machine<C> {
                 return Err(not_held_error());
             }
         };
-        self.outbox.notices.push(Notice::Unheld);
+        self.outbox.notices.push_back(Notice::Unheld);
         let (connection, attempt) = (hold.connection, self.member.attempt);
         let Release::At(at) = how else {
             self.state = State::Releasing(Releasing::new(how, connection, returning));
@@ -261,7 +266,7 @@ impl<C: Clone> Machine<C> {
             self.end_lingering(now.instant);
         }
         self.late_leaves.push(LateLeave { connection, attempt, at, reason });
-        self.outbox.notices.push(Notice::Released);
+        self.outbox.notices.push_back(Notice::Released);
         Ok(None)
     }
 
@@ -361,7 +366,7 @@ impl<C: Clone> Machine<C> {
         (self.settings.terms, hold.is_shortened) = (terms, true);
         let call = Action::Call(hold.connection.clone(), self.member.attempt, Call::Shorten(terms));
         self.outbox.chores.push_back(call);
-        self.outbox.notices.push(Notice::Shortened(terms));
+        self.outbox.notices.push_back(Notice::Shortened(terms));
         true
     }
 
@@ -402,19 +407,21 @@ impl<C: Clone> Machine<C> {
     pub fn notify(&mut self, attempt: AttemptId, event: RequestEvent, now: Now) -> bool {
         let notices = &mut self.outbox.notices;
         match (&mut self.state, event) {
-            (_, RequestEvent::Orphaned(entry)) => notices.push(Notice::Orphaned(attempt, entry)),
+            (_, RequestEvent::Orphaned(entry)) => {
+                notices.push_back(Notice::Orphaned(attempt, entry))
+            }
             (_, RequestEvent::Period(storage)) => self.period_answered(attempt, storage, now),
             _ if attempt != self.member.attempt => {}
             (_, RequestEvent::BackOff(until)) => self.turn = Some((until, true)),
             (_, RequestEvent::MetLine(line)) => self.expected.line = line,
-            (_, RequestEvent::Reaped(whom)) => notices.push(Notice::Reaped(whom)),
+            (_, RequestEvent::Reaped(whom)) => notices.push_back(Notice::Reaped(whom)),
             (_, RequestEvent::Renewed(at)) => return self.renew(at, now),
             (State::Acquiring(_), RequestEvent::Granted { id, token }) => {
                 return self.grant(id, token, now);
             }
             // The program has not seen the grant, or has released the lock.
             (State::Acquiring(_) | State::Releasing(_), RequestEvent::Away(_, entry)) => {
-                notices.push(Notice::Orphaned(attempt, entry));
+                notices.push_back(Notice::Orphaned(attempt, entry));
             }
             (State::Acquiring(acquire), event) => {
                 return acquire.notify(
@@ -437,7 +444,7 @@ impl<C: Clone> Machine<C> {
         match (&mut self.state, event) {
             (State::Held(hold) | State::Suspended(hold, _), RequestEvent::Verified(sent)) => {
                 hold.verified = Some(sent);
-                self.outbox.notices.push(Notice::Verified);
+                self.outbox.notices.push_back(Notice::Verified);
             }
             (
                 _,
@@ -501,7 +508,7 @@ impl<C: Clone> Machine<C> {
                 }
                 end @ Action::End(..) => {
                     self.state = State::Idle;
-                    self.outbox.notices.push(Notice::Released);
+                    self.outbox.notices.push_back(Notice::Released);
                     return end;
                 }
                 action => return action,
@@ -575,7 +582,7 @@ impl<C: Clone> Machine<C> {
         let waited = waited.filter(|_| error.status() != Status::Locked);
         self.expected.timed_out = error.status() == Status::Timeout;
         self.state = State::Idle;
-        self.outbox.notices.push(Notice::Failed(error, waited));
+        self.outbox.notices.push_back(Notice::Failed(error, waited));
     }
 
     fn grant(&mut self, id: HolderId, token: Option<u64>, now: Now) -> bool {
@@ -601,7 +608,7 @@ impl<C: Clone> Machine<C> {
             is_shortened: false,
         });
         self.member.id = Some(id);
-        self.outbox.notices.push(Notice::Granted { waited, is_hand_over });
+        self.outbox.notices.push_back(Notice::Granted { waited, is_hand_over });
         true
     }
 
@@ -609,7 +616,7 @@ impl<C: Clone> Machine<C> {
         // The session's clock is from before its read. A hold whose deadline has passed must not come back.
         if !self.is_overdue(now) {
             self.member.confirmed = self.member.confirmed.max(at);
-            self.outbox.notices.push(Notice::Renewed(at));
+            self.outbox.notices.push_back(Notice::Renewed(at));
             return false;
         }
         let cause = Loss {
@@ -626,7 +633,7 @@ impl<C: Clone> Machine<C> {
     fn suspend(&mut self, cause: Loss, entry: Entry, now: Instant) {
         self.state = match replace(&mut self.state, State::Idle) {
             State::Held(hold) => {
-                self.outbox.notices.push(Notice::Suspended(cause.clone()));
+                self.outbox.notices.push_back(Notice::Suspended(cause.clone()));
                 State::Suspended(hold, Box::new(Return::new(entry, cause, now)))
             }
             other => other,
@@ -644,9 +651,9 @@ impl<C: Clone> Machine<C> {
                         Call::StopLingering,
                     ));
                 }
-                self.outbox
-                    .notices
-                    .push(Notice::Resumed(now.instant.saturating_duration_since(returning.since)));
+                self.outbox.notices.push_back(Notice::Resumed(
+                    now.instant.saturating_duration_since(returning.since),
+                ));
                 self.member.id = Some(id);
                 // The try may have begun with the longer times.
                 if hold.is_shortened {
@@ -675,10 +682,10 @@ impl<C: Clone> Machine<C> {
             State::Releasing(releasing) => chores.push_back(Action::Discard(releasing.connection)),
             State::Suspended(hold, returning) => {
                 returning.give_up(hold.connection, self.member.attempt, chores);
-                notices.push(Notice::Unheld);
+                notices.push_back(Notice::Unheld);
             }
-            _ => notices.push(Notice::Unheld),
+            _ => notices.push_back(Notice::Unheld),
         }
-        notices.push(Notice::Lost(loss));
+        notices.push_back(Notice::Lost(loss));
     }
 }

@@ -65,7 +65,9 @@ impl<C: Clone> Machine<C> {
             Action::Call(connection, attempt, Call::RemovePeriod(*sender))
         };
         let call = connection.zip(senders.last()).map(call);
-        self.outbox.notices.push(Notice::Unused(UnusedPeriod { senders: senders.clone(), ends }));
+        self.outbox
+            .notices
+            .push_back(Notice::Unused(UnusedPeriod { senders: senders.clone(), ends }));
         Some((senders, call))
     }
 
@@ -81,7 +83,7 @@ impl<C: Clone> Machine<C> {
     }
 
     pub(super) fn period_answered(&mut self, attempt: AttemptId, storage: Storage, now: Now) {
-        self.outbox.notices.push(Notice::Period(storage));
+        self.outbox.notices.push_back(Notice::Period(storage));
         if let Some(period) = self.period.as_mut().filter(|_| attempt == self.member.attempt) {
             period.storage = Some(storage);
         }

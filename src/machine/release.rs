@@ -91,7 +91,7 @@ impl<C: Clone> Releasing<C> {
         if let Input::Released(stopped) = input {
             if let Some(returning) = self.returning.take() {
                 outbox.chores.push_back(call(Call::StopLingering));
-                outbox.notices.push(Notice::Orphaned(attempt, returning.entry.clone()));
+                outbox.notices.push_back(Notice::Orphaned(attempt, returning.entry.clone()));
                 returning.give_up(connection.clone(), attempt, &mut outbox.chores);
             }
             self.is_spare = matches!(stopped, Stopped::Held | Stopped::Unproven);
