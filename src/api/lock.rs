@@ -349,6 +349,7 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
+        // Only here is an earlier close sure to be over. A second call of `close` has to wait for the callbacks, too.
         if !self.handle().is_closed() {
             self.close();
         }

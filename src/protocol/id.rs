@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Time;
-use super::name::hex;
+use super::name::{Name, hex};
 
 /// The id of a member, for one attempt to get the lock: 128 bits, 32 lower-case hex digits on the wire.
 ///
@@ -59,7 +59,7 @@ impl HolderId {
 
 impl fmt::Display for HolderId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(str::from_utf8(&self.hex()).map_err(|_| fmt::Error)?)
+        Name::with_id("", self.0).fmt(f)
     }
 }
 

@@ -126,7 +126,7 @@ local function objection()
     if wait > 0 and mode ~= 'size' then return TOO_NEW end
     if claim == 'early' and is_crowded() then return CROWDED end
   end
-  -- These change nothing. They fail if the server is full, or if the release would fail.
+  -- These change nothing. They fail if the release would fail, or if the server is full. Without them, `hset` is the first write.
   call_if_used(false, 'set', master, '', 'nx')
   call_if_used(0, 'hdel', own, id)
 end

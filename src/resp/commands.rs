@@ -61,7 +61,9 @@ pub(crate) struct Commands {
 impl Commands {
     /// Commands for a lock. In a cluster, they use sharded channels.
     pub(crate) fn of(names: &Names) -> Self {
-        Self { guard: names.slot().map(|_| names.lasting_key()), ..Self::default() }
+        let mut commands = Self::default();
+        commands.restart(Some(names));
+        commands
     }
 
     /// Removes the commands, to use the memory for those of another lock.

@@ -12,7 +12,7 @@ use crate::protocol::{
     Asker, Audience, Event, Input, Names, Phase, Ping, ReplyTo, Standing, State, Stop, Ticket,
     Timer,
 };
-use crate::resp::{self, Commands, Deferrable, RespStream, rule};
+use crate::resp::{self, Deferrable, RespStream, rule};
 use crate::session::events::RequestEvent;
 use crate::session::usage::Usage;
 use crate::transport::Transport;
@@ -127,9 +127,7 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) {
         let Some(drawn) = drawn else { return };
-        let mut commands = Commands::of(&self.owner.names);
-        commands.keep_counter(&self.owner.names, drawn);
-        self.send(commands, now, stream);
+        self.send(now, stream, |commands| commands.keep_counter(&self.owner.names, drawn));
     }
 
     /// The input for the contender that an answer of the server stands for, if there is one.

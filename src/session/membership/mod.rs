@@ -216,9 +216,7 @@ impl Membership {
 
     /// Asks the server for a sign of life.
     pub(super) fn ask_alive<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
-        let mut commands = Commands::of(&self.owner.names);
-        commands.alive();
-        self.send(commands, now, stream);
+        self.send(now, stream, Commands::alive);
     }
 
     /// Tells whether a ticket is of use while it waits for the other memberships of this process. Readers never go into
@@ -230,9 +228,7 @@ impl Membership {
     /// Draws its ticket now, although it joins only after the other memberships of this process. So its place in the
     /// line depends on the time at which it came.
     pub(super) fn draw_early<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
-        let mut commands = Commands::of(&self.owner.names);
-        commands.draw_ticket(&self.owner.names);
-        self.send(commands, now, stream);
+        self.send(now, stream, |commands| commands.draw_ticket(&self.owner.names));
     }
 
     pub(super) fn into_request(self) -> Request {
@@ -247,8 +243,16 @@ impl Membership {
         self.contender.id()
     }
 
-    fn send<T: Transport>(&self, mut commands: Commands, now: Instant, stream: &mut RespStream<T>) {
+    fn send<T: Transport>(
+        &self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        write: impl FnOnce(&mut Commands),
+    ) {
+        let mut commands = stream.commands(&self.owner.names);
+        write(&mut commands);
         stream.queue(&mut commands, now, Some(&self.owner));
+        stream.keep(commands);
     }
 
     /// The channel for the answers to ping `number`.

@@ -39,9 +39,7 @@ impl Membership {
         let Some(presence) = members.marks(&names) else {
             return self.end_list(Some(members.all()));
         };
-        let mut commands = Commands::of(&names);
-        commands.which(&presence);
-        self.send(commands, now, stream);
+        self.send(now, stream, |commands| commands.which(&presence));
         self.reaping().counts.push_back(Presence::Listed(members));
         None
     }
@@ -97,13 +95,8 @@ impl Membership {
         let is_noted =
             payload == wire::NOTED && channel == self.presence_channel().to_string().as_bytes();
         if is_noted && !self.mutation().is(Mutant::KeepNote) {
-            let mut commands = Commands::of(&self.owner.names);
-            commands.remove_note(
-                &self.owner.names,
-                self.connection_id(),
-                Some(self.terms.reap_after()),
-            );
-            self.send(commands, now, stream);
+            let (id, silence) = (self.connection_id(), Some(self.terms.reap_after()));
+            self.send(now, stream, |commands| commands.remove_note(&self.owner.names, id, silence));
         }
         is_noted
     }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::Membership;
 use crate::protocol::hold::Input;
 use crate::protocol::{MemberId, Mode, Mutant, ReplyTo, Standing, State, wire};
-use crate::resp::{Commands, RespStream};
+use crate::resp::RespStream;
 use crate::session::usage::Usage;
 use crate::transport::Transport;
 
@@ -13,12 +13,11 @@ impl Membership {
     /// Lets a holder that returns ask who else is there. Members that do not see reservations may have taken the lock.
     pub(super) fn ask_for_rivals<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
         let (names, reply_to) = (&self.owner.names, ReplyTo::Token(self.contender.reply_to(0)));
-        let (mut commands, ping) = (Commands::of(names), wire::write_return(names, reply_to));
-        match self.wants() {
+        let ping = wire::write_return(names, reply_to);
+        self.send(now, stream, |commands| match self.wants() {
             Mode::Exclusive => commands.ask_members(names.channel(), &ping),
             Mode::Shared => commands.ping_writers(0, names, self.response(0), &ping),
-        }
-        self.send(commands, now, stream);
+        });
     }
 
     /// Lets the subscription of a holder that has returned keep this member out again, and not only its reservation.
