@@ -37,7 +37,6 @@ pub(crate) fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
 
 /// The end of a message about a pause. `may_be_fixed` says that the URL is plain, and lacks the parameter.
 pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
-    const HINT: &str =
-        "; if only one server ever answers at this address, add fixed_server=yes to the URL";
+    const HINT: &str = "; if this address always leads to one server without replicas or sentinels, add fixed_server=yes to the URL";
     if may_be_fixed { HINT } else { "" }
 }

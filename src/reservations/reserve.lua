@@ -15,7 +15,7 @@ life, pause, proven = tonumber(life), tonumber(pause), tonumber(proven)
 
 local KEPT, TAKEN, GONE, CROWDED, TOO_NEW = 'kept', 'taken', 'gone', 'crowded', 'too-new'
 local NO_TERM, UNPROVEN = 'no-term', 'unproven'
--- Two fields are not holders: the rest of a least hold, and a pause that is longer than some members know.
+-- Two fields are not holders: the rest of a period, and a pause that is longer than some members know.
 local PERIOD, PAUSE = 'period', 'pause'
 local MOST_VISITED = 64
 

@@ -58,6 +58,6 @@ pub(super) fn warn_of_refusal(error: &ServerError, in_cluster: bool) {
     SAID.call_once(|| {
         let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
         let why = script::failure("the period", error, keys, in_cluster);
-        log::warn!(target: "portalock::setup", "the least hold ends with this process or its connection, because {why}");
+        log::warn!(target: "portalock::setup", "the period ends with this process or its connection, because {why}");
     });
 }

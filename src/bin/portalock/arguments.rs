@@ -206,8 +206,8 @@ pub struct Run {
     pub session_timeout: Option<Duration>,
     /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
     ///
-    /// In return, the next command waits for the session timeout and the grace after a crash of this one, and after
-    /// the start of a server. It says so when it meets that pause. Give all clients of the lock this option, and the
+    /// In return, the next command waits for the session timeout and the grace if this host dies, and after a server's
+    /// start or a failover. It says so when it meets that pause. Give all clients of the lock this option, and the
     /// same times.
     #[arg(long, help_heading = "Lock")]
     pub reconnect: bool,
