@@ -18,6 +18,27 @@ use crate::session::{Ask, AttemptId, Obstacle, RequestEvent, Stopped};
 /// for example.
 const BRIEF: Duration = Duration::from_secs(1);
 
+/// How soon an acquire that does not wait tries again, if it may have met a reservation of its own.
+const AFTER_ORPHAN: Duration = Duration::from_millis(20);
+
+/// The reservations of a lock object that another connection has to remove.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Orphans {
+    count: u32,
+    /// Whether there was one at any time of the latest attempt.
+    were_there: bool,
+}
+
+impl Orphans {
+    pub(super) fn add(&mut self) {
+        (self.count, self.were_there) = (self.count.saturating_add(1), true);
+    }
+
+    pub(super) fn remove(&mut self) {
+        self.count = self.count.saturating_sub(1);
+    }
+}
+
 /// What lasts for all states of a lock object.
 #[derive(Default)]
 pub(super) struct Member {
@@ -29,6 +50,7 @@ pub(super) struct Member {
     pub(super) confirmed: Duration,
     pub(super) random: u64,
     pub(super) is_reader: bool,
+    pub(super) orphans: Orphans,
 }
 
 impl Member {
@@ -104,6 +126,8 @@ pub(super) struct Attempt<C> {
     deferred_until: Option<Instant>,
     /// What it waits for, if that is no holder.
     obstacle: Option<Obstacle>,
+    /// Whether a reservation has withheld its grant.
+    has_met_reservation: bool,
 }
 
 impl<C> Attempt<C> {
@@ -117,6 +141,7 @@ impl<C> Attempt<C> {
             silence: Silence::default(),
             deferred_until: None,
             obstacle: None,
+            has_met_reservation: false,
         }
     }
 
@@ -199,7 +224,7 @@ impl<C: Clone> Acquire<C> {
         );
         match event {
             RequestEvent::Blocked(obstacle) => {
-                attempt.obstacle = obstacle;
+                (attempt.obstacle, attempt.has_met_reservation) = (obstacle, obstacle.is_none());
                 self.notify(RequestEvent::Queued(0), notices, unavailable, now);
                 notices.extend(obstacle.map(|obstacle| match obstacle {
                     Obstacle::Period(end) => Notice::InPeriod(end),
@@ -327,6 +352,7 @@ impl<C: Clone> Acquire<C> {
         self.stage = Stage::Resolving(Resolving::Due);
         cx.member.attempt.number = cx.member.attempt.number.wrapping_add(1);
         cx.member.confirmed = Duration::ZERO;
+        cx.member.orphans.were_there = cx.member.orphans.count > 0;
         self.join(None, cx)
     }
 
@@ -444,6 +470,13 @@ impl<C: Clone> Acquire<C> {
     ) -> Next {
         if let Some(Remedy::OtherLogin) = remedy {
             return Next::Retry(cx.now);
+        }
+        // Nobody may hold the lock, so its job must not be skipped.
+        if error.status() == Status::Locked
+            && cx.member.orphans.were_there
+            && self.attempt().is_some_and(|attempt| attempt.has_met_reservation)
+        {
+            return self.policy.postpone(error, cx.now + AFTER_ORPHAN);
         }
         let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);
         let next = match deferred.and_then(|until| self.policy.defer(&error, until, cx.now)) {

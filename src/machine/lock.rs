@@ -87,9 +87,11 @@ impl<C: Clone> Machine<C> {
     /// Removes and returns the earliest change that the caller does not know yet.
     pub fn next_notice(&mut self) -> Option<Notice> {
         let next = self.outbox.notices.pop_front();
-        if next.is_none() && self.is_held() {
+        match next {
+            Some(Notice::Orphaned(..)) => self.member.orphans.add(),
             // A holder has few notices, and there may be many holders. So free the memory.
-            self.outbox.notices = VecDeque::new();
+            None if self.is_held() => self.outbox.notices = VecDeque::new(),
+            _ => {}
         }
         next
     }
@@ -206,8 +208,8 @@ impl<C: Clone> Machine<C> {
             acquire.stage = Stage::BackingOff(*end);
         }
         let attempt = AttemptId { hold: hold.0, number: 0 };
-        self.member =
-            Member { attempt, random, is_reader: mode == Mode::Shared, ..Member::default() };
+        let (is_reader, orphans) = (mode == Mode::Shared, self.member.orphans);
+        self.member = Member { attempt, random, is_reader, orphans, ..Member::default() };
         self.period = None;
         self.state = State::Acquiring(acquire);
         Ok(())
@@ -405,6 +407,9 @@ impl<C: Clone> Machine<C> {
 
     /// Takes an event of a connection.
     pub fn notify(&mut self, attempt: AttemptId, event: RequestEvent, now: Now) -> bool {
+        if matches!(event, RequestEvent::Unreserved) {
+            self.member.orphans.remove();
+        }
         let notices = &mut self.outbox.notices;
         match (&mut self.state, event) {
             (_, RequestEvent::Orphaned(entry)) => {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
-use super::question::{accepted, connections, send};
+use super::question::{accepted, connections, send, texts};
+use super::reserved::reserved_channels;
 use super::semaphore_names::{LOBBY, SemaphoreNames};
 use super::survey::{AT_ONCE, Answers, ping_all};
 use crate::api::{Client, Holder, Pause, Period};
@@ -16,9 +17,6 @@ use crate::topology::Role;
 
 /// The channels of the line, the readers and the writers of all locks.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
-
-/// The search for reservations ends after this many steps of 10,000 keys, so that a large database costs little.
-const SCANS: usize = 10;
 
 /// How long members have for their answers. A member that has just left needs a second ping.
 const PATIENCE: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
@@ -366,43 +364,6 @@ fn count_lines<'a>(
         allowed.push((names, waiters.unwrap_or(0), pause));
     }
     Ok(allowed)
-}
-
-/// The channels of the locks that have a reservation or a pause: a holder that is away follows no channel. Empty for a
-/// user who may not run `SCAN`.
-fn reserved_channels(dialogue: &mut Dialogue) -> Result<BTreeSet<String>> {
-    let channel_of = |key: String| {
-        let stem = key.strip_suffix("-shared").unwrap_or(&key).strip_suffix("lock-hold")?;
-        String::from_utf8(Names::channel_of(format!("{stem}{:032x}", 0).as_bytes())?.to_vec()).ok()
-    };
-    let (mut channels, mut cursor) = (BTreeSet::new(), "0".to_owned());
-    for _ in 0..SCANS {
-        send(
-            dialogue,
-            &["SCAN", &cursor, "MATCH", "*lock-hold*", "COUNT", "10000", "TYPE", "hash"],
-        );
-        let record = "*lock-hold-pause";
-        send(dialogue, &["SCAN", &cursor, "MATCH", record, "COUNT", "10000", "TYPE", "string"]);
-        let said = dialogue.answer()?;
-        let records = dialogue.answer()?.pairs().into_iter().flat_map(|(_, keys)| texts(keys));
-        let keys = records.filter_map(|key| key.strip_suffix("-pause").map(str::to_owned));
-        channels.extend(keys.filter_map(channel_of));
-        let said = match said {
-            Said::Refused { code, .. } if code != "LOADING" => break,
-            said => accepted(said, "+scan")?,
-        };
-        let Said::Items(items) = said else { break };
-        let Ok([next, keys]) = <[Said; 2]>::try_from(items) else { break };
-        channels.extend(texts(keys).into_iter().filter_map(channel_of));
-        let Some(next) = next.text().filter(|next| next != "0") else { break };
-        cursor = next;
-    }
-    Ok(channels)
-}
-
-fn texts(said: Said) -> Vec<String> {
-    let Said::Items(items) = said else { return Vec::new() };
-    items.into_iter().filter_map(Said::text).collect()
 }
 
 /// The lock channel in the name of a member's connection.

@@ -13,6 +13,7 @@ mod lock_set;
 mod pauses;
 mod permits;
 mod question;
+mod reserved;
 mod semaphore;
 mod semaphore_names;
 mod survey;

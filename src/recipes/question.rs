@@ -38,6 +38,12 @@ pub(super) fn accepted(said: Said, rule: &str) -> Result<Said> {
     Err(Error::new(status, format!("the server says: {said}{hint}")))
 }
 
+/// The texts in a reply that is a list.
+pub(super) fn texts(said: Said) -> Vec<String> {
+    let Said::Items(items) = said else { return Vec::new() };
+    items.into_iter().filter_map(Said::text).collect()
+}
+
 /// The id and the name of each connection in the reply to `CLIENT LIST`.
 pub(super) fn connections(list: &str) -> impl Iterator<Item = (&str, &str)> {
     list.lines().filter_map(|line| {

@@ -1,13 +1,14 @@
 //! Servers without RESP3. Each lock uses two connections, and works as usual.
 
 use std::io::Write;
+use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use portalock::{LockOptions, LossReason, Mode, State, Status, Wait};
 
 use crate::support::relay::{forward, listen};
 use crate::support::worker::Worker;
-use crate::support::{Server, field, wait_until};
+use crate::support::{Server, field, reconnect, wait_until};
 use crate::{
     LONG, SOON, client, come_in_order, failure, fenced_lock, lock, lone_lock, ms, sharing_client,
     status, wait,
@@ -55,6 +56,62 @@ fn a_single_attempt_detects_resp2_and_succeeds() {
     assert_eq!(status(lone_lock(&server.url(), "jobs").try_acquire()), Status::Locked);
     let found = client(&server.url()).holders("jobs", LONG).unwrap();
     assert_eq!((found.len(), found[0].state), (1, State::Held));
+}
+
+/// The try with RESP3 leaves a reservation, which another connection removes while the acquire goes on.
+#[test]
+fn a_single_attempt_is_not_refused_because_of_its_own_reservation() {
+    let (server, (sender, removals)) = (old_server(), channel());
+    reconnect::settle(&server);
+    let port = listen("127.0.0.1", server.port(), move |near, far| {
+        let sender = sender.clone();
+        forward(&near, &far, move |piece, far| {
+            if String::from_utf8_lossy(piece).contains("local key, id, holder") {
+                _ = sender.send(());
+                std::thread::sleep(ms(100));
+            }
+            far.write_all(piece)
+        });
+        forward(&far, &near, |piece, near| near.write_all(piece));
+    });
+    let (url, options) = (format!("redis://127.0.0.1:{port}"), reconnect::options);
+    for free in [
+        client(&url).lock("own", options()),
+        sharing_client(&url).lock("shared", options()),
+        client(&url).semaphore("gpu", 1, options()),
+        client(&url).lock_set([("a", Mode::Exclusive), ("b", Mode::Shared)], options()),
+    ] {
+        free.unwrap().try_acquire().unwrap();
+    }
+    assert!(removals.try_recv().is_ok());
+
+    let (seconds, _): (u64, u64) = server.run(&["TIME"]);
+    let entry = format!("0 {}", (seconds + 3_600) * 1_000);
+    server.run::<()>(&["HSET", "away-lock-hold", &"a".repeat(32), &entry]);
+    assert_eq!(status(client(&url).lock("away", options()).unwrap().try_acquire()), Status::Locked);
+}
+
+/// Redis 5 does not know the option `TYPE` of `SCAN`.
+#[test]
+fn the_list_has_holders_that_are_away_if_the_server_cannot_scan_by_type() {
+    let server = old_server();
+    let port = listen("127.0.0.1", server.port(), |near, far| {
+        forward(&near, &far, |piece, far| {
+            let text = String::from_utf8_lossy(piece);
+            far.write_all(text.replace("10000\r\n$4\r\nTYPE", "10000\r\n$4\r\nTYPO").as_bytes())
+        });
+        forward(&far, &near, |piece, near| near.write_all(piece));
+    });
+    let mut options = LockOptions::new();
+    options.hold_at_least(LONG * 3).unwrap().linger(false);
+    let report = client(&server.url()).lock("report", options).unwrap();
+    report.try_acquire().unwrap();
+    report.release_wait(LONG).unwrap();
+    assert!(wait_until(LONG, || server.members("report") == 0));
+    server.run::<()>(&["SET", "theirs-lock-hold", "no lock"]);
+    let listed = client(&format!("redis://127.0.0.1:{port}")).list("*", LONG).unwrap();
+    assert!(listed.iter().map(|lock| &lock.name).eq(["report"]), "{listed:?}");
+    assert_eq!(server.command_counts()["type"], 2);
 }
 
 #[test]

@@ -48,11 +48,11 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
     assert!(has_returned(&own, 1));
     holder.release_wait(LONG).unwrap();
     assert_eq!(dangers(&url), []);
-    assert_eq!(
-        server.run::<Vec<redis::Value>>(&["ACL", "LOG"]).len(),
-        1,
-        "only the doctor's CONFIG GET"
-    );
+    // The rules leave out `CLIENT SETINFO`, which is optional. Redis 6 logs no subcommand.
+    let mut refused: Vec<Vec<redis::Value>> = server.run(&["ACL", "LOG"]);
+    let optional = ["client", "client|setinfo"].map(|it| redis::Value::BulkString(it.into()));
+    refused.retain(|entry| !optional.iter().any(|name| entry.contains(name)));
+    assert_eq!(refused.len(), 1, "only the doctor's CONFIG GET: {refused:?}");
 
     let slow = client(&user_without(&server, &["+evalsha"])).lock("jobs", all.clone()).unwrap();
     slow.try_acquire().unwrap();
@@ -183,7 +183,7 @@ fn a_free_lock_costs_sixteen_commands_if_the_server_tells_what_is_allowed() {
         server
             .command_counts()
             .into_iter()
-            .filter(|(name, _)| !["hello", "info"].contains(&name.as_str()))
+            .filter(|(name, _)| !["hello", "info", "client|setinfo"].contains(&name.as_str()))
             .map(|(_, calls)| calls)
             .sum::<u64>()
     };
