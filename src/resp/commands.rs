@@ -166,8 +166,12 @@ impl Commands {
     }
 
     /// Logs in again. With RESP2, the connection that subscribes cannot do that.
-    pub(crate) fn login_again(&mut self, login: &Login) {
+    ///
+    /// From 7.2 on, Redis drops its refusal of `AUTH` if it has other output for the connection. Each later reply would then
+    /// be taken for that of the command before. The reply to `HELLO` shows the gap.
+    pub(crate) fn login_again(&mut self, login: &Login, is_resp2: bool) {
         self.authenticate(Side::Rest, Expect::LoginAgain, login);
+        self.push(Expect::BestEffort, words!["HELLO", if is_resp2 { "2" } else { "3" }]);
     }
 
     fn authenticate(&mut self, side: Side, expect: Expect, login: &Login) {

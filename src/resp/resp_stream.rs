@@ -27,6 +27,7 @@ use super::server::Server;
 use super::timeline::Timeline;
 use super::usual::{Match, Outcome};
 use super::version::RespVersion;
+use crate::base::error::Status;
 use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
 use crate::transport::Transport;
 
@@ -516,6 +517,11 @@ impl<T: Transport> RespStream<T> {
         let Some(expect) = self.expected.front().copied() else {
             return Err(ConnectionError::Garbage(self.pending.is_some()));
         };
+        if expect == Expect::LoginAgain && reply::is_to_hello(&value) {
+            reply::warn_of_refused_login(Status::Auth);
+            self.refused(expect, now);
+            return self.reply(value, now);
+        }
         if let Expect::Pong | Expect::NoteRemoved = expect {
             // Any other refusal of a pong ends the membership.
             let is_dropped = matches!(&value, Value::ServerError(error) if expect != Expect::Pong || error.code() == "BUSY");

@@ -205,7 +205,7 @@ impl<T: Transport> Session<T> {
     /// Sends another login. Subscriptions stay.
     pub(crate) fn log_in_again(&mut self, login: &Login, now: Instant) {
         let mut commands = Commands::default();
-        commands.login_again(login);
+        commands.login_again(login, self.transports().count() > 1);
         self.stream.iter_mut().for_each(|stream| stream.queue(&mut commands, now, None));
         self.write(now);
     }

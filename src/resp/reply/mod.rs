@@ -152,6 +152,20 @@ pub(super) fn knows_resp2_only(value: &Value) -> bool {
     }
 }
 
+/// Whether a reply that is due for `AUTH` belongs to the `HELLO` behind it.
+pub(super) fn is_to_hello(value: &Value) -> bool {
+    let Value::ServerError(error) = value else {
+        return matches!(value, Value::Map(_) | Value::Array(_));
+    };
+    let words = refusal::details(error);
+    refusal::is_unknown(words) && !words.contains("AUTH")
+}
+
+/// Leaves out the server's words, which may repeat the password.
+pub(super) fn warn_of_refused_login(status: Status) {
+    log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
+}
+
 fn read_error(
     expect: Expect,
     error: &redis::ServerError,
@@ -189,8 +203,7 @@ fn read_error(
             Ok(Answer::Noted { is_old: false })
         }
         Expect::LoginAgain => {
-            // The server's words may repeat the password.
-            log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
+            warn_of_refused_login(status);
             Ok(Answer::Nothing)
         }
         Expect::Period(hold) => {

@@ -1,9 +1,13 @@
 //! Credentials that change while a client lives.
 
+use std::io::Write;
+use std::sync::mpsc::channel;
+
 use portalock::{Client, ClientOptions, Status, Wait};
 
+use crate::support::relay::{forward, listen};
 use crate::support::{Server, field, wait_until};
-use crate::{LONG, client, failure, lock, sharing_client, status};
+use crate::{LONG, client, failure, lock, lone_lock, sharing_client, status};
 
 /// Gives a user this password alone, and the documented rules, which do not name `AUTH`.
 fn set_user(server: &Server, user: &str, password: &str) {
@@ -57,6 +61,38 @@ fn holder_and_waiter_log_in_again_and_never_hold_together() {
             holder.release_wait(LONG).unwrap();
             waiting.join().unwrap().unwrap();
         });
+    }
+}
+
+/// From 7.2 on, Redis drops that refusal if it has other output for the connection.
+#[test]
+fn a_hold_goes_on_if_the_refusal_of_a_new_password_does_not_come() {
+    let hidden = Server::without_resp3(&[]);
+    set_user(&hidden, "ann", "first");
+    for (server, protocol) in [(&with_users(), "3"), (&with_users(), "2"), (&hidden, "3")] {
+        let (sender, dropped) = channel();
+        let port = listen("127.0.0.1", server.port(), move |near, far| {
+            let sender = sender.clone();
+            forward(&near, &far, |piece, far| far.write_all(piece));
+            forward(&far, &near, move |piece, near| {
+                let text = String::from_utf8_lossy(piece);
+                let Some((before, refusal)) = text.split_once("-WRONGPASS") else {
+                    return near.write_all(piece);
+                };
+                _ = sender.send(());
+                write!(near, "{before}{}", refusal.split_once("\r\n").unwrap().1)
+            });
+        });
+        for make in [client, sharing_client] {
+            let client = make(&format!("redis://ann:first@127.0.0.1:{port}?protocol={protocol}"));
+            let holder = lock(&client, "jobs");
+            holder.acquire(Wait::For(LONG)).unwrap();
+            client.set_credentials(None, "wrong").unwrap();
+            dropped.recv_timeout(LONG).unwrap();
+            holder.verify(LONG).unwrap();
+            assert_eq!(status(lone_lock(&server.url(), "jobs").try_acquire()), Status::Locked);
+            holder.release_wait(LONG).unwrap();
+        }
     }
 }
 
