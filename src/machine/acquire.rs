@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
-use super::errors::{cancelled_error, pause_error};
+use super::errors::{cancelled_error, orphan_error, pause_error};
 use super::io::{Action, Call, Input, Notice, Remedy};
 use super::join::{Expected, Join, Purpose};
 use super::retry::{Next, RetryPolicy, is_passing, worth_another};
@@ -18,7 +18,7 @@ use crate::session::{Ask, AttemptId, Obstacle, RequestEvent, Stopped};
 /// for example.
 const BRIEF: Duration = Duration::from_secs(1);
 
-/// How soon an acquire that does not wait tries again, if it may have met a reservation of its own.
+/// How soon an acquire that does not wait tries again, if a reservation of its own may be what keeps the lock.
 const AFTER_ORPHAN: Duration = Duration::from_millis(20);
 
 /// The reservations of a lock object that another connection has to remove.
@@ -126,8 +126,6 @@ pub(super) struct Attempt<C> {
     deferred_until: Option<Instant>,
     /// What it waits for, if that is no holder.
     obstacle: Option<Obstacle>,
-    /// Whether a reservation has withheld its grant.
-    has_met_reservation: bool,
 }
 
 impl<C> Attempt<C> {
@@ -141,7 +139,6 @@ impl<C> Attempt<C> {
             silence: Silence::default(),
             deferred_until: None,
             obstacle: None,
-            has_met_reservation: false,
         }
     }
 
@@ -224,7 +221,7 @@ impl<C: Clone> Acquire<C> {
         );
         match event {
             RequestEvent::Blocked(obstacle) => {
-                (attempt.obstacle, attempt.has_met_reservation) = (obstacle, obstacle.is_none());
+                attempt.obstacle = obstacle;
                 self.notify(RequestEvent::Queued(0), notices, unavailable, now);
                 notices.extend(obstacle.map(|obstacle| match obstacle {
                     Obstacle::Period(end) => Notice::InPeriod(end),
@@ -471,12 +468,13 @@ impl<C: Clone> Acquire<C> {
         if let Some(Remedy::OtherLogin) = remedy {
             return Next::Retry(cx.now);
         }
-        // Nobody may hold the lock, so its job must not be skipped.
+        // Its own reservation may be in its way, or in that of the member that comes first. Then nobody would run the job.
         if error.status() == Status::Locked
             && cx.member.orphans.were_there
-            && self.attempt().is_some_and(|attempt| attempt.has_met_reservation)
+            && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
         {
-            return self.policy.postpone(error, cx.now + AFTER_ORPHAN);
+            let unclear = orphan_error(cx.settings.names.channel());
+            return self.policy.postpone(unclear, cx.now + AFTER_ORPHAN);
         }
         let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);
         let next = match deferred.and_then(|until| self.policy.defer(&error, until, cx.now)) {

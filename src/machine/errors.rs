@@ -40,3 +40,8 @@ pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
     const HINT: &str = "; if this address always leads to one server without replicas or sentinels, add fixed_server=yes to the URL";
     if may_be_fixed { HINT } else { "" }
 }
+
+pub(super) fn orphan_error(name: &str) -> Error {
+    let why = "a reservation of an earlier attempt was not removed in time";
+    Error::new(Status::Server, format!("it is unclear whether lock {name:?} is held: {why}"))
+}

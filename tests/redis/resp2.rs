@@ -1,11 +1,14 @@
 //! Servers without RESP3. Each lock uses two connections, and works as usual.
 
 use std::io::Write;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
+use std::thread::sleep;
 use std::time::Instant;
 
 use portalock::{LockOptions, LossReason, Mode, State, Status, Wait};
 
+use crate::proxy::{Delay, Proxy};
 use crate::support::relay::{forward, listen};
 use crate::support::worker::Worker;
 use crate::support::{Server, field, reconnect, wait_until};
@@ -58,23 +61,32 @@ fn a_single_attempt_detects_resp2_and_succeeds() {
     assert_eq!((found.len(), found[0].state), (1, State::Held));
 }
 
-/// The try with RESP3 leaves a reservation, which another connection removes while the acquire goes on.
-#[test]
-fn a_single_attempt_is_not_refused_because_of_its_own_reservation() {
-    let (server, (sender, removals)) = (old_server(), channel());
-    reconnect::settle(&server);
+/// The try with RESP3 leaves a reservation, which another connection removes while the acquire goes on. Returns a URL by
+/// which each such removal waits for `delay`, and the news of its arrival.
+fn with_slow_removals(
+    server: &Server,
+    delay: impl Fn() + Clone + Send + 'static,
+) -> (String, Receiver<()>) {
+    reconnect::settle(server);
+    let (sender, removals) = channel();
     let port = listen("127.0.0.1", server.port(), move |near, far| {
-        let sender = sender.clone();
+        let (sender, delay) = (sender.clone(), delay.clone());
         forward(&near, &far, move |piece, far| {
             if String::from_utf8_lossy(piece).contains("local key, id, holder") {
                 _ = sender.send(());
-                std::thread::sleep(ms(100));
+                delay();
             }
             far.write_all(piece)
         });
         forward(&far, &near, |piece, near| near.write_all(piece));
     });
-    let (url, options) = (format!("redis://127.0.0.1:{port}"), reconnect::options);
+    (format!("redis://127.0.0.1:{port}"), removals)
+}
+
+#[test]
+fn a_single_attempt_is_not_refused_because_of_its_own_reservation() {
+    let (server, options) = (old_server(), reconnect::options);
+    let (url, removals) = with_slow_removals(&server, || sleep(ms(100)));
     for free in [
         client(&url).lock("own", options()),
         sharing_client(&url).lock("shared", options()),
@@ -89,6 +101,36 @@ fn a_single_attempt_is_not_refused_because_of_its_own_reservation() {
     let entry = format!("0 {}", (seconds + 3_600) * 1_000);
     server.run::<()>(&["HSET", "away-lock-hold", &"a".repeat(32), &entry]);
     assert_eq!(status(client(&url).lock("away", options()).unwrap().try_acquire()), Status::Locked);
+}
+
+#[test]
+fn a_single_attempt_outlasts_others_that_its_reservation_refuses() {
+    let (server, gate) = (old_server(), Arc::new(Mutex::new(())));
+    let (shut, same) = (gate.lock().unwrap(), gate.clone());
+    let (url, removals) = with_slow_removals(&server, move || drop(same.lock()));
+    let proxy = Proxy::delaying(server.port(), Delay { least: ms(5), most: ms(5) });
+    let mut patient = reconnect::options();
+    patient.session_timeout(LONG).unwrap().unavailable_timeout(LONG / 2).unwrap();
+    let [first, second] = [url, format!("{}?protocol=resp2", proxy.url())]
+        .map(|url| client(&url).lock("job", patient.clone()).unwrap());
+    std::thread::scope(|scope| {
+        let begun = scope.spawn(|| first.try_acquire());
+        removals.recv_timeout(LONG).unwrap();
+        (0..10).for_each(|_| assert_eq!(status(second.try_acquire()), Status::Locked));
+        assert!(wait_until(LONG, || server.members("job") == 0));
+        drop(shut);
+        begun.join().unwrap().unwrap();
+    });
+}
+
+#[test]
+fn a_single_attempt_whose_reservation_stays_does_not_say_that_the_lock_is_held() {
+    let server = old_server();
+    let (url, _) = with_slow_removals(&server, || sleep(LONG * 3));
+    let mut lasting = reconnect::options();
+    lasting.session_timeout(LONG * 3).unwrap().unavailable_timeout(ms(500)).unwrap();
+    let error = failure(client(&url).lock("job", lasting).unwrap().try_acquire());
+    assert!(error.status() == Status::Server && error.message().contains("unclear"), "{error}");
 }
 
 /// Redis 5 does not know the option `TYPE` of `SCAN`.

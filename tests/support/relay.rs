@@ -33,7 +33,8 @@ pub fn forward(
 ) {
     let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
     std::thread::spawn(move || {
-        let mut buffer = [0; 4096];
+        // A first pipeline with its script stays in one piece, which the server executes before it replies.
+        let mut buffer = [0; 16_384];
         loop {
             let count = from.read(&mut buffer).unwrap_or(0);
             if carry(&buffer[..count], &mut to).is_err() || count == 0 {

@@ -158,7 +158,7 @@ pub(super) fn is_to_hello(value: &Value) -> bool {
         return matches!(value, Value::Map(_) | Value::Array(_));
     };
     let words = refusal::details(error);
-    refusal::is_unknown(words) && !words.contains("AUTH")
+    refusal::is_unknown(words) && words.to_ascii_uppercase().contains("HELLO")
 }
 
 /// Leaves out the server's words, which may repeat the password.
