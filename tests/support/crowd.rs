@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, EventKind, Lock, LockOptions, Mode, Result, Wait};
 
-/// A time limit that is longer than any acquire waits.
+/// A time limit that is longer than any acquire waits with the default times.
 const STUCK: Duration = Duration::from_secs(120);
 
 /// Returns by which factor a sanitizer slows this process down, as `./dev sanitize` says. Otherwise that is 1.
@@ -71,9 +71,9 @@ impl Crowd {
         loop {
             let event = self
                 .client
-                .next_event(Some(STUCK))
+                .next_event(Some(STUCK * slowdown()))
                 .unwrap()
-                .expect("no acquire has ended in 120 s");
+                .expect("no acquire has ended in time");
             match event.kind {
                 EventKind::Acquired(outcome) => return (event.tag, outcome),
                 EventKind::Lost(loss) => panic!("{loss:?}"),

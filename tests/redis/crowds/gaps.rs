@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use portalock::{LockOptions, Mode, Wait};
 
 use super::{NAME, held, meter};
-use crate::support::crowd::Crowd;
+use crate::support::crowd::{Crowd, slowdown};
 use crate::support::worker::Worker;
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, client, lone_lock, ms};
@@ -40,7 +40,7 @@ fn stopped_waiters_in_the_line_are_passed_over_and_served_later() {
     meter.settle(NAME, 5);
     let come = |members| {
         let mut worker = Worker::spawn(&server.url(), NAME);
-        worker.tell("x 60000");
+        worker.tell(&format!("x {}", 60_000 * slowdown()));
         meter.settle(NAME, members);
         worker
     };
