@@ -44,6 +44,8 @@ fn a_change_of_slots_does_not_start_the_pause_again() {
     cluster.begin_move(&last, 3, 2);
     is_free_at_once(&url, &used);
     cluster.move_slot(&visitor, 1, 3);
+    // After a redirect, a script removes the entry of that attempt in the background. It would spoil the count below.
+    cluster.await_owner(slot_of(&cluster.nodes[3], &visitor), 3);
     for name in [&used, &unused, &visitor] {
         is_free_at_once(&url, name);
     }
@@ -52,7 +54,7 @@ fn a_change_of_slots_does_not_start_the_pause_again() {
     cluster.nodes[3].run::<()>(&["CONFIG", "RESETSTAT"]);
     is_free_at_once(&url, &unused);
     let counts = cluster.nodes[3].command_counts();
-    assert_eq!((counts["eval"], counts.get("evalsha")), (1, None));
+    assert_eq!((counts["eval"], counts.get("evalsha")), (1, None), "{counts:?}");
 }
 
 #[test]

@@ -159,12 +159,17 @@ impl Cluster {
         self.end_move(name, from, to);
     }
 
+    /// Waits until all nodes know that this one has the slot.
+    pub fn await_owner(&self, slot: u16, owner: usize) {
+        let agreed = || self.nodes.iter().all(|node| has_slot(node, &self.id(owner), slot));
+        assert!(wait_until(LONG, agreed), "the nodes do not agree on the owner of slot {slot}");
+    }
+
     /// Does the first half of a move: moves the keys.
     pub fn begin_move(&self, name: &str, from: usize, to: usize) {
         let slot = slot_of(&self.nodes[from], name);
         // If moves follow each other too fast, the nodes may never agree about the owner.
-        let agreed = || self.nodes.iter().all(|node| has_slot(node, &self.id(from), slot));
-        assert!(wait_until(LONG, agreed), "the nodes do not agree on the owner of slot {slot}");
+        self.await_owner(slot, from);
         let slot = slot.to_string();
         let set = |at: usize, how: &str, node: &str| {
             self.nodes[at].run::<String>(&["CLUSTER", "SETSLOT", &slot, how, node]);
