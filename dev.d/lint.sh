@@ -59,7 +59,7 @@ lint_clang_tidy() {
     local file language code=0
     choose_files '\.[ch](pp)?$' || return 0
     need clang-tidy clang-tidy g++ g++ || return
-    [ -e /usr/include/asio.hpp ] || install libasio-dev || return
+    need_asio || return
     for file in "${FILES[@]}"; do
         language=(-xc -std=c11)
         [[ $file != *pp ]] || language=(-xc++ -std=c++17)

@@ -118,6 +118,10 @@ need_peers() {
     done
 }
 
+need_asio() {
+    [ -e /usr/include/asio.hpp ] || install libasio-dev
+}
+
 # The tests of the Go collector use the sources that Debian installs.
 need_prometheus() {
     [ -d /usr/share/gocode/src/github.com/prometheus/client_golang ] || install golang-github-prometheus-client-golang-dev
