@@ -20,6 +20,8 @@ const DRIVE: Duration = Duration::from_millis(3);
 /// How long a waiting thread polls for the reply to its join before it sets up a waker. A limit below the tick of the
 /// system would set a hardware timer for each join.
 const JOIN_WAIT: Duration = Duration::from_millis(12);
+/// The time before its deadline in which an acquire makes its last attempts.
+const LAST_TRIES: Duration = Duration::from_millis(500);
 
 /// How long the thread that drives a job can stay.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -154,13 +156,12 @@ fn resolve(core: &LockCore) {
         return resolved(core, found);
     }
     let Some(own) = core.own.upgrade() else { return };
-    let asked = core.pool.look_up(slot, move |found| {
-        let prepare = |found: Vec<Address>| own.pool.target().learn_overlap(&found).map(|()| found);
-        resolved(&own, if is_prepared { found } else { found.and_then(prepare) });
+    let target = core.pool.target().clone();
+    let answer = move |found| resolved(&own, found);
+    core.pool.target().look_up(slot, move |found| match found {
+        Ok(addresses) if !is_prepared => target.look_up_overlap(addresses, answer),
+        found => answer(found),
     });
-    if let Err(error) = asked {
-        resolved(core, Err(error));
-    }
 }
 
 fn resolved(core: &LockCore, mut found: Result<Vec<Address>>) {
@@ -186,7 +187,9 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     let Some(address) = core.inner().server.clone() else {
         return Input::NotJoined(pool.target().not_found_in_time());
     };
-    match pool.join_new(&address, limit, plan.kind, membership) {
+    match admit(core, plan, &address)
+        .and_then(|()| pool.join_new(&address, limit, plan.kind, membership))
+    {
         Ok(reader) => {
             serve(core, plan, reader, caller);
             Input::Joined { is_new: true }
@@ -196,6 +199,17 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
             Input::NotJoined(error)
         }
     }
+}
+
+/// Spares a new connection to an address that refuses those of other locks. A join that may be the last one of its acquire
+/// always tries, so that no acquire ends with the failure of another.
+fn admit(core: &LockCore, plan: &Join, address: &Address) -> Result<()> {
+    let now = Instant::now();
+    let tries_again = |deadline| now + LAST_TRIES < deadline && core.inner().machine.is_stalled();
+    if plan.deadline.is_none_or(tries_again) {
+        core.pool.target().access().outages.admit(address, now)?;
+    }
+    Ok(())
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {

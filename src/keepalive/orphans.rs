@@ -102,22 +102,31 @@ impl Orphans {
 
     fn run(&self) {
         let mut patience = PATIENCE.0;
-        while let Some(mut batch) = self.next_batch() {
-            match self.target.access().try_in(|| self.remove(&batch, patience)) {
-                Ok(()) => {}
-                Err(error) if error.is_retryable() => {
-                    self.target.cluster().into_iter().for_each(|cluster| cluster.distrust());
-                    patience = (patience * 2).min(PATIENCE.1);
-                    let later: Vec<_> =
-                        batch.extract_if(.., |one| Instant::now() < one.expires).collect();
-                    lock(&self.waiting).get_or_insert_default().extend(later);
-                    let periods = batch.iter().filter(|one| matches!(one.entry, Kind::Period(_)));
-                    periods.for_each(|period| period.stays(&error));
-                    std::thread::sleep(PAUSE);
+        while let Some(batch) = self.next_batch() {
+            let outcomes = self.target.access().try_in(|| self.remove(&batch, patience));
+            let outcomes = outcomes.unwrap_or_else(|error| vec![Err(error); batch.len()]);
+            let mut later = Vec::new();
+            for (orphan, outcome) in batch.into_iter().zip(outcomes) {
+                match outcome {
+                    Err(error) if error.is_retryable() && Instant::now() < orphan.expires => {
+                        later.push(orphan);
+                        continue;
+                    }
+                    Err(error)
+                        if !error.is_retryable() || matches!(orphan.entry, Kind::Period(_)) =>
+                    {
+                        orphan.stays(&error)
+                    }
+                    _ => {}
                 }
-                Err(error) => batch.iter().for_each(|orphan| orphan.stays(&error)),
+                (orphan.done)();
             }
-            batch.into_iter().for_each(|orphan| (orphan.done)());
+            if !later.is_empty() {
+                self.target.cluster().into_iter().for_each(|cluster| cluster.distrust());
+                patience = (patience * 2).min(PATIENCE.1);
+                lock(&self.waiting).get_or_insert_default().extend(later);
+                std::thread::sleep(PAUSE);
+            }
         }
     }
 
@@ -126,16 +135,21 @@ impl Orphans {
         let mut waiting = lock(&self.waiting);
         let mut all = waiting.take()?;
         let slot = all.first()?.names.slot();
-        let batch = all.extract_if(.., |one| one.names.slot() == slot).take(AT_ONCE).collect();
+        let slots =
+            self.target.cluster().zip(slot).map(|(cluster, slot)| cluster.slots_beside(slot));
+        let is_there = |slot| slots.iter().flatten().any(|slots| slots.contains(&slot));
+        let batch =
+            all.extract_if(.., |one| one.names.slot().is_none_or(is_there)).take(AT_ONCE).collect();
         *waiting = Some(all);
         Some(batch)
     }
 
-    fn remove(&self, batch: &[Orphan], patience: Duration) -> Result<()> {
-        let Some(Orphan { names, .. }) = batch.first() else { return Ok(()) };
+    /// Returns the outcome for each entry. A slot that is moving must not hold up the others of its node.
+    fn remove(&self, batch: &[Orphan], patience: Duration) -> Result<Vec<Result<()>>> {
+        let Some(Orphan { names, .. }) = batch.first() else { return Ok(Vec::new()) };
         let mut addresses = self.target.addresses(names.slot())?;
         self.target.sort(&mut addresses);
-        let Some(address) = addresses.first() else { return Ok(()) };
+        let address = addresses.first().ok_or_else(|| self.target.not_found_in_time())?;
         let server = self.target.at(address);
         let talk = || {
             let mut dialogue = Dialogue::open(&server, address, Instant::now() + patience)?;
@@ -148,9 +162,13 @@ impl Orphans {
                 }
             }
             dialogue.send(commands);
-            batch.iter().try_for_each(|_| await_removal(&mut dialogue))
+            batch.iter().map(|_| await_removal(&mut dialogue)).collect::<Result<Vec<_>>>()
         };
-        talk().inspect_err(|_| self.target.missed(address))
+        let outcomes = talk();
+        if !outcomes.as_ref().is_ok_and(|outcomes| outcomes.iter().all(Result::is_ok)) {
+            self.target.missed(address);
+        }
+        outcomes
     }
 }
 
@@ -164,15 +182,16 @@ impl Orphan {
     }
 }
 
-fn await_removal(dialogue: &mut Dialogue) -> Result<()> {
+/// The outer error is that of the connection, the inner one the refusal of this removal.
+fn await_removal(dialogue: &mut Dialogue) -> Result<Result<()>> {
     loop {
         if let Frame::Answer(Answer::Unreserved(_, outcome)) =
             dialogue.next()?.ok_or_else(|| dialogue.silence())?
         {
             let is_denied = |words: &str| words.starts_with("NOPERM");
-            return outcome.map_err(|words| {
+            return Ok(outcome.map_err(|words| {
                 Error::new(if is_denied(&words) { Status::Denied } else { Status::Server }, words)
-            });
+            }));
         }
     }
 }

@@ -33,6 +33,7 @@ mod look;
 mod memory_policy;
 mod naming;
 mod node_timeout;
+mod outages;
 mod pause;
 mod period;
 mod redirect;

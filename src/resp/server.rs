@@ -10,6 +10,7 @@ use super::hidden_sentinels::HiddenSentinels;
 use super::login::CurrentLogin;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
+use super::outages::Outages;
 use super::redirect::{Node, Redirects};
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
@@ -27,6 +28,7 @@ pub(crate) struct Access {
     pub(crate) hidden_sentinels: Arc<HiddenSentinels>,
     pub(crate) memory_policy: Arc<MemoryPolicy>,
     pub(crate) node_timeout: Arc<NodeTimeout>,
+    pub(crate) outages: Arc<Outages>,
     /// Whether a server has had no replication id, so that claims also ask for its run id.
     pub(crate) needs_run_id: Arc<AtomicBool>,
     /// Whether the URL states that only one process answers at its address, and never as a replica.

@@ -197,6 +197,11 @@ impl<T: Transport> Session<T> {
         Error::new(Status::Unresponsive, format!("{} does not answer", self.server))
     }
 
+    /// Why the connection has ended. `None` while it is open.
+    pub(crate) fn why_ended(&self) -> Option<&Error> {
+        self.stream.as_ref().err()
+    }
+
     /// Whether the server has accepted the login.
     pub(crate) fn is_logged_in(&self) -> bool {
         self.stream.as_ref().is_ok_and(RespStream::is_logged_in)

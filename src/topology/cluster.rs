@@ -1,9 +1,11 @@
 //! Finds the master of a slot in a cluster, and remembers what the nodes said.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::resp::{Commands, Dialogue, Redirect, Redirects, Said, Server, refusal};
@@ -26,6 +28,8 @@ pub(crate) struct Cluster {
     seeds: Vec<Server>,
     heard: Mutex<Heard>,
     redirects: Arc<Redirects>,
+    /// By the revision of the login, so that nobody gets the refusal of an earlier password.
+    surveys: SharedQuestions<u32, Map>,
     /// Known from the first lock with reservations on.
     pub(super) node_timeout: OnceLock<Duration>,
 }
@@ -42,11 +46,12 @@ struct Heard {
 }
 
 /// The master of each slot.
+#[derive(Clone)]
 struct Map {
     asked: Instant,
     /// Whether nothing has gone wrong since the answer.
     trusted: bool,
-    ranges: Vec<Range>,
+    ranges: Arc<[Range]>,
 }
 
 #[derive(Clone)]
@@ -71,6 +76,7 @@ impl Cluster {
             seeds,
             heard: Mutex::default(),
             redirects: Arc::default(),
+            surveys: SharedQuestions::default(),
             node_timeout: OnceLock::new(),
         }
     }
@@ -90,7 +96,33 @@ impl Cluster {
     /// The addresses of the master of a slot, or of any master. Asks the nodes if the master is not known.
     pub(super) fn addresses(&self, slot: Option<u16>) -> Result<Vec<Address>> {
         let known = self.known(slot, |_| true);
-        known.unwrap_or_else(|| self.survey(slot))?.addresses()
+        known.unwrap_or_else(|| self.survey()?.master_of(slot))?.addresses()
+    }
+
+    /// Passes the master of a slot to `then`, and does not block. `login` is the revision of the login.
+    pub(super) fn find_master(
+        self: &Arc<Self>,
+        slot: Option<u16>,
+        login: u32,
+        then: impl FnOnce(Result<Location>) + Send + 'static,
+    ) {
+        if let Some(known) = self.known(slot, |_| true) {
+            return then(known);
+        }
+        let cluster = self.clone();
+        let pick = move |map: Result<Map>| then(map.and_then(|map| map.master_of(slot)));
+        self.surveys.share(login, move || cluster.survey(), pick);
+    }
+
+    /// The slots that have had the same master as this one in the last answer.
+    pub(crate) fn slots_beside(&self, slot: u16) -> Vec<RangeInclusive<u16>> {
+        let heard = lock(&self.heard);
+        let ranges = || heard.map.iter().flat_map(|map| map.ranges.iter());
+        let slots = |range: &Range| range.first..=range.last;
+        match ranges().find(|range| slots(range).contains(&slot)) {
+            Some(own) => ranges().filter(|range| range.id == own.id).map(slots).collect(),
+            None => vec![slot..=slot],
+        }
     }
 
     /// The master of a slot, or any master, if it is known without a question and `is_wanted` accepts it. Redirects
@@ -116,19 +148,18 @@ impl Cluster {
     }
 
     /// Asks the nodes in turn, until one answers that the cluster is up.
-    fn survey(&self, slot: Option<u16>) -> Result<Location> {
+    fn survey(&self) -> Result<Map> {
         let candidates = self.candidates();
         let mut failure: Option<Error> = None;
         lock(&self.heard).trouble = None;
         for (at, server) in candidates {
             match ask(&server) {
                 Ok(map) => {
-                    let master = map.master_of(slot);
                     let mut heard = lock(&self.heard);
                     heard.first = at.unwrap_or(heard.first);
                     (heard.doubt, heard.trouble) = (None, None);
-                    heard.map = Some(map);
-                    return master;
+                    heard.map = Some(map.clone());
+                    return Ok(map);
                 }
                 Err(error) => {
                     lock(&self.heard).trouble = Some(error.clone());
@@ -170,7 +201,7 @@ impl Cluster {
         let count = self.seeds.len();
         let seeds = (heard.first..heard.first + count).map(|at| at % count);
         let mut all: Vec<_> = seeds.map(|at| (Some(at), self.seeds[at].clone())).collect();
-        let ranges = heard.map.iter().flat_map(|map| &map.ranges);
+        let ranges = heard.map.iter().flat_map(|map| map.ranges.iter());
         for master in ranges.map(|range| &range.master) {
             let server = self.seeds[0].elsewhere(master.clone());
             let name = server.to_string();
@@ -211,7 +242,7 @@ impl Cluster {
     /// a change of the layout leaves most of them: the roundest numbers. Earlier versions use the last slot.
     pub(super) fn anchors(&self, address: &Address) -> Vec<u16> {
         let heard = lock(&self.heard);
-        let ranges = heard.map.iter().flat_map(|map| &map.ranges);
+        let ranges = heard.map.iter().flat_map(|map| map.ranges.iter());
         let own: Vec<_> = ranges.filter(|range| range.master.is_reached_by(address)).collect();
         let mut anchors: Vec<_> = own.iter().map(|range| range.last).max().into_iter().collect();
         for step in (0..=SLOTS.ilog2()).rev().map(|bits| 1 << bits) {

@@ -13,10 +13,12 @@ mod cluster;
 mod cluster_layout;
 mod failovers;
 mod login_file;
+mod lookups;
 mod master_report;
 mod sentinel_monitor;
 mod sentinels;
 mod shared_ballot;
+mod shared_questions;
 mod target;
 mod url;
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::master_report::{self, MasterReport};
 use super::shared_ballot::SharedBallot;
+use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
@@ -47,6 +48,7 @@ pub(crate) struct Sentinels {
     pub(crate) ballot: Arc<SharedBallot>,
     /// For each sentinel, whether a thread asks it. Empty before the first lock with reservations.
     pub(super) canvassed: Mutex<Vec<bool>>,
+    pub(super) surveys: SharedQuestions<(), Vec<Address>>,
 }
 
 /// The known master.
@@ -82,6 +84,7 @@ impl Sentinels {
             subscribes,
             ballot: Arc::new(SharedBallot::new(ballot)),
             canvassed: Mutex::default(),
+            surveys: SharedQuestions::default(),
         }
     }
 

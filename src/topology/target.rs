@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::addresses::Addresses;
 use super::cluster::Cluster;
 use super::sentinels::Sentinels;
+use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::reservations::ReservationTimes;
 use crate::resp::{Access, CurrentLogin, Dialogue, Kind, Login, Server};
@@ -19,6 +20,8 @@ pub(crate) struct Target {
     pub(super) access: Access,
     pub(crate) reservation_times: Arc<ReservationTimes>,
     addresses: Addresses,
+    /// By the revision of the login, and the addresses of the server that is asked.
+    pub(super) overlap_questions: SharedQuestions<(u32, Vec<Address>), Vec<Address>>,
     /// Whether the URL names one server by its host name.
     is_named: bool,
     /// Whether the log has said that a failover outlasts a session.
@@ -43,6 +46,7 @@ impl Target {
             access,
             reservation_times: Arc::default(),
             addresses: Addresses::default(),
+            overlap_questions: SharedQuestions::default(),
             is_named,
             has_warned: AtomicBool::new(false),
         }

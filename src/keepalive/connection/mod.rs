@@ -284,6 +284,7 @@ impl Connection {
     fn count(&self, core: &mut Core) {
         if !core.counted && core.session.is_logged_in() {
             core.counted = true;
+            core.server.access.outages.note_login(&self.address);
             core.session.transports().for_each(|_| self.counters.connected());
             log::debug!(connection = self.key; "connected");
         }

@@ -89,6 +89,11 @@ impl Connection {
         self.takes_locks.store(false, Ordering::Release);
         if std::mem::replace(&mut core.served_by, ServedBy::Nobody) != ServedBy::Nobody {
             self.keep_alive.remove_sockets(&self.sockets);
+            if !core.counted
+                && let Some(error) = core.session.why_ended()
+            {
+                core.server.access.outages.note_failure(&self.address, error, Instant::now());
+            }
         }
         match core.session.next_timer() {
             Some(end_of_grace) => core.timer.set(Some(end_of_grace)),
