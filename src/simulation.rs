@@ -23,7 +23,7 @@ use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
 pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
 pub use crate::resp::catalog::{SCRIPTS, script_of};
 use crate::resp::{Holders, Kind};
-use crate::session::{self, Ask, RequestObserver};
+use crate::session::{self, Ask, RequestObserver, SharedDirectory};
 pub use crate::session::{AttemptId, Obstacle, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
@@ -76,6 +76,36 @@ impl RequestObserver for Recorder {
     }
 }
 
+/// A client's directory for one server.
+#[derive(Default)]
+pub struct Directory {
+    inner: Mutex<session::Directory>,
+    /// Whether a separate connection has to be opened. `None` for a client that cannot open any.
+    is_wanted: Option<Mutex<bool>>,
+}
+
+impl Directory {
+    /// Makes one that is fetched on separate connections.
+    pub fn with_connections() -> Arc<Self> {
+        Arc::new(Self { is_wanted: Some(Mutex::default()), ..Self::default() })
+    }
+
+    /// Returns `true` once if the simulator has to open a connection and call [`Session::fetch_directory`].
+    pub fn wants_connection(&self) -> bool {
+        self.is_wanted.as_ref().is_some_and(|is_wanted| std::mem::take(&mut lock(is_wanted)))
+    }
+}
+
+impl SharedDirectory for Directory {
+    fn access(&self, access: &mut dyn FnMut(&mut session::Directory)) {
+        access(&mut lock(&self.inner));
+    }
+
+    fn fetch_separately(self: Arc<Self>) -> bool {
+        self.is_wanted.as_ref().map(|is_wanted| *lock(is_wanted) = true).is_some()
+    }
+}
+
 /// The session of one connection.
 pub struct Session<P> {
     inner: session::Session<P>,
@@ -93,10 +123,19 @@ impl<P: Transport> Session<P> {
     pub fn new(
         pipes: (P, Option<P>),
         url: &str,
+        directory: Arc<Directory>,
         answer_timeout: Duration,
         now: Instant,
     ) -> Result<Self> {
-        Self::of_client(pipes, url, &Arc::default(), Topology::Single, answer_timeout, now)
+        Self::of_client(
+            pipes,
+            url,
+            directory,
+            &Arc::default(),
+            Topology::Single,
+            answer_timeout,
+            now,
+        )
     }
 
     /// Does the same for a client whose connections share `times`. `topology` has led it to the server.
@@ -106,6 +145,7 @@ impl<P: Transport> Session<P> {
     pub fn of_client(
         pipes: (P, Option<P>),
         url: &str,
+        directory: Arc<Directory>,
         times: &Arc<ReservationTimes>,
         topology: Topology,
         answer_timeout: Duration,
@@ -120,7 +160,8 @@ impl<P: Transport> Session<P> {
             Topology::Cluster => Kind::Node(Arc::default(), vec![0]),
         };
         let login = server.access.login.get();
-        let inner = session::Session::new(pipes, &Arc::new(server), login, answer_timeout, now);
+        let inner =
+            session::Session::new(pipes, &Arc::new(server), directory, login, answer_timeout, now);
         Ok(Self { inner, events: Arc::default(), confirmed: Arc::default(), times: times.clone() })
     }
 
@@ -241,6 +282,11 @@ impl<P: Transport> Session<P> {
     pub fn process(&mut self, now: Instant) {
         self.inner.process(now, || now);
         drop(self.inner.take_ended());
+    }
+
+    /// Asks the server for the full list of the directory.
+    pub fn fetch_directory(&mut self, now: Instant) {
+        self.inner.fetch_directory(now);
     }
 
     /// Closes a connection that no lock uses.

@@ -243,6 +243,7 @@ fn input(u: &mut Unstructured, watch: &Watch) -> Result<Input> {
             Input::Asked { number: number(u, watch)?, count }
         }
         9 => Input::ExactRefused { number: number(u, watch)? },
+        10 if u.ratio(1, 8)? => Input::Found,
         10 => Input::Listed(list_members(u)?),
         11 if !watch.listed.is_empty() && watch.phase == Phase::Waiting => of_suspect(u, watch)?,
         11 => Input::Healthy { number: number(u, watch)? },
@@ -477,8 +478,11 @@ impl Watch {
             Output::Note { suspect, limit } => assert!(suspect.announced().unwrap() <= limit),
             Output::Gone | Output::Broken(_) => self.over = true,
             Output::OfferTurn => assert_eq!(phase, Phase::Held),
-            Output::ListMembers | Output::Queued { .. } | Output::Unqueued | Output::MetLine(_) => {
-            }
+            Output::ListMembers
+            | Output::FindMembers
+            | Output::Queued { .. }
+            | Output::Unqueued
+            | Output::MetLine(_) => {}
         }
         assert_eq!(self.over, phase == Phase::Gone && self.over);
     }

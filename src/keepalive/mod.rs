@@ -13,6 +13,7 @@ mod awaiting;
 mod busy_locks;
 mod connection;
 mod credentials;
+mod directories;
 mod dispatch;
 mod master_monitor;
 mod orphans;

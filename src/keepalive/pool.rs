@@ -8,6 +8,7 @@ use super::busy_locks::BusyLocks;
 use super::connection::Connection;
 use super::connection::caller::Reader;
 use super::credentials::Credentials;
+use super::directories::Directories;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
@@ -39,6 +40,7 @@ pub(crate) struct Pool {
     /// The pool whose target, credentials and counters these are, if it is another one.
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
+    directories: Arc<Directories>,
     pub(crate) busy_locks: BusyLocks,
     /// The end of the latest pause of a new master that an acquire has met.
     pause: Arc<Mutex<Option<Instant>>>,
@@ -69,6 +71,7 @@ impl Pool {
             monitor: target.sentinels().cloned().map(MasterMonitor::new),
             credentials: Credentials::start(&target, &options)?,
             orphans: Orphans::new(&target),
+            directories: Arc::default(),
             target,
             connections: match options.shared_connection {
                 true => Connections::Shared(SharedConnections::default()),
@@ -100,6 +103,7 @@ impl Pool {
             pause: self.pause.clone(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
+            directories: self.directories.clone(),
         })
     }
 
@@ -286,17 +290,11 @@ impl Pool {
     ) -> Result<Reader> {
         let keep_alive = KeepAlive::get_unstarted()?;
         let open = |shared_as| {
-            let server = Arc::new(self.target.at(address));
+            let server = self.target.at(address);
+            let to = self.directories.destination(server, address, &self.options, &self.counters);
             let (revision, counters) = (self.target.login().revision(), self.counters.clone());
-            let connection = Connection::open(
-                &keep_alive,
-                &server,
-                address,
-                limit,
-                &self.options,
-                shared_as,
-                counters,
-            )?;
+            let connection =
+                Connection::open(&keep_alive, to, limit, &self.options, shared_as, counters)?;
             self.credentials.add(&connection, revision);
             if let Some(monitor) = &self.monitor {
                 let watched = monitor.add(&connection, address);

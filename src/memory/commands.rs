@@ -75,8 +75,13 @@ impl State {
                 Frame::Simple("OK")
             }
             (b"CLIENT", [b"SETINFO", _, _]) => Frame::Simple("OK"),
-            (b"CLIENT", [b"LIST"]) => bulk(self.list(|_| true)),
-            (b"CLIENT", [b"LIST", b"TYPE", b"pubsub"]) => bulk(self.list(Session::is_subscribed)),
+            (b"CLIENT", [b"LIST"]) => bulk(self.list(|_, _| true)),
+            (b"CLIENT", [b"LIST", b"TYPE", b"pubsub"]) => {
+                bulk(self.list(|_, session| session.is_subscribed()))
+            }
+            (b"CLIENT", [b"LIST", b"ID", ids @ ..]) => {
+                bulk(self.list(|id, _| ids.contains(&id.to_string().as_bytes())))
+            }
             (b"CLIENT", [b"KILL", b"ID", client]) => self.kill(client, |_| true),
             (b"CLIENT", [b"KILL", b"ID", client, b"TYPE", b"pubsub"]) => {
                 self.kill(client, Session::is_subscribed)
@@ -143,8 +148,8 @@ impl State {
     }
 
     /// Lists connections in the format of `CLIENT LIST`.
-    fn list(&self, which: impl Fn(&Session) -> bool) -> String {
-        let listed = self.sessions.iter().filter(|(_, session)| which(session));
+    fn list(&self, which: impl Fn(u64, &Session) -> bool) -> String {
+        let listed = self.sessions.iter().filter(|(id, session)| which(**id, session));
         let line = |(id, session): (&u64, &Session)| {
             let name = String::from_utf8_lossy(&session.name);
             format!("id={id} name={name} sub={}\n", session.channels.len())

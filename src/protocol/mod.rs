@@ -6,6 +6,7 @@
 //! same way whether its grant counts. The same code
 //! runs in production, in the exhaustive explorer (`tests/model`) and in the unit tests.
 
+pub mod client_list;
 mod confirmation;
 mod contender;
 pub mod eviction;

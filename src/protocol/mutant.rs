@@ -140,6 +140,16 @@ pub enum Mutant {
     KeepNote,
     /// Leaves the reap scan to the waiters ahead, even if the acquire ends before its own turn.
     ScanOnlyInTurn,
+    /// Does not remember the ids in pings and pongs, so that every reap needs a full list.
+    ForgetClientIds,
+    /// Never looks in the directory for a counted member that is not on the list.
+    NeverFindMembers,
+    /// Fetches a full list whenever a waiter demands one.
+    ListWithoutLimit,
+    /// Fetches no full list if the server accepts no further connection.
+    ListOnlySeparately,
+    /// Goes on with full lists from a separate connection, although that reaches another server process.
+    AnyServersList,
 }
 
 /// The fault that is switched on. Without the feature `mutants` none has an effect.

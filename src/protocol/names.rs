@@ -28,7 +28,7 @@ const TICKETS: &str = "lock-line";
 /// The same for the key that limits the turns of foreign members.
 const TURN: &str = "lock-turn";
 
-const LINK_PREFIX: &str = "portalock-";
+pub(super) const LINK_PREFIX: &str = "portalock-";
 
 /// The channels of the line, the readers, the writers and the tickets have the form of response
 /// channels. No ping uses these tokens, because the token of a ping begins with the time.
@@ -292,7 +292,7 @@ impl Names {
         token == LINE_TOKEN
     }
 
-    fn client_prefix(&self) -> &str {
+    pub(super) fn client_prefix(&self) -> &str {
         let plain = || &self.events[..usize::from(self.channel_len) + "-lock-".len()];
         self.escaped.as_deref().unwrap_or_else(plain)
     }
@@ -306,6 +306,13 @@ impl Names {
     /// name.
     pub fn library_connection_name(shared_id: SharedConnectionId) -> Name<'static> {
         Name::with_id(LINK_PREFIX, shared_id.0)
+    }
+
+    /// Tells whether a connection with this name may be a member of some lock.
+    pub fn may_be_member(client_name: &str) -> bool {
+        ["-lock-", "-lock~", "-slot-", "-slot~"].iter().any(|mark| client_name.contains(mark))
+            || client_name.ends_with("-lock")
+            || Self::link_of(client_name).is_some()
     }
 
     /// Returns the id of the shared connection that has exactly this name.

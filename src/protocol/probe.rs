@@ -83,6 +83,11 @@ impl Open {
         silent > 0 && self.expected.is_some_and(|expected| heard >= expected)
     }
 
+    /// Returns how many answers are missing, if the server has counted the members.
+    pub(super) fn missing(&self) -> Option<u64> {
+        Some(self.expected?.saturating_sub(self.answered.len() as u64))
+    }
+
     pub(super) fn is_complete(&self) -> bool {
         let heard = self.answered.len() as u64;
         self.echoed && self.expected.is_some_and(|expected| heard >= expected)

@@ -95,6 +95,10 @@ impl Roster {
         self.note(id, standing);
     }
 
+    pub(super) fn contains(&self, id: &MemberId) -> bool {
+        self.entries.iter().any(|(known, _)| known == id)
+    }
+
     pub(super) fn remove(&mut self, id: &MemberId) {
         self.entries.retain(|(known, _)| known != id);
         self.early.retain(|(known, _)| known != id);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use super::client_list::{field_of, known_by};
 use super::contender::{KnownBy, Suspect};
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 use super::message::{
@@ -210,6 +211,23 @@ pub fn is_period(payload: &[u8]) -> bool {
 }
 
 const PERIOD: &[u8] = br#","period":true}"#;
+
+/// Adds the server's id of the sender's connection to a ping or a pong, as its last field.
+pub fn with_client(mut message: Vec<u8>, client: Option<u64>) -> Vec<u8> {
+    let Some(client) = client else { return message };
+    message.pop();
+    [&message, CLIENT, itoa::Buffer::new().format(client).as_bytes(), b"}"].concat()
+}
+
+/// Reads the id of [`with_client`]. Redis refuses a whole list for one id that is not a positive, signed number.
+pub fn read_client(payload: &[u8]) -> Option<u64> {
+    let field = &payload[memchr::memrchr(b',', payload)?..];
+    let digits = field.strip_prefix(CLIENT)?.strip_suffix(b"}")?;
+    let client: i64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    (client > 0).then_some(client.unsigned_abs())
+}
+
+const CLIENT: &[u8] = br#","client":"#;
 
 /// Tells whether an answer is one of [`write_pong_withheld`].
 pub fn is_withheld(payload: &[u8]) -> bool {
@@ -462,25 +480,11 @@ pub fn bystanders(list: &str) -> Vec<Bystander> {
     list.lines().filter_map(read_bystander).collect()
 }
 
-/// Returns the connections in the reply of `CLIENT LIST` that can write the same keys as the one
-/// with the name `own`: they have its user and its database.
-pub fn with_same_keys(list: &str, own: &str) -> Vec<u64> {
-    let login = |line| (field_of(line, "user"), field_of(line, "db"));
-    let own = list.lines().find(|line| field_of(line, "name") == Some(own)).map(login);
-    let alike = list.lines().filter(|line| Some(login(line)) == own);
-    alike.filter_map(|line| field_of(line, "id")?.parse().ok()).collect()
-}
-
-fn field_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
-    line.split(' ').find_map(|field| field.strip_prefix(key)?.strip_prefix('='))
-}
-
 fn read_bystander(line: &str) -> Option<Bystander> {
     let field = |key| field_of(line, key);
     let follows = |key| field(key).and_then(|count| count.parse().ok()).is_some_and(|n: u64| n > 0);
     let name = field("name").unwrap_or_default();
-    let of_lock = name.ends_with("-lock") || name.contains("-lock-");
-    if of_lock || Names::link_of(name).is_some() || !(follows("sub") || follows("ssub")) {
+    if Names::may_be_member(name) || !(follows("sub") || follows("ssub")) {
         return None;
     }
     let address = field("addr").unwrap_or_default().to_owned();
@@ -490,14 +494,7 @@ fn read_bystander(line: &str) -> Option<Bystander> {
 fn read_suspect(names: &Names, line: &str) -> Option<Suspect> {
     let field = |key| field_of(line, key);
     let client = field("id")?.parse().ok()?;
-    let name = field("name")?;
-    let known_by = match (names.member_of(name), Names::link_of(name)) {
-        (Some(member), _) => KnownBy::Member(member),
-        (_, Some(shared_id)) => KnownBy::SharedConnection(shared_id),
-        _ if Some(name) == names.legacy_client_name() => KnownBy::Legacy,
-        _ => return None,
-    };
-    Some(Suspect { client, known_by })
+    Some(Suspect { client, known_by: known_by(names, field("name")?)? })
 }
 
 #[cfg(test)]

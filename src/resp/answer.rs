@@ -83,6 +83,10 @@ pub(crate) enum Expect {
     Entries,
     /// The list of connections.
     Clients,
+    /// The list of the connections with some ids.
+    ClientsById,
+    /// With RESP2, the reply to `HELLO` on the connection for channels, which has that connection's id.
+    ClientId,
     /// To `CLIENT KILL`.
     Killed,
     /// To `PING`.
@@ -113,6 +117,7 @@ impl Expect {
                 | Self::Role(_)
                 | Self::ClusterInfo
                 | Self::NodeId
+                | Self::ClientId
                 | Self::ConnectionCheck
         )
     }
@@ -220,6 +225,8 @@ pub(crate) enum Answer {
     NotAtomic(u32),
     /// The connections, in the format of `CLIENT LIST`, or the server's error.
     Clients(Result<String, String>),
+    /// The server cannot list connections by id, as before Redis 6.2.
+    NoListById,
     /// A fencing token.
     Token(u64),
     /// What has become of the claim for the reservation with this id.

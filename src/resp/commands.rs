@@ -54,6 +54,8 @@ pub(crate) struct Commands {
     pub(super) need_master: bool,
     /// How old the latest question for the role may be then. Zero if a grant or a confirmation can follow from them.
     pub(crate) role_age: Duration,
+    /// Whether their replies must not overtake messages, which they could on the second connection of RESP2.
+    pub(super) follow_messages: bool,
     /// The kind of server that they are for.
     pub(super) product: Product,
 }
@@ -72,7 +74,7 @@ impl Commands {
         self.asked.clear();
         self.usual.clear();
         self.leaves.clear();
-        self.checks = 0;
+        (self.checks, self.follow_messages) = (0, false);
         (self.need_master, self.role_age) = (false, Duration::ZERO);
         self.guard = names.filter(|names| names.slot().is_some()).map(Names::lasting_key);
     }
@@ -158,6 +160,8 @@ impl Commands {
         self.push_to(Side::Channels, Expect::ConnectionCheck, words!["PING"], &[]);
         // Waiters read the database of a member from this connection.
         self.select(Side::Channels, login);
+        // The documented ACL rules do not allow `CLIENT ID`.
+        self.push_to(Side::Channels, Expect::ClientId, words!["HELLO", "2"], &[]);
         // An endpoint may lead the two connections to different nodes.
         if of_node == NodeQuestions::Id {
             self.ask_node_id(Side::Channels);
@@ -357,7 +361,26 @@ impl Commands {
 
     /// Lists the connections that have subscriptions.
     pub(crate) fn list_clients(&mut self) {
+        self.after_messages();
         self.for_subscribers(Expect::Clients, words!["CLIENT", "LIST"]);
+    }
+
+    /// Whether this kind of server is worth asking for a list by id.
+    pub(crate) fn can_list_by_id(&self) -> bool {
+        self.product == Product::Redis
+    }
+
+    /// Lists the connections with these ids, also those without subscriptions.
+    pub(crate) fn list_clients_by_id(&mut self, clients: &[u64]) {
+        self.after_messages();
+        let command = ["CLIENT", "LIST", "ID"].into_iter().map(Word::from);
+        let words: Vec<_> = command.chain(clients.iter().copied().map(Word::from)).collect();
+        self.push(Expect::ClientsById, &words);
+    }
+
+    /// Makes the replies come after all messages that the server has for this connection by now.
+    pub(crate) fn after_messages(&mut self) {
+        self.follow_messages = true;
     }
 
     /// Ends a connection, if it still has subscriptions.

@@ -50,6 +50,14 @@ pub(super) fn field(hello: &Value, name: &str) -> Option<String> {
     fields(hello).find(|(key, _)| is_it(key)).and_then(|(_, value)| text_of(value))
 }
 
+/// The server's id of the connection.
+pub(super) fn client_id(hello: &Value) -> Option<u64> {
+    fields(hello).find_map(|field| match field {
+        (Value::BulkString(key), Value::Int(id @ 1..)) if key == b"id" => Some(id.unsigned_abs()),
+        _ => None,
+    })
+}
+
 /// The three numbers of the server's version.
 pub(super) fn version(hello: &Value) -> Option<[u32; 3]> {
     let text = field(hello, "version")?;

@@ -15,7 +15,7 @@ use super::connection_error::ConnectionError;
 use super::counting::Counting;
 use super::frame::{Frame, Owner, Purpose};
 use super::framed::Framed;
-use super::hello::Product;
+use super::hello::{self, Product};
 use super::login::Login;
 use super::naming::Naming;
 use super::redirect::{self, Node};
@@ -66,6 +66,7 @@ pub(crate) struct RespStream<T> {
     naming: Naming,
     product: Product,
     database: i64,
+    client_id: Option<u64>,
     /// The id of a connection that several locks share. They can be in different slots. The layers above ask this field
     /// whether a connection is shared.
     shared_id: Option<SharedConnectionId>,
@@ -121,6 +122,7 @@ impl<T: Transport> RespStream<T> {
             naming: Naming::default(),
             product: Product::default(),
             database: current.db,
+            client_id: None,
             shared_id: None,
             backlog: Backlog::default(),
             leaves: VecDeque::new(),
@@ -188,12 +190,18 @@ impl<T: Transport> RespStream<T> {
         self.database
     }
 
+    /// The server's id of the connection that subscribes, if the login has told it.
+    pub(crate) fn client_id(&self) -> Option<u64> {
+        self.client_id
+    }
+
     /// No commands yet, for a lock. They use the memory of earlier ones, which [`keep`](Self::keep) has got.
     pub(crate) fn commands(&mut self, names: &Names) -> Box<Commands> {
         self.commands_of(Some(names))
     }
 
-    fn commands_of(&mut self, names: Option<&Names>) -> Box<Commands> {
+    /// The same for a lock, or for the connection itself.
+    pub(crate) fn commands_of(&mut self, names: Option<&Names>) -> Box<Commands> {
         let mut commands = self.spare.pop().unwrap_or_default();
         commands.restart(names);
         commands.product = self.product;
@@ -293,9 +301,7 @@ impl<T: Transport> RespStream<T> {
     }
 
     fn append(&mut self, commands: &mut Commands, now: Instant, owner: Option<&Owner>) {
-        if self.second.is_some()
-            && commands.asked.iter().any(|asked| asked.expect == Expect::Clients)
-        {
+        if self.second.is_some() && commands.follow_messages {
             // The list must not overtake pongs on the other transport: their senders would look silent.
             let mut barrier = Commands::default();
             barrier.alive_again();
@@ -481,8 +487,9 @@ impl<T: Transport> RespStream<T> {
         value: Value,
         now: Instant,
     ) -> Result<Option<Frame>, ConnectionError> {
-        let Value::Array(items) = value else {
-            return self.reply_by(Side::Channels, value, now).map(Some);
+        let items = match value {
+            Value::Array(items) if self.expected.front() != Some(&Expect::ClientId) => items,
+            reply => return self.reply_by(Side::Channels, reply, now).map(Some),
         };
         let mut items = items.into_iter();
         let Some(Value::BulkString(kind)) = items.next() else {
@@ -663,6 +670,9 @@ impl<T: Transport> RespStream<T> {
         }
         if let Expect::Hello | Expect::Role(RoleQuestion::Hello2) = expect {
             self.product = Product::of(value);
+        }
+        if let Expect::Hello | Expect::ClientId = expect {
+            self.client_id = hello::client_id(value);
         }
         self.role.read(expect, value).map_err(ConnectionError::Refused)
     }

@@ -97,7 +97,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         Expect::ExactMembers(_) | Expect::ExactWriters(_) | Expect::Called => Some(SCRIPT),
         Expect::Token | Expect::Ticket => Some(TOKEN),
         Expect::MasterCheck => Some(GUARD),
-        Expect::Clients => Some(LIST),
+        Expect::Clients | Expect::ClientsById => Some(LIST),
         Expect::Killed => Some(KILL),
         Expect::TimedToken
         | Expect::Claimed { .. }
@@ -120,6 +120,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         | Expect::NoteRemoved
         | Expect::Noted
         | Expect::PongElsewhere
+        | Expect::ClientId
         | Expect::Question => None,
     }
 }

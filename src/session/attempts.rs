@@ -56,6 +56,7 @@ impl<T: Transport> Session<T> {
                 (self.usage != Usage::Plain).then(|| membership.terms().reap_after());
             stream.beware_of_sentinels(&self.server, reserved_for);
         }
+        membership.set_directory(self.directory.clone());
         self.channels.prepare(&mut membership);
         if let Some(id) = self.shared_id() {
             membership.move_to_shared_connection(id);

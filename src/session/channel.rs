@@ -9,6 +9,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::directory::Demand;
 use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
 use super::membership::Membership;
@@ -453,6 +454,7 @@ impl ChannelState {
                 readers.for_each(|reader| reader.request.notify(RequestEvent::Freed));
             }
             membership.meet_sender(&input, payload);
+            membership.learn_client(&input, payload);
             membership.handle_message(channel, now, input, stream);
         }
         if let Some(sent) = membership.take_verified(now, stream) {
@@ -528,6 +530,11 @@ impl ChannelState {
     /// The reason why the connection has to end, if there is one.
     pub(super) fn fault(&self) -> Option<Fault> {
         self.memberships.iter().find_map(|membership| membership.fault())
+    }
+
+    /// The demand of its waiter for a new edition of the directory, if there is one.
+    pub(super) fn take_demand(&mut self) -> Option<Demand> {
+        self.memberships.back_mut()?.take_demand()
     }
 
     fn remove_gone(&mut self, ended: &mut Ended) {

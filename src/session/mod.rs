@@ -13,8 +13,10 @@
 mod attempts;
 mod channel;
 mod channels;
+mod directory;
 mod events;
 mod fault;
+mod fetching;
 mod health;
 mod linger;
 mod membership;
@@ -28,6 +30,7 @@ mod usage;
 
 pub use attempts::Ask;
 pub use channel::Stopped;
+pub(crate) use directory::{Directory, SharedDirectory};
 pub use events::{AttemptId, Obstacle, RequestEvent};
 pub(crate) use events::{Eviction, RequestObserver};
 pub(crate) use membership::Membership;

@@ -55,6 +55,7 @@ impl<T: Transport> Session<T> {
     pub(super) fn read(&mut self, now: Instant, clock: impl Fn() -> Instant) -> bool {
         // The end of the connection can follow a grant. Then the lock is not held.
         let all = self.read_some(now);
+        self.continue_fetch(now);
         self.unread = (!all && self.is_open()).then_some(now);
         if all {
             // Not earlier: with ever new replies the socket would never be empty, and grants and timers wait for that.
@@ -128,6 +129,8 @@ impl<T: Transport> Session<T> {
         let owner = self.stream.as_ref().ok().and_then(|stream| stream.answered_to().cloned());
         if let Some(owner) = owner {
             self.pass_on(&owner, answer, now);
+        } else if let Answer::Clients(reply) = answer {
+            self.fetched(reply, now);
         } else if let Answer::Said(said) = answer {
             self.take_said(said);
         } else if let Answer::Followed(followed) = answer

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::channel::ChannelState;
 use super::channels::Channels;
+use super::directory::SharedDirectory;
+use super::fetching::Fetching;
 use super::linger::Lingering;
 use super::request::Ended;
 use super::usage::Usage;
@@ -54,6 +56,8 @@ pub(crate) struct Session<T> {
     pub(super) questions: VecDeque<(usize, Vec<Said>, HoldersKnown)>,
     /// The shortest session that one of its holds has gone over to.
     pub(super) shortened: Duration,
+    pub(super) directory: Arc<dyn SharedDirectory>,
+    pub(super) fetching: Fetching,
 }
 
 impl<T: Transport> Session<T> {
@@ -61,6 +65,7 @@ impl<T: Transport> Session<T> {
     pub(crate) fn new(
         transports: (T, Option<T>),
         server: &Arc<Server>,
+        directory: Arc<dyn SharedDirectory>,
         login: Login,
         answer_timeout: Duration,
         now: Instant,
@@ -89,6 +94,8 @@ impl<T: Transport> Session<T> {
             counts: VecDeque::new(),
             questions: VecDeque::new(),
             shortened: Duration::MAX,
+            directory,
+            fetching: Fetching::No,
         }
     }
 
@@ -272,6 +279,7 @@ impl<T: Transport> Session<T> {
 
     fn end(&mut self, why: Error, lingers: bool) {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
+        self.abandon_fetch(stream.is_logged_in());
         // A holder that is away still keeps out members that do not see its reservation.
         let away =
             if self.usage == Usage::Plain { Time::ZERO } else { self.checks.terms().certain_for() };
@@ -292,15 +300,18 @@ impl<T: Transport> Session<T> {
         let change = |channel: &mut ChannelState, ended: &mut _| {
             let result = change(channel, stream, ended);
             channel.tend(now, stream, ended);
-            result
+            (result, channel.take_demand())
         };
-        let (result, fault) = self.channels.change(names, change)?;
+        let ((result, demand), fault) = self.channels.change(names, change)?;
         match fault {
             Some(fault) => {
                 let text = format!("{}: {}", self.server, fault.error);
                 self.abort(fault.reason, &Error::new(fault.error.status(), text));
             }
             None => self.checks.set_stake(self.channels.stake(), &mut stream.confirmation),
+        }
+        if let Some(demand) = demand {
+            self.demand_list(demand, now);
         }
         Some(result)
     }

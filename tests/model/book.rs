@@ -381,6 +381,7 @@ impl<'a> Book<'a> {
             Kind::CountedWriters => Input::Counted { members: n, audience: Audience::Writers },
             Kind::TurnSeen => Input::TurnSeen { waiters: n },
             Kind::Rolled => Input::Listed(Some(self.list_members(message.set()))),
+            Kind::Found => Input::Found,
             Kind::Left => Input::Event(Event::Left(self.case.plan(who).id)),
             Kind::Unsubscribed => Input::Unsubscribed,
             Kind::Alive => Input::Alive,
@@ -492,6 +493,8 @@ impl<'a> Book<'a> {
             Output::Count(Audience::Writers) => Effect::CountWriters,
             Output::LookForTurn => Effect::LookForTurn,
             Output::ListMembers => Effect::ListMembers,
+            Output::FindMembers if self.case.unlisted => line(Kind::FindMembers, false),
+            Output::FindMembers => return None,
             Output::Reap(suspect) => Effect::Kill(suspect.client as u8),
             Output::Pong { to, answer } => {
                 let (to, stale) = self.asked_by(&to);

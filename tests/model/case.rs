@@ -66,6 +66,8 @@ pub struct Case {
     pub live: bool,
     /// Whether the node does not notice a crash. Then the members have to reap the silent one.
     pub reaped: bool,
+    /// Whether a list has only the members that the waiter has found in the directory.
+    pub unlisted: bool,
     /// Whether each member has a shared connection. The name of such a connection does not say on
     /// which locks it is.
     pub linked: bool,
@@ -127,6 +129,7 @@ impl Case {
             reduced: true,
             live: true,
             reaped: false,
+            unlisted: false,
             linked: false,
             two_streams: false,
             channel_waiters: 5,
@@ -227,6 +230,10 @@ impl Case {
     /// Checks safety only, and not whether every acquire can end.
     pub fn safety_only(self) -> Self {
         Self { live: false, ..self.named("safety only") }
+    }
+
+    pub fn unlisted(self) -> Self {
+        Self { unlisted: true, ..self.reaped().named("members tell no ids") }
     }
 
     pub fn reaped(self) -> Self {

@@ -128,6 +128,13 @@ fn a_pattern_subscriber_is_safe_without_exact_counts() {
 
 /// The node notices no crash. So the waiters have to find the silent members.
 #[test]
+fn waiters_reap_members_that_only_the_directory_has() {
+    holds(Case::new(&["W", "W"]).crashes(1).unlisted(), 700);
+    holds(Case::new(&["W", "R"]).linked().crashes(1).premature(1).unlisted(), 700);
+    holds(Case::new(&["W", "W", "W"]).crashes(1).one_pipeline().unlisted(), 10_000);
+}
+
+#[test]
 fn waiters_reap_members_whose_crash_is_not_noticed() {
     holds(Case::new(&["W", "W"]).crashes(1).reaped(), 700);
     holds(Case::new(&["W", "R", "W"]).crashes(1).reaped(), 140_000);

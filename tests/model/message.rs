@@ -42,6 +42,8 @@ pub enum Kind {
     PublishLeft,
     /// Lists the members by the names of their connections.
     ListMembers,
+    /// Stands for the whole search in the directory.
+    FindMembers,
     /// Ends the connection of `who`.
     Kill,
     /// Draws a ticket.
@@ -85,6 +87,8 @@ pub enum Kind {
     TurnSeen,
     /// The set of members on the list.
     Rolled,
+    /// The directory has members that the lists so far have lacked.
+    Found,
     /// `who` has left.
     Left,
     /// The node has confirmed the unsubscribe.
@@ -109,7 +113,7 @@ pub enum Kind {
     Claimed,
 }
 
-const KINDS: [Kind; 47] = [
+const KINDS: [Kind; 49] = [
     Kind::Subscribe,
     Kind::CountJoin,
     Kind::SubscribeReply,
@@ -124,6 +128,7 @@ const KINDS: [Kind; 47] = [
     Kind::Unsubscribe,
     Kind::PublishLeft,
     Kind::ListMembers,
+    Kind::FindMembers,
     Kind::Kill,
     Kind::Draw,
     Kind::EnterLine,
@@ -144,6 +149,7 @@ const KINDS: [Kind; 47] = [
     Kind::CountedWriters,
     Kind::TurnSeen,
     Kind::Rolled,
+    Kind::Found,
     Kind::Left,
     Kind::Unsubscribed,
     Kind::Drawn,
@@ -178,6 +184,7 @@ impl Kind {
                 | Self::CountedWriters
                 | Self::TurnSeen
                 | Self::Rolled
+                | Self::Found
                 | Self::Drawn
                 | Self::Called
                 | Self::Looked
@@ -197,6 +204,7 @@ impl Kind {
                 | Self::CountWriters
                 | Self::LookForTurn
                 | Self::ListMembers
+                | Self::FindMembers
                 | Self::Draw
                 | Self::Call
                 | Self::Look

@@ -39,6 +39,15 @@ fn ping_overwrites_pong_is_found() {
 }
 
 #[test]
+fn never_find_members_is_found() {
+    breaks(
+        Property::Progress,
+        Mutant::NeverFindMembers,
+        Case::new(&["W", "W"]).crashes(1).unlisted(),
+    );
+}
+
+#[test]
 fn keep_ghosts_is_found() {
     breaks(Property::Progress, Mutant::KeepGhosts, Case::new(&["W", "W"]).crashes(1));
 }

@@ -78,8 +78,16 @@ impl Rules<'_> {
             Kind::PublishExact => {
                 self.publish_exact(world, who, reply(Kind::AskedExact));
             }
+            Kind::FindMembers => {
+                let others = world.subscribers(self.case) & !just(who);
+                let before = std::mem::replace(&mut world.acquires[usize::from(who)].found, others);
+                if others & !before != 0 {
+                    self.deliver(world, who, Message::new(Kind::Found, who));
+                }
+            }
             Kind::ListMembers => {
-                let set = world.subscribers(self.case);
+                let known = if self.case.unlisted { world.at(who).found } else { !0 };
+                let set = world.subscribers(self.case) & known;
                 self.deliver(world, who, Message::new(Kind::Rolled, who).listing(set));
             }
             Kind::Kill => self.kill_connection(world, command.who),

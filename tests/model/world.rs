@@ -27,6 +27,8 @@ pub struct Acquire {
     pub reply_stale: bool,
     /// Whether the response channels of older pings are subscribed, too.
     pub keeps_reply: bool,
+    /// The members that it has found in the directory.
+    pub found: Set,
     /// The own ticket, or 0.
     pub ticket: u8,
     /// Whether the acquire is subscribed to the seats.
@@ -135,10 +137,10 @@ impl World {
                 flags | line | u8::from(acquire.keeps_reply) << 6 | u8::from(acquire.is_late) << 7;
             debug_assert!(acquire.actor < 1 << 24);
             // One write of a whole word costs less than several small ones.
-            let head = [flags, acquire.owed, acquire.promised, acquire.ticket]
+            let head = [flags, acquire.owed, acquire.promised, acquire.ticket, acquire.found]
                 .into_iter()
                 .rfold(0, |word, byte| word << 8 | u64::from(byte));
-            bytes.extend_from_slice(&(head << 24 | u64::from(acquire.actor)).to_le_bytes()[..7]);
+            bytes.extend_from_slice(&(head << 24 | u64::from(acquire.actor)).to_le_bytes());
             for queue in [&acquire.inbox, &acquire.replies, &acquire.commands] {
                 bytes.push(queue.packed().len() as u8);
                 for bits in queue.packed() {
@@ -178,6 +180,7 @@ impl World {
             acquire.owed = take(bytes);
             acquire.promised = take(bytes);
             acquire.ticket = take(bytes);
+            acquire.found = take(bytes);
             for queue in [&mut acquire.inbox, &mut acquire.replies, &mut acquire.commands] {
                 queue.clear();
                 for _ in 0..take(bytes) {

@@ -272,7 +272,7 @@ impl Driver for World {
         if join.connect_within.is_none() {
             return Input::NoConnection;
         }
-        let line = self.dial(host, join.kind.0);
+        let line = self.dial(host, Some(join.kind.0));
         assert!(self.move_in(actor, join, line), "a new connection refuses an acquire");
         Input::Joined { is_new: true }
     }

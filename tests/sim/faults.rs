@@ -201,6 +201,8 @@ impl World {
         victim.lines.clear();
         victim.pool.clear();
         victim.shared.clear();
+        victim.directory = portalock::simulation::Directory::with_connections();
+        victim.full_lists.clear();
         for actor in victim.actors.clone() {
             self.judge.crashed(actor);
             self.beliefs.retain(|belief| belief.actor != actor);

@@ -1,10 +1,11 @@
 //! Processes with their connections, their pool, and the threads that acquire locks.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Instant;
 
 use portalock::protocol::Terms;
-use portalock::simulation::{AttemptId, HoldStatus, Job, Machine, Session};
+use portalock::simulation::{AttemptId, Directory, HoldStatus, Job, Machine, Session};
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
@@ -32,6 +33,9 @@ pub struct Host {
     pub pool: Vec<usize>,
     /// The shared connections, if the process uses them. The latest one for some terms counts.
     pub shared: Vec<(Terms, usize)>,
+    pub directory: Arc<Directory>,
+    /// When the server made a full list for this process.
+    pub full_lists: Vec<Moment>,
     pub clock: Clock,
     pub actors: Vec<usize>,
     /// The difference of the host's clock from the true time.

@@ -9,7 +9,7 @@
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`], [`lists`]: many runs.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
 mod acts;
@@ -24,6 +24,7 @@ mod flow;
 mod host;
 mod judge;
 mod keys;
+mod lists;
 mod lua;
 mod net;
 mod node;

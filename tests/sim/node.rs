@@ -29,6 +29,29 @@ pub enum Shift {
     TookOver,
 }
 
+/// What gets in the way of a list of connections.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lists {
+    pub ids: Ids,
+    /// Whether the node refuses the separate connections for full lists.
+    pub is_full: bool,
+    /// Whether these connections reach another process, which has no members.
+    pub has_twin: bool,
+}
+
+/// The ids of connections in the reply to `HELLO`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Ids {
+    #[default]
+    True,
+    /// There are none. Members then send what earlier releases send.
+    Untold,
+    /// They are those of other connections, as behind a proxy.
+    Shifted,
+    /// They are true, but `CLIENT LIST` takes none, as on Redis 6.0.
+    NotListed,
+}
+
 #[derive(Default)]
 struct Client {
     parser: Parser,
@@ -70,12 +93,21 @@ pub struct Node {
     /// The clients whose output has grown.
     dirty: BTreeSet<usize>,
     kills: Vec<Kill>,
+    pub lists: Lists,
+    /// The connections that were opened for a full list.
+    pub separate: BTreeSet<usize>,
+    /// The connections that have got a full list since the world last looked.
+    pub full_lists: Vec<usize>,
     pub commands: u64,
 }
 
 impl Node {
     pub fn accept(&mut self, conn: usize) {
         self.clients.insert(conn, Client::default());
+    }
+
+    pub fn has_no_room_for(&self, conn: usize) -> bool {
+        self.lists.is_full && self.separate.contains(&conn)
     }
 
     pub fn knows(&self, conn: usize) -> bool {
@@ -199,16 +231,17 @@ impl Node {
                     if self.has_stood == Some(true) { "auth-req_sent:1" } else { "ping_sent:1" };
                 bulk(&mut client.out, format!("cluster_stats_messages_{line}\r\n").as_bytes());
             }
-            [b"HELLO", b"2"] | [b"ROLE" | b"CLUSTER", ..] => {
+            [b"ROLE" | b"CLUSTER", ..] => {
                 client.out.extend(b"-ERR unknown command\r\n");
             }
-            [b"HELLO", ..] => {
-                client.is_resp3 = true;
-                self.reply(conn, |out| {
-                    out.extend(b"%1\r\n");
-                    bulk(out, b"server");
-                    bulk(out, b"redis");
-                });
+            [b"HELLO", version, ..] => {
+                client.is_resp3 = *version == b"3";
+                let out = &mut client.out;
+                out.extend(if client.is_resp3 { b"%2\r\n" } else { b"*4\r\n" });
+                bulk(out, b"server");
+                bulk(out, b"redis");
+                bulk(out, if self.lists.ids == Ids::Untold { b"other" } else { b"id" });
+                int(out, conn as i64 + i64::from(self.lists.ids == Ids::Shifted));
             }
             [b"PING"] => self.reply(conn, |out| simple(out, "PONG")),
             [b"CLIENT", b"SETNAME", name] => {
@@ -219,7 +252,16 @@ impl Node {
                 self.reply(conn, |out| simple(out, "OK"));
             }
             [b"CLIENT", b"LIST", b"TYPE", b"pubsub"] => {
-                let text = self.client_list();
+                let is_twin = self.lists.has_twin && self.separate.contains(&conn);
+                let text = self.client_list(|_, client| !is_twin && !client.channels.is_empty());
+                self.full_lists.push(conn);
+                self.reply(conn, |out| bulk(out, text.as_bytes()));
+            }
+            [b"CLIENT", b"LIST", ..] if self.lists.ids == Ids::NotListed => {
+                client.out.extend(b"-ERR syntax error\r\n");
+            }
+            [b"CLIENT", b"LIST", b"ID", ids @ ..] => {
+                let text = self.client_list(|id, _| ids.contains(&id.to_string().as_bytes()));
                 self.reply(conn, |out| bulk(out, text.as_bytes()));
             }
             [b"CLIENT", b"KILL", b"ID", id, b"TYPE", b"pubsub"] => self.kill(conn, id),
@@ -345,9 +387,9 @@ impl Node {
         self.pattern_subscribers + members.len() as i64
     }
 
-    fn client_list(&self) -> String {
+    fn client_list(&self, which: impl Fn(usize, &Client) -> bool) -> String {
         let mut text = String::new();
-        for (conn, client) in self.clients.iter().filter(|(_, c)| !c.channels.is_empty()) {
+        for (conn, client) in self.clients.iter().filter(|(id, client)| which(**id, client)) {
             let name = String::from_utf8_lossy(&client.name);
             let sub = client.channels.len();
             text += &format!("id={conn} addr=sim:{conn} name={name} flags=P sub={sub}\n");

@@ -33,7 +33,7 @@ pub fn of(seed: u64) -> fn(&mut Dice) -> Setup {
     }
 }
 
-fn session(timeout: Moment, grace: Moment) -> Terms {
+pub fn session(timeout: Moment, grace: Moment) -> Terms {
     Terms::session(span(timeout), span(grace))
 }
 
@@ -54,7 +54,7 @@ fn mixed_terms(dice: &mut Dice) -> Setup {
 }
 
 /// Long holds of two locks, and only failures that the promise covers.
-fn bad_network(dice: &mut Dice) -> Setup {
+pub fn bad_network(dice: &mut Dice) -> Setup {
     let mut setup = mixed_terms(dice);
     setup.actors.truncate(6);
     for role in &mut setup.actors {
@@ -142,7 +142,7 @@ fn slow_then_silent(dice: &mut Dice) -> Setup {
 
 /// Two pauses of three quarters of the timeout, less the time to answer pings and to check. A note
 /// from the first one would be old at the second.
-fn short_pauses(dice: &mut Dice) -> Setup {
+pub fn short_pauses(dice: &mut Dice) -> Setup {
     let (timeout, waiters) = (dice.pick(&[SECOND, 4 * SECOND]), dice.below(4));
     let starts = [HELD, HELD + 2 * timeout].map(|at| at + dice.below(timeout));
     let mut setup = one_holder(dice, session(timeout, 500 * MS), waiters, starts[1] + timeout);
@@ -162,7 +162,13 @@ fn long_pause_alone(dice: &mut Dice) -> Setup {
 }
 
 /// The holder falls silent at `at`, and is passed at most `more` after the time that it announces.
-fn silent_holder(dice: &mut Dice, terms: Terms, waiters: u64, at: Moment, more: Moment) -> Setup {
+pub fn silent_holder(
+    dice: &mut Dice,
+    terms: Terms,
+    waiters: u64,
+    at: Moment,
+    more: Moment,
+) -> Setup {
     let by = at + micros(terms.reap_after()) + more;
     let fault = dice.pick(&[Vanish, Partition, Block]);
     let setup = one_holder(dice, terms, waiters, by);

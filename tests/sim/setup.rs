@@ -10,6 +10,7 @@ use portalock::{LockOptions, Status, Wait};
 use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
+use crate::node::Lists;
 
 /// The time that the first ping waits for its answers, as in `src/machine/settings.rs`.
 pub const ASK_AGAIN: Moment = 50 * MS;
@@ -31,6 +32,7 @@ pub struct Setup {
     pub reply_first: bool,
     /// The numbers of subscribers at which the server counts too high.
     pub miscounts: Vec<usize>,
+    pub lists: Lists,
     pub keeps_counters: bool,
     /// The largest difference between the hosts' clocks.
     pub skew: Moment,
@@ -118,6 +120,7 @@ impl Setup {
                 .collect(),
             reply_first: dice.one_in(3),
             miscounts: Vec::new(),
+            lists: Lists::default(),
             keeps_counters: !dice.one_in(4),
             skew: dice.pick(&[0, 0, 0, 5 * MS, 50 * MS, 600 * SECOND]),
             faults: draw_faults(dice),

@@ -37,15 +37,23 @@ impl World {
         (1..self.conns.len()).filter(own).collect()
     }
 
-    /// Starts a new connection of a process.
-    pub fn dial(&mut self, host: usize, terms: Terms) -> usize {
+    /// Starts a new connection of a process, for locks with these terms or for none.
+    pub fn dial(&mut self, host: usize, terms: Option<Terms>) -> usize {
         let (conn, line) = (self.conns.len(), self.hosts[host].lines.len());
         let plugs = (self.plug(host, line), self.setup.is_resp2.then(|| self.plug(host, line)));
         let (opened, conns) = (self.instant(host), conn..self.conns.len());
-        let session = Session::new(plugs, URL, span(self.setup.answer_timeout), opened);
+        let session = Session::new(
+            plugs,
+            URL,
+            self.hosts[host].directory.clone(),
+            span(self.setup.answer_timeout),
+            opened,
+        );
         let mut session = session.expect("the URL is valid").checked_at(self.dice.word() as u16);
         session.note_uptime(opened, self.hosts[host].clock.elapsed(self.now));
-        if self.setup.shares[host] {
+        if let Some(terms) = terms
+            && self.setup.shares[host]
+        {
             let id = terms.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), opened);
             self.hosts[host].shared.push((terms, line));
@@ -53,6 +61,17 @@ impl World {
         let new = Line { session, conn, conns, retired: false, visit_due: false, ring_due: None };
         self.hosts[host].lines.push(Some(new));
         line
+    }
+
+    /// Opens the separate connection for a full list.
+    fn fetch_directory(&mut self, host: usize) {
+        let (line, now) = (self.dial(host, None), self.instant(host));
+        let place = self.line(host, line).expect("the connection is new");
+        place.session.fetch_directory(now);
+        place.retired = true;
+        let conns = place.conns.clone();
+        self.node.separate.extend(conns);
+        self.visit(host, line);
     }
 
     fn plug(&mut self, host: usize, line: usize) -> Plug {
@@ -109,7 +128,9 @@ impl World {
 
     pub fn reach_server(&mut self, conn: usize, packet: Packet) {
         match packet {
-            Packet::Syn if self.down => self.send_down(conn, Packet::Refused),
+            Packet::Syn if self.down || self.node.has_no_room_for(conn) => {
+                self.send_down(conn, Packet::Refused)
+            }
             Packet::Syn => {
                 self.node.accept(conn);
                 self.send_down(conn, Packet::Accepted);
@@ -146,6 +167,9 @@ impl World {
             self.stats.kills += 1;
             self.was_killed(kill.by, kill.whom);
             self.drop_from_server(kill.whom, Some(Packet::Fin));
+        }
+        for conn in take(&mut self.node.full_lists) {
+            self.was_listed(conn);
         }
         for conn in self.node.take_dirty() {
             self.flush_down(conn);
@@ -293,6 +317,9 @@ impl World {
         }
         self.renew_beliefs(host, line);
         self.set_timer(host, line);
+        if self.hosts[host].directory.wants_connection() {
+            self.fetch_directory(host);
+        }
     }
 
     fn pump_socket(&mut self, conn: usize, watched: bool) {

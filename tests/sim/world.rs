@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use portalock::protocol::Names;
+use portalock::simulation::Directory;
 
 use crate::agenda::{Agenda, Event, MS, Moment, SECOND};
 use crate::clock::Clock;
@@ -31,6 +32,7 @@ pub struct Stats {
     pub failures: u64,
     pub losses: u64,
     pub kills: u64,
+    pub full_lists: u64,
     pub connections: u64,
     pub virtual_time: Moment,
     pub faults: [u64; ALL_FAULTS.len()],
@@ -78,6 +80,7 @@ impl World {
             |n| Arc::new(Names::new(&format!("lock-{n}")).expect("the name of a lock is valid"));
         let host = |n: usize| Host {
             alive: true,
+            directory: Directory::with_connections(),
             clock: Clock::draw(&mut dice, setup.drifts),
             skew: dice.below(setup.skew + 1),
             actors: (0..setup.actors.len()).filter(|a| setup.actors[*a].host == n).collect(),
@@ -87,6 +90,7 @@ impl World {
         let names: Vec<_> = (0..setup.locks).map(names).collect();
         let mut node = Node::default();
         node.reply_first = setup.reply_first;
+        node.lists = setup.lists;
         node.miscounts.clone_from(&setup.miscounts);
         Self {
             now: 0,

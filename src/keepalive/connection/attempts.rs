@@ -98,6 +98,11 @@ impl Connection {
         self.send(|session, now| session.verify(names, now));
     }
 
+    /// Asks the server for the full list of the directory.
+    pub(in crate::keepalive) fn fetch_directory(&self) {
+        self.send(Session::fetch_directory);
+    }
+
     /// Asks which of these channels have subscribers.
     pub(crate) fn count_channels(&self, names: &Names, channels: &[String], then: Counted) {
         self.send(|session, now| session.count(names, channels, then, now));

@@ -24,7 +24,7 @@ use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::SharedConnectionId;
 use crate::resp::{Server, dial};
-use crate::session::{AttemptId, Ended, Session};
+use crate::session::{AttemptId, Ended, Session, SharedDirectory};
 use crate::topology::SharedBallot;
 use crate::transport::{Address, Sockets, Stream};
 
@@ -46,6 +46,14 @@ pub(crate) struct Connection {
     /// `false` after its end, or if a socket has an old login that it cannot renew. Each acquire asks, so this needs no mutex.
     takes_locks: AtomicBool,
     core: Mutex<Core>,
+}
+
+/// Where a new connection leads.
+pub(super) struct Destination {
+    pub(super) server: Arc<Server>,
+    pub(super) address: Address,
+    /// The client's directory for that server.
+    pub(super) directory: Arc<dyn SharedDirectory>,
 }
 
 struct Core {
@@ -141,21 +149,21 @@ impl fmt::Debug for Connection {
 impl Connection {
     /// Begins to connect. Does not block. The connection ends if it is not established within `limit`. `shared_as` is
     /// the id of a shared connection.
-    pub(crate) fn open(
+    pub(super) fn open(
         keep_alive: &Arc<KeepAlive>,
-        server: &Arc<Server>,
-        address: &Address,
+        Destination { server, address, directory }: Destination,
         limit: Duration,
         options: &ClientOptions,
         shared_as: Option<SharedConnectionId>,
         counters: Arc<Counters>,
     ) -> Result<Arc<Self>> {
         let (uptime, now) = (uptime(), Instant::now());
-        let transports = dial(server, address)?;
+        let transports = dial(&server, &address)?;
         let sockets = Sockets::of(&transports.0, transports.1.as_ref());
         let mut session = Session::new(
             transports,
-            server,
+            &server,
+            directory,
             server.access.login.get(),
             options.connect_timeout,
             now,
@@ -177,14 +185,14 @@ impl Connection {
             retired: false,
             put_off: 0,
             idle_since: None,
-            server: server.clone(),
+            server,
             ballot: None,
         };
         let connection = Arc::new(Self {
             key,
             keep_alive: keep_alive.clone(),
             sockets,
-            address: address.clone(),
+            address,
             confirmed: Arc::default(),
             counters,
             idle_timeout: options.idle_timeout,

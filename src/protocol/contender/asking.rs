@@ -148,8 +148,8 @@ impl Contender {
         let is_current = number == self.number || self.is_mutant(Mutant::TakeOldPongs);
         let early = self.is_mutant(Mutant::TakeEarlyPongs) || self.is_mutant(Mutant::TakeOldPongs);
         let Some(waiting) = self.waiting_mut() else { return };
-        if let Some(call) = waiting.reap_scan.as_mut().filter(|call| number >= call.first()) {
-            call.heard(&record.id, record.shared_id);
+        if let Some(scan) = &mut waiting.reap_scan {
+            scan.answered(number, &record);
         }
         if !is_current {
             return;
@@ -186,6 +186,7 @@ impl Contender {
     }
 
     pub(super) fn on_ping_counted(&mut self, now: Time, number: u32, count: Count) {
+        self.note_count(number, count);
         let current = number == self.number || self.is_mutant(Mutant::TakeOldCount);
         let trust_members = self.is_mutant(Mutant::ExpectMembers);
         let precision = self.precision;

@@ -28,8 +28,7 @@ impl Contender {
     /// member leaves, and the waiters ahead watch the others. After a long time without a change,
     /// an answer to a ping replaces a count.
     pub(super) fn next_count(&self, waiting: &Waiting) -> Time {
-        let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
-        let first = part.max(self.timing.count_every).min(self.timing.check_interval);
+        let first = self.first_waiters_gap(waiting);
         if self.place() == 1 {
             return waiting.counted_at.saturating_add(first);
         }
@@ -40,6 +39,12 @@ impl Contender {
             true => waiting.counted_at.saturating_add(gap.max(calm)),
             false => waiting.counted_at.max(waiting.last_pong_at).saturating_add(gap.max(rest)),
         }
+    }
+
+    /// Returns the time between two counts of the first waiter.
+    pub(super) fn first_waiters_gap(&self, waiting: &Waiting) -> Time {
+        let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
+        part.max(self.timing.count_every).min(self.timing.check_interval)
     }
 
     pub(super) fn count(&mut self) {
@@ -83,7 +88,7 @@ impl Contender {
     }
 
     /// Compares the roster with a new count, and pings again if a member has gone without a `left`
-    /// event.
+    /// event. Otherwise the silent members are still there, and have to be on the list of the reap scan.
     fn compare(&mut self, now: Time, members: u64, audience: Audience) {
         let known = match audience {
             Audience::All => self.roster.len(),
@@ -99,6 +104,8 @@ impl Contender {
         });
         if misses_somebody {
             self.ask(now);
+        } else {
+            self.complete_list();
         }
     }
 }

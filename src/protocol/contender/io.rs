@@ -57,6 +57,10 @@ pub enum Input {
     /// The reply to [`Output::ListMembers`]: the members of the lock channel, by the names of their
     /// connections. It is `None` if the server refuses the list.
     Listed(Option<Vec<Suspect>>),
+    /// The server was asked for the coming second list at this time, and not at [`Output::ListMembers`].
+    ListAsked(Time),
+    /// A reply to [`Output::FindMembers`]: a new list would have more members.
+    Found,
     /// A reply to [`Output::CheckPresence`]: these connections were not on the lock channel.
     Absent(Vec<Suspect>),
     /// A reply to [`Output::Note`]: the note about this connection is older than the limit.
@@ -160,8 +164,11 @@ pub enum Output {
         /// exact.
         audience: Audience,
     },
-    /// Ask for the members of the lock channel, by the names of their connections.
+    /// Ask for the members of the lock channel, by the names of their connections. The list may
+    /// lack members that have not told the id of their connection.
     ListMembers,
+    /// Look for such members. The contender repeats this after each count, as long as one is missing.
+    FindMembers,
     /// Count the presence channels of these connections.
     CheckPresence(Vec<Suspect>),
     /// Note on the server that this connection is silent, unless there is such a note.
@@ -322,6 +329,11 @@ impl Suspect {
     /// Returns how long another clock has to run until the announced silence is certainly over.
     pub fn allowed_silence(&self) -> Time {
         self.announced().map_or(Time::ZERO, |time| time + drift_in(time))
+    }
+
+    /// Tells whether it follows a presence channel while it is on the lock channel.
+    pub fn has_presence(&self) -> bool {
+        self.is_shared() || self.announced().is_some()
     }
 
     /// Tells whether it is a shared connection.

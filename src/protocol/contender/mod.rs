@@ -78,6 +78,8 @@ impl Contender {
             Input::Asked { number, count } => self.on_ping_counted(now, number, count),
             Input::ExactRefused { number } => self.on_exact_refused(now, number),
             Input::Listed(list) => self.on_members_listed(now, list),
+            Input::ListAsked(at) => self.on_list_asked(at),
+            Input::Found => self.on_found(now),
             Input::Absent(absent) => self.on_absent(now, &absent),
             Input::LongSilent(suspect) => self.on_long_silent(suspect),
             Input::Healthy { number } => self.on_healthy(number),

@@ -1,11 +1,13 @@
 //! The state of a reap scan: who was listed, and who has been heard since.
 
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
 use super::io::{KnownBy, Suspect};
 use crate::protocol::Time;
 use crate::protocol::id::{MemberId, SharedConnectionId};
+use crate::protocol::message::Record;
 
 /// One reap scan. It may take several pings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +29,30 @@ pub(super) struct ReapScan {
     /// When the contender asked for the second list.
     pub(super) relisted_at: Time,
     pub(super) trial: Trial,
+    /// `None` from the first trial on, which shortens the list.
+    pub(super) coverage: Option<Coverage>,
+}
+
+/// What shows whether the first list lacks a member. The list and the scan's first ping are in one pipeline, so each
+/// member that the ping has counted has to be on the list, or has to answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Coverage {
+    /// How many answers were missing when the scan began, if the server had told.
+    missing_before: Option<u64>,
+    /// The other members at the first ping.
+    counted: u64,
+    /// The members that have answered that ping, with their shared connections.
+    answered: BTreeMap<MemberId, Option<SharedConnectionId>>,
+}
+
+impl Coverage {
+    fn has_answer_of(&self, suspect: &Suspect) -> bool {
+        match suspect.known_by {
+            KnownBy::Member(id) => self.answered.contains_key(&MemberId::Hex(id)),
+            KnownBy::Legacy => self.answered.keys().any(|id| matches!(id, MemberId::Legacy(_))),
+            KnownBy::SharedConnection(id) => self.answered.values().any(|on| *on == Some(id)),
+        }
+    }
 }
 
 /// The steps at the end of a reap scan.
@@ -42,8 +68,8 @@ pub(super) enum Trial {
 }
 
 impl ReapScan {
-    /// Begins a scan with ping `first`.
-    pub(super) fn new(first: u32) -> Self {
+    /// Begins a scan with ping `first`, because this many answers are missing.
+    pub(super) fn new(first: u32, missing: Option<u64>) -> Self {
         Self {
             kept: first..first,
             timed: first,
@@ -54,6 +80,7 @@ impl ReapScan {
             overdue: Vec::new(),
             relisted_at: Time::ZERO,
             trial: Trial::Waiting,
+            coverage: Some(Coverage { missing_before: missing, ..Coverage::default() }),
         }
     }
 
@@ -83,6 +110,36 @@ impl ReapScan {
         }
     }
 
+    /// Records how many other members the server has counted at ping `number`.
+    pub(super) fn counted(&mut self, number: u32, others: u64) {
+        if let Some(coverage) = self.coverage_of(number) {
+            coverage.counted = others;
+        }
+    }
+
+    /// Records an answer to ping `number`.
+    pub(super) fn answered(&mut self, number: u32, record: &Record) {
+        if number >= self.first() {
+            self.heard(&record.id, record.shared_id);
+        }
+        if let Some(coverage) = self.coverage_of(number) {
+            coverage.answered.insert(record.id.clone(), record.shared_id);
+        }
+    }
+
+    fn coverage_of(&mut self, number: u32) -> Option<&mut Coverage> {
+        if number == self.first() { self.coverage.as_mut() } else { None }
+    }
+
+    /// Tells whether a silent member is missing on the first list. Answers to the first ping may only be late, so no
+    /// more members count as silent than before the scan.
+    pub(super) fn lacks_members(&self) -> bool {
+        let (Some(listed), Some(coverage)) = (&self.listed, &self.coverage) else { return false };
+        let missing = coverage.counted.saturating_sub(coverage.answered.len() as u64);
+        let explained = listed.iter().filter(|one| !coverage.has_answer_of(one)).count();
+        missing.min(coverage.missing_before.unwrap_or(missing)) > explained as u64
+    }
+
     /// Returns the listed connections whose members have said nothing.
     pub(super) fn silent(&self) -> impl Iterator<Item = Suspect> {
         self.listed.iter().flatten().copied().filter(|suspect| !self.is_alive(suspect))
@@ -109,5 +166,6 @@ impl Hash for ReapScan {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.since.is_some(), &self.listed, &self.heard, &self.shared_ids, self.trial)
             .hash(hasher);
+        self.coverage.hash(hasher);
     }
 }

@@ -5,6 +5,9 @@
 //! member is over, the contender lists the connections again, and ends the member if it is on both
 //! lists. Members that came later are not on the first list.
 //!
+//! A list covers only connections whose ids are known. If a silent member is not on it, the contender
+//! has it looked up, and begins a new scan when it is found.
+//!
 //! The acquire may end before that. So the contender notes silent members on the server, and the
 //! time of a member is also over when such a note is old enough.
 
@@ -14,8 +17,9 @@ use super::stage::Waiting;
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::id::{MemberId, SharedConnectionId};
+use crate::protocol::message::Count;
 use crate::protocol::mutant::Mutant;
-use crate::protocol::probe::Open;
+use crate::protocol::probe::{Open, Probe};
 
 /// A second list that has taken longer than this, and than `unavailable`, is out of date.
 const STALE_LIST: Time = Time::from_secs(1);
@@ -80,7 +84,7 @@ impl Contender {
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.overdue.extend(overdue);
         if scan.trial == Trial::Waiting {
-            scan.trial = Trial::Counting;
+            (scan.trial, scan.coverage) = (Trial::Counting, None);
             self.count();
         }
     }
@@ -94,12 +98,62 @@ impl Contender {
     }
 
     fn begin_scan(&mut self, now: Time) {
+        let Some(waiting) = self.waiting() else { return };
+        let Probe::Open(open) = &waiting.probe else { return };
+        let scan = ReapScan::new(self.number + 1, open.missing());
+        // A member that has never answered has told no id. A short attempt has no time to learn that from the list.
+        if !waiting.has_met_all && waiting.reap_scan.is_none() && open.missing() > Some(0) {
+            self.find_members();
+        }
         self.outputs.push_back(Output::ListMembers);
-        let scan = ReapScan::new(self.number + 1);
         if let Some(waiting) = self.waiting_mut() {
             waiting.reap_scan = Some(Box::new(scan));
         }
         self.ask_again(now);
+    }
+
+    /// Asks for a search if the first list lacks a silent member.
+    pub(super) fn complete_list(&mut self) {
+        if self.reap_scan().is_some_and(ReapScan::lacks_members) {
+            self.find_members();
+        }
+    }
+
+    fn find_members(&mut self) {
+        if !self.is_mutant(Mutant::NeverFindMembers) {
+            self.outputs.push_back(Output::FindMembers);
+        }
+    }
+
+    /// Begins a new scan. A member that was found may have come after the ping from which the running scan counts.
+    pub(super) fn on_found(&mut self, now: Time) {
+        if self.reap_scan().is_some_and(|scan| scan.coverage.is_some()) {
+            self.begin_scan(now);
+        }
+    }
+
+    /// Returns the members that the second list has to confirm, if the contender waits for that list.
+    pub fn suspects_on_trial(&self) -> Option<Vec<Suspect>> {
+        let scan = self.reap_scan().filter(|scan| scan.trial == Trial::Listing)?;
+        Some(scan.silent().collect())
+    }
+
+    pub(super) fn on_list_asked(&mut self, at: Time) {
+        if let Some(scan) = self.reap_scan_mut() {
+            scan.relisted_at = at;
+        }
+    }
+
+    /// Tells the scan how many members have received a ping. Pattern subscribers are on no list.
+    pub(super) fn note_count(&mut self, number: u32, count: Count) {
+        let members = match count {
+            Count::Exact(members) => members,
+            Count::Beside { receivers, members } => receivers.min(members),
+            Count::Unknown => return,
+        };
+        if let Some(scan) = self.reap_scan_mut() {
+            scan.counted(number, members.saturating_sub(1));
+        }
     }
 
     /// Records that a member is alive, because it has pinged.
@@ -175,8 +229,7 @@ impl Contender {
         scan.listed = list;
         scan.acquit(|suspect| own.contains(&Some(suspect.known_by)));
         // An own connection may have gone into the line between the list and the ping.
-        let has_presence = |one: &Suspect| one.is_shared() || one.announced().is_some();
-        let watched: Vec<_> = scan.silent().filter(has_presence).collect();
+        let watched: Vec<_> = scan.silent().filter(Suspect::has_presence).collect();
         if !watched.iter().any(Suspect::is_shared) {
             return self
                 .outputs

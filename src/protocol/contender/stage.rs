@@ -53,6 +53,8 @@ pub(super) struct Waiting {
     pub(super) asked_since: Time,
     /// The number of repeated pings since `asked_since`.
     pub(super) repeats: u32,
+    /// Whether all members have answered once. Each member of the queue has then told the id of its connection.
+    pub(super) has_met_all: bool,
     /// The reap scan, if one is under way.
     pub(super) reap_scan: Option<Box<ReapScan>>,
     /// The earliest time for the next notes about silent members.
@@ -83,6 +85,7 @@ impl Waiting {
             since: now,
             asked_since: now,
             repeats: 0,
+            has_met_all: false,
             reap_scan: None,
             next_notes: Time::ZERO,
             foreign_readers: None,
@@ -98,6 +101,7 @@ impl Waiting {
     /// All members have answered.
     pub(super) fn resolve(&mut self, now: Time) {
         self.probe = Probe::Resolved { at: now };
+        self.has_met_all = true;
         (self.reap_scan, self.repeats, self.hurries) = (None, 0, 0);
         (self.counted_at, self.queue_changed_at) = (now, now);
     }
@@ -212,7 +216,7 @@ impl Hash for Stage {
             Self::Joining { heard_ping } => heard_ping.hash(hasher),
             Self::Waiting(waiting) => {
                 (waiting.needs_new_ping, &waiting.probe, &waiting.reap_scan).hash(hasher);
-                (&waiting.foreign_readers, waiting.hurries).hash(hasher);
+                (&waiting.foreign_readers, waiting.hurries, waiting.has_met_all).hash(hasher);
             }
             Self::EnteringLine { has_drawn } => has_drawn.hash(hasher),
             Self::BackingOff(Return::As(id)) => id.hash(hasher),

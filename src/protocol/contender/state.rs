@@ -230,6 +230,11 @@ impl Contender {
         self.stage.phase()
     }
 
+    /// Tells whether this member is in the roster.
+    pub fn knows(&self, id: HolderId) -> bool {
+        self.roster.contains(&MemberId::Hex(id))
+    }
+
     pub(super) fn is_held(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
     }

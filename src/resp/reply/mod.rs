@@ -90,7 +90,9 @@ pub(super) fn read(
             *receivers = integer(value).ok_or(Refusal::Nonsense)?;
             Answer::Nothing
         }
-        Expect::Clients => Answer::Clients(Ok(text_of(value).ok_or(Refusal::Nonsense)?)),
+        Expect::Clients | Expect::ClientsById => {
+            Answer::Clients(Ok(text_of(value).ok_or(Refusal::Nonsense)?))
+        }
         Expect::Killed => Answer::Killed(Ok(integer(value).ok_or(Refusal::Nonsense)?)),
         Expect::Left(_) | Expect::AfterLeave { confirm: true } => Answer::Left,
         Expect::Token if matches!(value, Value::Int(..1)) => {
@@ -127,6 +129,7 @@ pub(super) fn read(
         | Expect::Named
         | Expect::Sentinels
         | Expect::NodeId
+        | Expect::ClientId
         | Expect::Publish
         | Expect::Pong
         | Expect::NoteRemoved
@@ -180,6 +183,7 @@ fn read_error(
         | Expect::Role(_)
         | Expect::ClusterInfo
         | Expect::NodeId
+        | Expect::ClientId
         | Expect::Named
         | Expect::Sentinels
         | Expect::Touched => Ok(Answer::Nothing),
@@ -218,7 +222,10 @@ fn read_error(
         Expect::ExactMembers(number) | Expect::ExactWriters(number) => {
             Ok(Answer::ExactRefused(number, refusal::shown(error)))
         }
-        Expect::Clients => Ok(Answer::Clients(Err(forbidden("CLIENT LIST", error)))),
+        Expect::ClientsById if code == "ERR" => Ok(Answer::NoListById),
+        Expect::Clients | Expect::ClientsById => {
+            Ok(Answer::Clients(Err(forbidden("CLIENT LIST", error))))
+        }
         Expect::Killed => Ok(Answer::Killed(Err(forbidden("CLIENT KILL", error)))),
         Expect::ConnectionCheck if status != Status::Auth && !refusal::is_full(words) => {
             Ok(Answer::Nothing)

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use super::outputs::Urgency;
+use super::scan_state::Search;
 use super::{Membership, databases};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
@@ -72,12 +73,19 @@ impl Membership {
         self.carry_out(if is_scanned { Urgency::Owed } else { Urgency::AtOnce }, now, stream);
     }
 
-    fn feed(&mut self, now: Instant, input: Input) {
+    pub(super) fn feed(&mut self, now: Instant, input: Input) {
         self.report_wait(&input);
-        let was_scanning = self.contender.is_scanning();
+        let (was_scanning, was_resolved) =
+            (self.contender.is_scanning(), self.contender.is_resolved());
         self.contender.handle(self.time(now), input);
         if self.contender.is_scanning() != was_scanning {
             self.request.notify(RequestEvent::Scanning(!was_scanning));
+            self.reaping().search = Search::default();
+        }
+        if !matches!(self.phase(), Phase::Joining | Phase::Waiting) {
+            self.clients.clear();
+        } else if self.contender.is_resolved() && !was_resolved {
+            self.clients.retain(|member, _| self.contender.knows(*member));
         }
         if self.joined.is_none() && !self.joins_first() {
             self.joined = Some(now);
@@ -144,6 +152,9 @@ impl Membership {
         {
             self.joined = Some(now);
         }
+        if let Answer::Counted(_) = answer {
+            self.relist_from_directory(now, stream);
+        }
         Some(match answer {
             // In a cluster, the slot has just moved away. With two connections, the other one reports that.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
@@ -177,6 +188,7 @@ impl Membership {
             }
             Answer::NotAtomic(number) => Input::ExactRefused { number },
             Answer::Clients(list) => return self.listed(list, now, stream),
+            Answer::NoListById => return self.not_listed_by_id(),
             Answer::Followed(followed) => return self.followed(&followed),
             Answer::Noted { is_old } => return self.noted(is_old),
             Answer::Left => Input::Unsubscribed,

@@ -6,16 +6,19 @@
 mod databases;
 mod holds;
 mod inputs;
+mod listing;
 mod outputs;
 mod reaping;
 mod returning;
 mod scan_state;
+mod search;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::scan_state::Reaping;
+use super::directory::SharedDirectory;
 use super::events::AttemptId;
 use super::fault::Fault;
 use super::request::Request;
@@ -44,6 +47,12 @@ pub(crate) struct Membership {
     joined: Option<Instant>,
     /// The database of the connection, from the first command on.
     database: i64,
+    /// The server's id of the connection, if the login has told it.
+    client_id: Option<u64>,
+    /// The ids of other members' connections. Unlike the roster, they outlast a ping that gets no answer.
+    clients: BTreeMap<HolderId, u64>,
+    /// `None` until it is on a connection.
+    directory: Option<Arc<dyn SharedDirectory>>,
     fault: Option<Fault>,
     usage: Usage,
     /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
@@ -80,6 +89,9 @@ impl Membership {
             epoch: now,
             joined: None,
             database: 0,
+            client_id: None,
+            clients: BTreeMap::new(),
+            directory: None,
             fault: None,
             usage,
             needs_role: false,

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use super::Membership;
 use crate::protocol::{
-    Answer, Asker, Audience, Event, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State, hold,
-    wire,
+    Answer, Asker, Audience, Event, Input, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State,
+    hold, wire,
 };
 use crate::resp::{Commands, Count, Deferrable, Members, RespStream};
 use crate::session::events::RequestEvent;
@@ -31,8 +31,8 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) {
         self.tell_phase(now, stream);
-        let Some(first) = self.contender.next_output() else { return };
-        self.database = stream.database();
+        let Some(first) = self.next_output(now) else { return };
+        (self.database, self.client_id) = (stream.database(), stream.client_id());
         let mut commands = stream.commands(&self.owner.names);
         if self.contender.is_standby(self.time(now)) {
             self.put_off_role(&mut commands);
@@ -40,7 +40,9 @@ impl Membership {
         let mut next = Some(first);
         while let Some(output) = next {
             match output {
-                Output::Count(audience) if self.contender.is_resolved() => {
+                Output::Count(audience)
+                    if self.contender.is_resolved() || self.contender.is_scanning() =>
+                {
                     stream.counting.add(Count {
                         owner: self.owner.clone(),
                         audience,
@@ -59,13 +61,23 @@ impl Membership {
                     }
                 }
             }
-            next = self.contender.next_output();
+            next = self.next_output(now);
         }
         match urgency {
             Urgency::Deferrable(kind) => stream.queue_paced(kind, &mut commands, now, &self.owner),
             Urgency::AtOnce | Urgency::Owed => stream.queue(&mut commands, now, Some(&self.owner)),
         }
         stream.keep(commands);
+    }
+
+    /// The next output of the contender. Members that an earlier output has found lead to more.
+    fn next_output(&mut self, now: Instant) -> Option<Output> {
+        let next = self.contender.next_output();
+        if next.is_none() && self.take_news() {
+            self.feed(now, Input::Found);
+            return self.contender.next_output();
+        }
+        next
     }
 
     /// Tells the hold the phase of the contender.
@@ -123,7 +135,8 @@ impl Membership {
                 self.needs_role = !commands.role_age.is_zero();
                 self.responses(drop).for_each(|old| commands.drop_response(old));
             }
-            Output::ListMembers => self.list_members(commands),
+            Output::ListMembers => self.list_members(now, commands),
+            Output::FindMembers => self.find_members(now, commands),
             Output::CheckPresence(shared) => self.check_presence(shared, commands),
             Output::Note { suspect, limit } => self.note(suspect, limit, commands),
             Output::Reap(suspect) => self.kill(suspect, commands),
@@ -297,6 +310,7 @@ impl Membership {
         let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
         let asker = Asker::Member { id, wants, shared_id, ticket };
         let payload = wire::write_ping(names, &Ping { reply_to, asker, audience });
+        let payload = wire::with_client(payload, self.client_id);
         match audience {
             Audience::Writers => {
                 commands.ping_writers(number, names, self.response(number), &payload);
@@ -319,12 +333,13 @@ impl Membership {
         let sender = (id, wants, shared_id, ticket);
         let holder_info =
             wire::HolderInfo { db: Some(self.database), ..self.request.holder_info(now) };
-        match self.contender.phase() {
+        let pong = match self.contender.phase() {
             Phase::InLine => wire::write_pong_in_line(sender, &holder_info),
             _ if self.request.hold.is_withheld() => {
                 wire::write_pong_withheld(sender, answer, &holder_info)
             }
             _ => wire::write_pong(sender, answer, &holder_info),
-        }
+        };
+        wire::with_client(pong, self.client_id)
     }
 }

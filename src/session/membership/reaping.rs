@@ -1,58 +1,19 @@
-//! The commands of a reap scan, and their replies.
+//! The commands of a reap scan beside its lists, and their replies.
 
 use std::time::{Duration, Instant};
 
 use super::Membership;
+use super::listing::present;
 use super::scan_state::{Presence, Reaping};
-use crate::protocol::wire::{self, MemberList};
-use crate::protocol::{Input, KnownBy, Mutant, Names, Suspect};
+use crate::protocol::wire;
+use crate::protocol::{Input, KnownBy, Mutant, Suspect};
 use crate::resp::{Commands, RespStream, rule};
 use crate::session::events::RequestEvent;
 use crate::transport::Transport;
 
 impl Membership {
-    fn reaping(&mut self) -> &mut Reaping {
+    pub(super) fn reaping(&mut self) -> &mut Reaping {
         self.reaping.get_or_insert_default()
-    }
-
-    pub(super) fn list_members(&mut self, commands: &mut Commands) {
-        self.reaping().lists += 1;
-        commands.list_clients();
-    }
-
-    pub(super) fn listed<T: Transport>(
-        &mut self,
-        list: Result<String, String>,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) -> Option<Input> {
-        let Ok(list) = list.inspect_err(|words| self.report_refusal(rule::LIST, words)) else {
-            return self.end_list(None);
-        };
-        let (names, shared_id) = (self.owner.names.clone(), self.contender.shared_id());
-        let own = match shared_id {
-            Some(id) => Names::library_connection_name(id),
-            None => names.client_name(self.id()),
-        };
-        self.reaping().with_same_keys = wire::with_same_keys(&list, &own.to_string());
-        let members = MemberList::read(&names, &list, shared_id);
-        let Some(presence) = members.marks(&names) else {
-            return self.end_list(Some(members.all()));
-        };
-        self.send(now, stream, |commands| commands.which(&presence));
-        self.reaping().counts.push_back(Presence::Listed(members));
-        None
-    }
-
-    fn end_list(&mut self, list: Option<Vec<Suspect>>) -> Option<Input> {
-        // A claim may not have shown the entry of a silent holder: it visits only some, and a deferred join has none.
-        if let Some(longest) = list.iter().flatten().filter_map(|one| self.time_in(one.id()?)).max()
-        {
-            self.meet(longest);
-        }
-        let lists = &mut self.reaping().lists;
-        *lists = lists.saturating_sub(1);
-        (*lists == 0).then_some(Input::Listed(list))
     }
 
     pub(super) fn check_presence(&mut self, watched: Vec<Suspect>, commands: &mut Commands) {
@@ -63,7 +24,11 @@ impl Membership {
 
     pub(super) fn followed(&mut self, followed: &[bool]) -> Option<Input> {
         match self.reaping().counts.pop_front()? {
-            Presence::Listed(members) => self.end_list(Some(members.present(followed))),
+            Presence::Listed(number, list) => self.end_list(number, Some(present(list, followed))),
+            Presence::Found(list) => {
+                self.found(present(list, followed));
+                self.take_news().then_some(Input::Found)
+            }
             Presence::Pinged(watched) => {
                 let absent = watched.into_iter().zip(followed).filter(|(_, followed)| !**followed);
                 Some(Input::Absent(absent.map(|(suspect, _)| suspect).collect()))

@@ -322,9 +322,16 @@ impl World {
         let url = format!("redis://{address}?protocol={protocol}&fixed_server={fixed}");
         let Process { times, ballot, .. } = &self.processes[host];
         let now = clock.instant(self.now);
-        let mut session =
-            Session::of_client(plugs, &url, times, self.plan.topology, span(2 * TIMEOUT), now)
-                .unwrap();
+        let mut session = Session::of_client(
+            plugs,
+            &url,
+            Default::default(),
+            times,
+            self.plan.topology,
+            span(2 * TIMEOUT),
+            now,
+        )
+        .unwrap();
         session.count_votes(ballot, &address, now);
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {

@@ -16,7 +16,10 @@ fn asks_again(number: u32) -> Output {
 fn calling(others: u64, listed: &[Suspect]) -> Bench {
     let mut bench = Bench::asking(Mode::Exclusive, others);
     bench.count_until(Timer::ReapScan, others + 1);
-    assert_eq!(bench.fire(Timer::ReapScan), [Output::ListMembers, asks(1, false, true)]);
+    assert_eq!(
+        bench.fire(Timer::ReapScan),
+        [Output::FindMembers, Output::ListMembers, asks(1, false, true)]
+    );
     bench.on(Input::Listed(Some(listed.to_vec())));
     bench.run_ping(1, others);
     bench
@@ -260,4 +263,49 @@ fn a_second_list_that_comes_late_ends_no_member() {
     bench.now += Duration::from_secs(5);
     let outputs = bench.on(Input::Listed(Some(vec![suspect(1, LOW)])));
     assert!(matches!(outputs[..], [Output::ListMembers, Output::Ask { .. }]), "{outputs:?}");
+}
+
+fn searches_after_a_count(bench: &mut Bench, members: u64) -> bool {
+    bench.on(Input::Counted { members, audience: ALL }).contains(&Output::FindMembers)
+}
+
+#[test]
+fn only_a_member_that_is_silent_and_not_on_the_list_is_searched_for() {
+    let mut bench = calling(2, &[suspect(1, LOW)]);
+    assert!(searches_after_a_count(&mut bench, 3));
+    bench.pong(1, HIGH, waiting(Mode::Exclusive));
+    assert!(!searches_after_a_count(&mut bench, 3));
+
+    let mut bench = calling(2, &[suspect(1, LOW)]);
+    bench.pong(1, LOW, held(Mode::Exclusive));
+    assert!(searches_after_a_count(&mut bench, 3));
+}
+
+#[test]
+fn the_time_of_a_member_from_the_directory_begins_with_a_new_scan() {
+    let (mut bench, listed) = (calling(1, &[]), [suspect(1, LOW)]);
+    bench.now += TIMING.unavailable / 2;
+    let (found, outputs) = (bench.now, bench.on(Input::Found));
+    assert!(
+        matches!(outputs[..], [Output::ListMembers, Output::Ask { number: 2, .. }]),
+        "{outputs:?}"
+    );
+    bench.on(Input::Listed(Some(listed.to_vec())));
+    bench.run_ping(2, 1);
+    assert_eq!(next_reaped(&mut bench, &listed, false), listed[0]);
+    assert_eq!(bench.now - found, TIMING.unavailable);
+}
+
+#[test]
+fn the_age_of_a_shared_second_list_counts_from_when_it_was_asked_for() {
+    for (age, is_reaped) in [(0, true), (2, false)] {
+        let mut bench = calling(1, &[suspect(1, LOW)]);
+        until_judged(&mut bench, 2);
+        bench.fire(Timer::ReapScan);
+        bench.on(Input::Counted { members: 2, audience: ALL });
+        bench.now += Duration::from_secs(5);
+        bench.on(Input::ListAsked(bench.now - Duration::from_secs(age)));
+        let outputs = bench.on(Input::Listed(Some(vec![suspect(1, LOW)])));
+        assert_eq!(outputs.contains(&Output::Reap(suspect(1, LOW))), is_reaped);
+    }
 }

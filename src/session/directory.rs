@@ -1,0 +1,199 @@
+//! The directory: the one full list of a server's connections that all waiters of a client share.
+//!
+//! A full list costs the server time and memory for every subscriber of every program. So waiters list members by id.
+//! The directory has the ids of those that have told none, and this file decides when it may be fetched, and on which
+//! connection.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::protocol::client_list::{Account, ClientList};
+use crate::protocol::{Mutant, Mutation};
+
+/// The average time between two lists. Two may follow each other: on a server that cannot list by id, a short attempt
+/// needs both to get past a dead host.
+const SPACING: Duration = Duration::from_secs(1);
+/// A slow list puts the next one off by the time that it took, up to this.
+const MOST_DELAY: Duration = Duration::from_secs(4);
+/// For how long a list is used, and for how long waiters' connections fetch it after a separate one has failed.
+const MEMORY: Duration = Duration::from_secs(30);
+/// For how long a connection with held locks leaves a list to the others. A long reply can end its connection.
+const HOLDERS_WAIT: Duration = Duration::from_millis(110);
+
+/// A client's directory for one server. It is called while a connection's mutex is locked.
+pub(crate) trait SharedDirectory: Send + Sync {
+    /// Gives exclusive access to the directory.
+    fn access(&self, access: &mut dyn FnMut(&mut Directory));
+    /// Begins to open a connection without locks, whose session fetches the list. Returns `false` if that fails.
+    fn fetch_separately(self: Arc<Self>) -> bool;
+}
+
+impl dyn SharedDirectory {
+    pub(super) fn with<R: Default>(&self, access: impl FnOnce(&mut Directory) -> R) -> R {
+        let (mut access, mut result) = (Some(access), None);
+        self.access(&mut |directory| result = access.take().map(|access| access(directory)));
+        result.unwrap_or_default()
+    }
+}
+
+/// A waiter's request for a new list.
+pub(super) struct Demand {
+    /// The name of the waiter's connection.
+    pub(super) name: String,
+}
+
+/// The connection that fetches a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Via {
+    Separate,
+    Waiter,
+}
+
+/// How and when a list was asked for. The server has made it no earlier.
+struct Fetch {
+    since: Instant,
+    via: Via,
+    name: String,
+}
+
+/// One full list.
+pub(super) struct Edition {
+    fetch: Fetch,
+    /// Rises with each list, from 1.
+    pub(super) number: u64,
+    /// The list, or the server's refusal.
+    pub(super) list: Result<ClientList, String>,
+}
+
+impl Edition {
+    pub(super) fn asked_at(&self) -> Instant {
+        self.fetch.since
+    }
+
+    /// Whether it comes from the server process of the connection with this name. Ids mean nothing to another one.
+    pub(super) fn is_from_server_of(&self, name: &str) -> bool {
+        self.fetch.via == Via::Waiter && self.fetch.name == name
+            || self.list.as_ref().is_ok_and(|list| list.account_of(name).is_some())
+    }
+
+    /// The account of the client's connection with this name, which may be younger than the list.
+    pub(super) fn own_account(&self, name: &str) -> Option<Account> {
+        let list = self.list.as_ref().ok()?;
+        list.account_of(name).or_else(|| list.account_of(&self.fetch.name)).cloned()
+    }
+}
+
+/// The latest list, and the time for the next one.
+#[derive(Default)]
+pub(crate) struct Directory {
+    /// Whether the server has shown that it cannot list connections by id.
+    pub(super) lacks_ids: bool,
+    latest: Option<Arc<Edition>>,
+    fetch: Option<Fetch>,
+    /// The time up to which the lists so far have used the client's share.
+    spent_until: Option<Instant>,
+    /// When a separate connection last failed, or seemed to reach another server process than the waiters' do.
+    pub(super) unreachable_at: Option<Instant>,
+    /// Since when a connection with held locks leaves the next list to the others.
+    offered_at: Option<Instant>,
+}
+
+impl Directory {
+    pub(super) fn latest(&self, now: Instant) -> Option<Arc<Edition>> {
+        self.latest.clone().filter(|edition| now < edition.asked_at() + MEMORY)
+    }
+
+    /// Whether a new directory would behave in the same way.
+    pub(crate) fn is_unused(&self, now: Instant) -> bool {
+        self.spent_until.is_none_or(|at| at + MEMORY <= now)
+    }
+
+    /// Returns the connection that has to fetch a list now, if any. `holds` says whether the waiter's has held locks.
+    pub(super) fn begin_fetch(
+        &mut self,
+        demand: Demand,
+        holds: bool,
+        mutation: Mutation,
+        now: Instant,
+    ) -> Option<Via> {
+        let spent_until = self.spent_until.map_or(now, |at| at.max(now));
+        let is_early = spent_until > now + SPACING && !mutation.is(Mutant::ListWithoutLimit);
+        if self.fetch.is_some() || is_early {
+            return None;
+        }
+        let is_unreachable = self.unreachable_at.is_some_and(|at| now < at + MEMORY)
+            && !mutation.is(Mutant::ListOnlySeparately);
+        let via = if is_unreachable { Via::Waiter } else { Via::Separate };
+        if via == Via::Waiter && holds && now < *self.offered_at.get_or_insert(now) + HOLDERS_WAIT {
+            return None;
+        }
+        self.offered_at = None;
+        self.spent_until = Some(spent_until + SPACING);
+        self.fetch = Some(Fetch { since: now, via, name: demand.name });
+        Some(via)
+    }
+
+    /// Takes the server's reply.
+    pub(super) fn store(&mut self, list: Result<ClientList, String>, now: Instant) {
+        let Some(fetch) = self.fetch.take() else { return };
+        let delay = now.saturating_duration_since(fetch.since).min(MOST_DELAY);
+        self.spent_until = self.spent_until.map(|at| (at + delay).max(now + delay));
+        let number = self.latest.as_ref().map_or(0, |edition| edition.number) + 1;
+        self.latest = Some(Arc::new(Edition { fetch, number, list }));
+    }
+
+    /// Notes that the connection has ended without a reply. Before its login it has cost the server no list.
+    pub(super) fn abandon_fetch(&mut self, was_logged_in: bool) {
+        if let Some(fetch) = self.fetch.take()
+            && !was_logged_in
+        {
+            self.unreachable_at = Some(fetch.since);
+            self.spent_until = self.spent_until.map(|at| at - SPACING);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn begin(directory: &mut Directory, holds: bool, now: Instant) -> Option<Via> {
+        let demand = Demand { name: String::new() };
+        directory.begin_fetch(demand, holds, Mutation::default(), now)
+    }
+
+    fn lists_in_a_minute(each_takes: Duration) -> usize {
+        let (mut directory, start) = (Directory::default(), Instant::now());
+        let (mut now, mut lists) = (start, 0);
+        while now < start + Duration::from_secs(60) {
+            if begin(&mut directory, false, now).is_some() {
+                now += each_takes;
+                assert_eq!(begin(&mut directory, false, now), None);
+                directory.store(Ok(ClientList::default()), now);
+                lists += 1;
+            }
+            now += Duration::from_millis(10);
+        }
+        lists
+    }
+
+    #[test]
+    fn lists_come_once_a_second_and_slow_ones_less_often() {
+        assert_eq!(lists_in_a_minute(Duration::ZERO), 61);
+        assert_eq!(lists_in_a_minute(Duration::from_secs(3)), 12);
+    }
+
+    #[test]
+    fn without_a_separate_connection_one_that_holds_nothing_goes_first() {
+        let (mut directory, now) = (Directory::default(), Instant::now());
+        assert_eq!(begin(&mut directory, true, now), Some(Via::Separate));
+        directory.abandon_fetch(false);
+        assert_eq!(begin(&mut directory, true, now), None);
+        assert_eq!(begin(&mut directory, false, now), Some(Via::Waiter));
+        directory.abandon_fetch(true);
+        assert_eq!(begin(&mut directory, true, now), None);
+        assert_eq!(begin(&mut directory, true, now + HOLDERS_WAIT), Some(Via::Waiter));
+        directory.abandon_fetch(true);
+        assert_eq!(begin(&mut directory, true, now + MEMORY), Some(Via::Separate));
+    }
+}
