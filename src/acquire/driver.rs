@@ -80,11 +80,14 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
     match action {
         Action::Join(plan) => return join(core, &plan, caller),
         Action::Call(connection, attempt, what) => return call(core, connection, attempt, what),
-        Action::Diagnose { error, connection, is_waiter } => {
+        Action::Diagnose { error, connection, is_waiter, doubts_topology } => {
             if let Some(connection) = connection.filter(|its| !its.has_logged_in()) {
                 pool.missed(connection.address(), &error);
             }
             let remedy = remedy(core, &error, is_waiter);
+            if doubts_topology && !matches!(remedy, Some(Remedy::OtherLogin)) {
+                pool.distrust();
+            }
             return Input::Diagnosed(error, remedy);
         }
         Action::Resolve => resolve(core),
@@ -139,7 +142,6 @@ fn remedy(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Remedy> {
     if std::mem::replace(&mut core.inner().login.0, learned) != learned {
         return Some(Remedy::OtherLogin);
     }
-    pool.distrust();
     pool.credentials()
         .retry_after(&mut core.inner().login.1, error, is_waiter)
         .map(Remedy::NewCredentials)

@@ -21,6 +21,10 @@ const BRIEF: Duration = Duration::from_secs(1);
 /// How soon an acquire that does not wait tries again, if a reservation of its own may be what keeps the lock.
 const AFTER_ORPHAN: Duration = Duration::from_millis(20);
 
+/// A cancel casts doubt on a server that has not answered the join for this long. Some programs end all their acquires by
+/// cancels, and would otherwise keep asking a dead master.
+const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(100);
+
 /// The reservations of a lock object that another connection has to remove.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Orphans {
@@ -304,7 +308,16 @@ impl<C: Clone> Acquire<C> {
                 {
                     self.tell_silence(cx.notices);
                 }
-                self.fail(error, false)
+                let doubts_topology = match stopped {
+                    // The server has answered. Others come first, or a new master pauses.
+                    Stopped::Waiting => false,
+                    Stopped::Joining if error.status() == Status::Cancelled => {
+                        self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
+                    }
+                    _ => doubts_topology(error.status()),
+                };
+                self.has_alternative = false;
+                self.diagnose(error, doubts_topology)
             }
             Input::Diagnosed(error, remedy) => match self.after_failure(error, remedy, cx) {
                 Next::Retry(at) => {
@@ -455,8 +468,13 @@ impl<C: Clone> Acquire<C> {
 
     fn fail(&mut self, error: Error, has_alternative: bool) -> Action<C> {
         self.has_alternative = has_alternative;
+        let doubts_topology = doubts_topology(error.status());
+        self.diagnose(error, doubts_topology)
+    }
+
+    fn diagnose(&self, error: Error, doubts_topology: bool) -> Action<C> {
         let connection = self.attempt().map(|attempt| attempt.connection.clone());
-        Action::Diagnose { error, connection, is_waiter: self.has_waited }
+        Action::Diagnose { error, connection, is_waiter: self.has_waited, doubts_topology }
     }
 
     fn after_failure(
@@ -496,6 +514,13 @@ impl<C: Clone> Acquire<C> {
         }
         next
     }
+}
+
+/// Whether an attempt can fail like this because the lock has moved. A doubt is costly: no lock of the client joins in a cluster
+/// until a new connection has asked for the slots.
+fn doubts_topology(status: Status) -> bool {
+    use Status::*;
+    !matches!(status, Locked | Timeout | Cancelled | Fence | TooManyFiles)
 }
 
 /// What holds the lock, for a message. `None` if it is over.

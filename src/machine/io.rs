@@ -54,6 +54,8 @@ pub enum Action<C> {
         connection: Option<C>,
         /// Whether the acquire has waited for other members before.
         is_waiter: bool,
+        /// Whether the lock may be at another server than the client believes.
+        doubts_topology: bool,
     },
     /// Doubt what is known about the server, because a holder has not got back, perhaps on this connection.
     Distrust(Option<C>),

@@ -110,6 +110,11 @@ impl RetryPolicy {
         now.saturating_duration_since(self.started)
     }
 
+    /// The time since the current attempt began.
+    pub fn attempt_elapsed(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.begun)
+    }
+
     /// The deadline of the acquire. `None` without a timeout.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadline
@@ -167,7 +172,7 @@ impl RetryPolicy {
         // If the deadline has cut an attempt short, its silence says nothing about the server. The error of the
         // previous attempt does.
         let silent = matches!(error.status(), Status::Unresponsive | Status::Unreachable);
-        let brief = now.saturating_duration_since(self.begun) * 2 < self.elapsed(now);
+        let brief = self.attempt_elapsed(now) * 2 < self.elapsed(now);
         if silent && brief && over {
             return Next::End(self.before.take().unwrap_or(error));
         }

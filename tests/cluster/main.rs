@@ -17,6 +17,7 @@ mod period;
 mod plain_url;
 mod recipes;
 mod reconnect;
+mod refusals;
 mod shared;
 mod terms;
 #[cfg(feature = "tls")]

@@ -1,0 +1,90 @@
+//! An acquire that ends without the lock costs no connection, unless its node is silent.
+
+use std::thread;
+use std::time::Duration;
+
+use portalock::{Lock, Result, Status};
+
+use crate::support::cluster::Cluster;
+use crate::support::locks::sharing_client;
+use crate::support::{Server, reconnect, wait_until};
+use crate::{LONG, client, lock, lone_lock, wait};
+
+/// How often the nodes were asked for the slots. Each question has a connection of its own.
+fn surveys(nodes: &[Server]) -> u64 {
+    nodes.iter().filter_map(|node| node.command_counts().remove("cluster|slots")).sum()
+}
+
+/// Begins an acquire, and cancels it when `meanwhile` returns.
+fn cancelled(lock: &Lock, meanwhile: impl FnOnce()) -> Result<()> {
+    thread::scope(|scope| {
+        let acquire = scope.spawn(|| lock.acquire(wait(LONG)));
+        meanwhile();
+        while !acquire.is_finished() {
+            lock.cancel();
+            thread::sleep(Duration::from_millis(5));
+        }
+        acquire.join().unwrap()
+    })
+}
+
+#[test]
+fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
+    let cluster = Cluster::start();
+    let holder = lone_lock(&cluster.url(), "jobs");
+    holder.acquire(wait(LONG)).unwrap();
+    let observer = client(&cluster.url());
+    for client in [client(&cluster.url()), sharing_client(&cluster.url())] {
+        let other = lock(&client, "jobs");
+        let is_queued = || observer.members("jobs", LONG).is_ok_and(|all| all.len() == 2);
+        let refuse = || assert_eq!(other.try_acquire().unwrap_err().status(), Status::Locked);
+        refuse();
+        let connections = client.stats().unwrap().connections;
+        for _ in 0..10 {
+            assert!(wait_until(LONG, || cluster.members(cluster.home_of("jobs"), "jobs") == 1));
+            let cancel = cancelled(&other, || assert!(wait_until(LONG, is_queued)));
+            assert_eq!(cancel.unwrap_err().status(), Status::Cancelled);
+            // The observer asks too. A client that has discarded the map asks at its next acquire.
+            let before = surveys(&cluster.nodes);
+            refuse();
+            let timeout = other.acquire(wait(Duration::from_millis(20)));
+            assert_eq!(timeout.unwrap_err().status(), Status::Timeout);
+            refuse();
+            assert_eq!(surveys(&cluster.nodes), before);
+        }
+        assert_eq!(client.stats().unwrap().connections, connections);
+    }
+}
+
+#[test]
+fn the_pause_of_a_new_master_keeps_the_slot_map() {
+    let cluster = Cluster::start();
+    let mut options = reconnect::options();
+    options.session_timeout(Duration::from_secs(600)).unwrap();
+    let lock = client(&cluster.url()).lock("jobs", options).unwrap();
+    let meet_pause = || {
+        let error = lock.acquire(wait(Duration::from_millis(200))).unwrap_err();
+        error.message().contains("for holders to return")
+    };
+    assert!(wait_until(LONG, meet_pause));
+    let before = surveys(&cluster.nodes);
+    (0..5).for_each(|_| assert!(wait_until(LONG, meet_pause)));
+    assert_eq!(surveys(&cluster.nodes), before);
+}
+
+#[test]
+fn a_cancel_at_a_silent_node_leads_the_next_acquire_to_the_new_master() {
+    let cluster = Cluster::start();
+    let (name, url) = (cluster.name_at(0, "jobs"), cluster.url_of(&[1, 2]));
+    let lock = lone_lock(&url, &name);
+    lock.acquire(wait(LONG)).unwrap();
+    lock.release_wait(LONG).unwrap();
+    assert!(wait_until(LONG, || cluster.follows_at_once(0, 3)));
+    cluster.nodes[0].stop();
+    cluster.await_master(3, &[1, 2, 3]);
+    let before = surveys(&cluster.nodes[1..]);
+    for _ in 0..2 {
+        let _ = cancelled(&lock, || thread::sleep(Duration::from_millis(500)));
+    }
+    assert!(wait_until(LONG, || surveys(&cluster.nodes[1..]) > before));
+}
