@@ -4,8 +4,8 @@
 /// comment, also inside a string. With `named_errors`, the script has what `named_errors.lua` offers. Each
 /// file sees the names of those before it.
 macro_rules! lua {
-    ($file:literal) => {
-        lua!(@compact include_str!($file))
+    ($($file:literal),+) => {
+        lua!(@compact concat!($(include_str!($file)),+))
     };
     (named_errors, $($file:literal),+) => {
         lua!(@compact concat!(

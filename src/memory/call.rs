@@ -6,7 +6,7 @@ pub trait ScriptHost {
     fn subscribers(&self, channel: &[u8]) -> u64;
     /// `PUBLISH`
     fn send(&mut self, channel: &[u8], payload: &[u8]);
-    /// `INCR`
+    /// `draw_ticket` of `src/resp/tickets.lua`
     fn draw(&mut self, key: &[u8]) -> u64;
 }
 

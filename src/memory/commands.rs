@@ -8,7 +8,7 @@ use super::pings::run_ping;
 use super::state::{Session, State};
 use crate::base::glob;
 use crate::reservations::PERIOD;
-use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK};
+use crate::resp::{CALL, CALL_STRAYS, DRAW_BY_CLOCK, DRAW_TICKET};
 
 impl State {
     /// Executes one command atomically.
@@ -47,6 +47,9 @@ impl State {
                 Frame::List(found.map(|channel| bulk(channel.clone())).collect())
             }
             (b"INCR", [key]) => Frame::Number(self.draw(key) as usize),
+            (b"EVAL", [script, b"1", key]) if *script == DRAW_TICKET.as_bytes() => {
+                Frame::Number(self.draw(key) as usize)
+            }
             (b"EVAL", [script, b"1", key, _]) if *script == DRAW_BY_CLOCK.as_bytes() => {
                 let counter = self.counters.entry(key.to_vec()).or_default();
                 *counter = (*counter + 1).max(unix_time().as_micros() as usize);

@@ -24,9 +24,8 @@ local is_full = most_seats == 0 or exceeds(seated, most_seats - 1)
 if waiters == 0 or exceeds(waiters, longest) or counts[8] > 0 or is_full and wait == '' then return reply end
 
 if own == 0 then
-  -- The ticket only says where to search. The counter expires as after any other draw: in a week.
-  own = redis.call('INCR', counter)
-  if own % 16 == 1 then redis.pcall('EXPIRE', counter, 604800) end
+  -- The ticket only says where to search.
+  own = draw_ticket(counter)
   -- Near 2^53 the numbers of Lua are not exact, and the loops below would never end.
   if own < 1 or own >= 2 ^ 52 then return reply end
 end

@@ -1,33 +1,33 @@
 //! The commands of the line: tickets and calls. `src/memory/call.rs` has their scripts in Rust.
 
 use super::answer::Expect;
-use super::commands::{Commands, TICKETS_EXPIRE_AFTER, words};
+use super::commands::{Commands, words};
 use super::writer::Word;
 use crate::base::lua::lua;
 use crate::protocol::{Call, Cause, Names, Ticket, wire};
 
+/// Draws a ticket, and lets the counter expire.
+pub const DRAW_TICKET: &str = lua!("tickets.lua", "draw_ticket.lua");
 /// Carries out a [`Call`].
-pub const CALL: &str = lua!("call.lua");
+pub const CALL: &str = lua!("tickets.lua", "call.lua");
 /// Tells the line the [`Counter`](crate::protocol::Counter), if it has tickets of another one.
-pub const CALL_STRAYS: &str = lua!("call_strays.lua");
+pub const CALL_STRAYS: &str = lua!("tickets.lua", "call_strays.lua");
 
-/// The first ticket is a reason to tend the counter, and then one ticket in this many.
+/// The first ticket is a reason to look for strays, and then one ticket in this many.
 const TEND_EVERY: u64 = 16;
 
 impl Commands {
     /// Draws a ticket.
     pub(crate) fn draw_ticket(&mut self, names: &Names) {
-        self.push(Expect::Ticket, words!["INCR", names.ticket_key()]);
+        self.push(Expect::Ticket, words!["EVAL", DRAW_TICKET, "1", names.ticket_key()]);
     }
 
-    /// Lets the counter of tickets expire about a week after the last draws: tickets only order clients that wait at the
-    /// same time. Also looks for waiters with tickets of another counter, which calls would never reach.
+    /// Looks for waiters with tickets of another counter, which calls would never reach.
     pub(crate) fn keep_counter(&mut self, names: &Names, drawn: Ticket) {
         if drawn.0 % TEND_EVERY != 1 {
             return;
         }
         let (key, script) = (names.ticket_key(), self.script(CALL_STRAYS));
-        self.push(Expect::BestEffort, words!["EXPIRE", key, TICKETS_EXPIRE_AFTER]);
         let eval = words!["EVAL", &*script, "1", key, names.line(), names.seats(), drawn.0];
         self.push(Expect::BestEffort, eval);
     }

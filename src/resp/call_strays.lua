@@ -22,6 +22,6 @@ for i = 2, #counts, 2 do strays = strays - counts[i] end
 if strays <= 0 then return 0 end
 
 -- The sender may have been slow. Only a new ticket shows what the counter has given out so far.
-local latest = redis.call('INCR', counter)
+local latest = draw_ticket(counter)
 redis.call('PUBLISH', line, string.format('{"line":"counter","ticket":%d,"waiters":%d}', latest, waiters))
 return 1

@@ -1,6 +1,6 @@
 //! All scripts, for the simulator.
 
-use super::call::{CALL, CALL_STRAYS};
+use super::call::{CALL, CALL_STRAYS, DRAW_TICKET};
 use super::commands::{EXACT_PING, NOTE, OFFER_TURN, WRITERS_PING};
 use super::fencing::{DRAW_BY_CLOCK, RESTORE_TOKEN};
 use crate::reservations::{ANCHOR, PERIOD, REMOVE_FIELD, RESERVE, RESERVE_HASH};
@@ -11,6 +11,7 @@ pub const SCRIPTS: &[(&str, &str)] = &[
     ("call", CALL),
     ("call_strays", CALL_STRAYS),
     ("draw_by_clock", DRAW_BY_CLOCK),
+    ("draw_ticket", DRAW_TICKET),
     ("exact_ping", EXACT_PING),
     ("note", NOTE),
     ("offer_turn", OFFER_TURN),

@@ -29,8 +29,8 @@ const TURNS_EVERY: u64 = 2;
 /// How often a turn is offered. A member that joins at that moment misses an offer, gets the lock, and repeats it.
 const OFFERS_PER_TURN: u64 = 4;
 
-/// The time in seconds after which the server deletes an unused counter of tickets.
-pub(super) const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
+/// The time in seconds after which the server deletes an unused counter of tickets, as in `tickets.lua`.
+const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
 
 /// The time in seconds after which the server deletes a note. A weekly job still finds it.
 const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;

@@ -53,7 +53,7 @@ pub(crate) mod writer;
 
 pub(crate) use answer::{Answer, ListedEntry, Members, Said};
 pub(crate) use backlog::Deferrable;
-pub(crate) use call::{CALL, CALL_STRAYS};
+pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use cluster_node::ClusterNode;
 pub(crate) use commands::{Commands, EXACT_PING, WRITERS_PING};
 pub(crate) use connection_error::ConnectionError;

@@ -12,11 +12,18 @@ local result = redis.pcall('EXPIRE', note, old_below, 'GT')
 if type(result) == 'table' then
   if not result.err:find('number of arg') then return result end
   local left = redis.call('TTL', note)
+  -- This changes nothing. It fails if the user could not give a new note an expiry.
+  if left == -2 then redis.call('EXPIRE', note, life) end
   result = left >= 0 and left < tonumber(old_below) and OLD or NOT_OLD
 end
 
 if redis.call('INCR', note) == 1 then
-  redis.call('PUBLISH', presence, message)
+  local receivers = redis.pcall('PUBLISH', presence, message)
+  if type(receivers) == 'table' then
+    -- A member that was not told cannot remove the note, so the note must not grow old.
+    redis.call('EXPIRE', note, 0)
+    return receivers
+  end
   redis.call('EXPIRE', note, life)
 end
 return result

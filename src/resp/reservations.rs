@@ -353,8 +353,10 @@ impl Commands {
     /// Runs the scripts of `reconnect` and `fencing_clock` as questions, for a lock that nobody uses. They leave no key.
     /// Returns the number of questions. The last two are for the run id and the replication id.
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
-        let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
+        // The script would write this key without an expiry, and the connection may end before the removal below.
+        self.push(Expect::BestEffort, words!["SET", master_key.as_str(), "1 0", "PX", "3600000"]);
+        let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let assumed = AssumedTerm {
             term: "1".to_owned(),
             is_sure: true,

@@ -82,9 +82,9 @@ fn a_queue_needs_no_client_list_and_few_calls() {
     // The first of 16 draws renews the expiry.
     assert_eq!(caused.get("expire").copied().unwrap_or(0), tickets, "{caused:?}");
     assert_eq!(caused["subscribe"], on_the_channel + tickets, "{caused:?}");
-    // Each waiter calls when it leaves. One with a ticket also calls when it enters the line and when it
-    // joins, and may look a few times.
-    assert!((4..=4 + 6 * tickets).contains(&caused["eval"]), "{caused:?}");
+    // Each waiter calls when it leaves. One with a ticket draws it by a script, calls when it enters the line
+    // and when it joins, and may look a few times.
+    assert!((4..=4 + 7 * tickets).contains(&caused["eval"]), "{caused:?}");
     // Four members ping, and at most four others answer each ping. Five members leave. One with a
     // ticket sends `left` once more, is called, and may ask for a sign of life.
     assert!(caused["publish"] <= 4 + 4 * 4 + 5 + 7 * tickets, "{caused:?}");

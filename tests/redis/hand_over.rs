@@ -180,7 +180,9 @@ pub fn record() -> Recording {
 /// Replaces the names of the line channel and of the channels of all readers and all writers by
 /// words, and the same for the seats and for the script of a call.
 pub fn named_channels(text: &str) -> String {
-    if let Some((before, _)) = text.split_once("EVAL local counter = KEYS[1] local line, seats") {
+    if let Some((before, script)) = text.split_once("EVAL ")
+        && script.contains("local line, seats, lock")
+    {
         return format!("{before}EVAL (call)");
     }
     let words = ["line", "readers", "writers"];

@@ -32,6 +32,12 @@ impl Keys {
         self.counters.get_mut(key).filter(|it| it.expires_ms.is_none_or(|at| at > self.now_ms))
     }
 
+    /// The keys without an expiry.
+    pub fn lasting(&self) -> impl Iterator<Item = &[u8]> {
+        let lasting = self.counters.iter().filter(|(_, counter)| counter.expires_ms.is_none());
+        lasting.map(|(key, _)| key.as_slice())
+    }
+
     /// `INCR`
     pub fn increment(&mut self, key: &[u8]) -> i64 {
         let mut counter = self.find(key).map(std::mem::take).unwrap_or_default();

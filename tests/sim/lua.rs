@@ -86,6 +86,13 @@ fn command(data: &mut Data<'_>, name: &[u8], words: &[&[u8]]) -> Option<Reply> {
         (b"GET", [key]) if key.ends_with(b"-pause") => {
             return Some(Reply::Text(data.reservations.record(key, now).into()));
         }
+        (b"SET", [key, value, only_new @ .., b"px", span]) if key.ends_with(b"fence") => {
+            if only_new.is_empty() || data.keys.get(key).is_none() {
+                data.keys.set(key, number(value) as i64);
+                data.keys.expire_at(key, now + number(span));
+            }
+            1
+        }
         (b"SET", [key, value, b"px", span]) => {
             data.reservations.records.insert(key.to_vec(), (value.to_vec(), now + number(span)));
             1
@@ -101,6 +108,10 @@ fn command(data: &mut Data<'_>, name: &[u8], words: &[&[u8]]) -> Option<Reply> {
         (b"INCR", [key]) => data.keys.increment(key),
         (b"EXPIRE", [key, seconds]) => data.keys.expire(key, number(seconds)).into(),
         (b"EXPIRE", [key, seconds, b"GT"]) => data.keys.prolong(key, number(seconds)).into(),
+        (b"EXPIRE", [key, seconds, b"NX"]) => {
+            let is_lasting = data.keys.lasting().any(|other| other == *key);
+            (is_lasting && data.keys.expire(key, number(seconds))).into()
+        }
         (b"PEXPIREAT", [key, at]) => data.keys.expire_at(key, number(at)).into(),
         (b"HSET", [key, field, value]) => {
             data.reservations.hash(key, now);

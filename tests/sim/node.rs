@@ -189,6 +189,9 @@ impl Node {
             });
         } else {
             self.run(conn, &words);
+            // Each command may be the last one of its client.
+            let leaked = self.keys.lasting().find(|key| !key.ends_with(b"fence"));
+            assert_eq!(leaked.map(String::from_utf8_lossy), None, "a key has no expiry");
         }
         if let Some(client) = self.clients.get_mut(&conn) {
             let late = take(&mut client.late);

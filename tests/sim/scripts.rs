@@ -44,7 +44,11 @@ impl ScriptHost for Data<'_> {
     }
 
     fn draw(&mut self, key: &[u8]) -> u64 {
-        self.keys.increment(key) as u64
+        let ticket = self.keys.increment(key) as u64;
+        if ticket % 16 == 1 {
+            self.keys.expire(key, 7 * 24 * 3_600);
+        }
+        ticket
     }
 }
 
@@ -82,25 +86,16 @@ impl Data<'_> {
         (reply.clone(), self.keys.clone(), self.reservations.clone(), published.collect())
     }
 
-    /// A server in memory keeps its counters for ever, so the Rust version sets no expiry.
-    fn call(&mut self, words: &[&[u8]]) -> Option<Vec<u64>> {
-        let before = self.keys.get(words[1]).unwrap_or(0);
-        let reply = run_call(self, words);
-        if (before + 1) % 16 == 1 && self.keys.get(words[1]).is_some_and(|after| after != before) {
-            self.keys.expire(words[1], 7 * 24 * 3_600);
-        }
-        reply
-    }
-
     fn in_rust(&mut self, name: &str, words: &[&[u8]]) -> Reply {
         let (now, count) = (self.keys.now(), self.count);
         let reply = match (name, &words[2..]) {
-            ("call", words) => self.call(words).map(|numbers| {
+            ("call", words) => run_call(self, words).map(|numbers| {
                 Reply::List(numbers.into_iter().map(|it| Reply::Number(it as i64)).collect())
             }),
             ("call_strays", words) => {
                 run_call_strays(self, words).map(|it| Reply::Number(it.into()))
             }
+            ("draw_ticket", [_, key]) => Some(Reply::Number(self.draw(key) as i64)),
             ("exact_ping" | "writers_ping", rest) => run_ping(self, words[1], rest),
             // A server in memory needs none of the next two.
             ("note", [_, key, presence, message, life, old_below]) => {
@@ -134,7 +129,7 @@ fn every_lua_file_is_known_here_and_none_calls_info() {
     let files = ["base", "reservations", "resp"].into_iter().flat_map(|name| folder(name).unwrap());
     let files = files.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     for name in files.filter_map(|file| Some(file.strip_suffix(".lua")?.to_owned())) {
-        let is_part = ["named_errors", "term"].contains(&&*name);
+        let is_part = ["named_errors", "term", "tickets"].contains(&&*name);
         assert!(is_part || SCRIPTS.iter().any(|(its, _)| *its == name), "{name} is not in SCRIPTS");
     }
     for (name, script) in SCRIPTS {

@@ -101,6 +101,8 @@ function steps.park(turn, queue, payload, delay, condition, request)
   -- To handle one job, Sidekiq's API takes all with its time out of the schedule for a moment. So no two have the same.
   redis.call('zadd', schedule, time[1] + time[2] / 1e6 + delay, payload)
   redis.call('zremrangebyscore', receipts, '-inf', now - REMEMBERED)
+  -- The first call fails if the user could not give the key an expiry.
+  redis.call('pexpire', receipts, REMEMBERED)
   redis.call('zadd', receipts, now, request)
   redis.call('pexpire', receipts, REMEMBERED)
   return ahead
