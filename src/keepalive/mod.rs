@@ -11,6 +11,7 @@
 
 mod awaiting;
 mod busy_locks;
+mod churn;
 mod connection;
 mod credentials;
 mod directories;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::busy_locks::BusyLocks;
+use super::churn::Churn;
 use super::connection::Connection;
 use super::connection::caller::Reader;
 use super::credentials::Credentials;
@@ -33,6 +34,7 @@ pub(crate) struct Pool {
     options: ClientOptions,
     generation: Generation,
     connections: Connections,
+    churn: Mutex<Churn>,
     /// Ends connections to servers that are no longer the master. Only with sentinels.
     monitor: Option<Arc<MasterMonitor>>,
     credentials: Arc<Credentials>,
@@ -81,6 +83,7 @@ impl Pool {
             generation: Generation::now(),
             counters: Arc::default(),
             origin: None,
+            churn: Mutex::default(),
             pause: Arc::default(),
             busy_locks: BusyLocks::default(),
         })
@@ -100,6 +103,7 @@ impl Pool {
             credentials: self.credentials.clone(),
             counters: self.counters.clone(),
             origin: Some(self.clone()),
+            churn: Mutex::default(),
             pause: self.pause.clone(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
@@ -303,7 +307,7 @@ impl Pool {
             Ok(connection)
         };
         let connection = match &self.connections {
-            Connections::Idle(_) => open(None)?,
+            Connections::Idle(_) => open(None).inspect(|_| self.note_opened())?,
             Connections::Shared(shared) => {
                 let is_astray = |other: &Connection| self.leads_to(None, other) == Some(false);
                 let is_wanted = |other: &Connection| match self.target.cluster() {
@@ -317,6 +321,13 @@ impl Pool {
         // Starting a thread takes about as long as the first round trip. So it starts after the first bytes are sent.
         keep_alive.start()?;
         Ok(reader)
+    }
+
+    fn note_opened(&self) {
+        if lock(&self.churn).note_opened(Instant::now()) {
+            let pool_size = self.options.pool_size;
+            log::info!(pool_size; "acquires often wait for a new connection: raise pool_size to the number of locks in use at a time");
+        }
     }
 
     /// Takes back a connection that its lock does not need any more.
@@ -333,6 +344,7 @@ impl Pool {
             (idle.len() > self.options.pool_size).then(|| idle.remove(0))
         };
         if let Some(connection) = surplus {
+            lock(&self.churn).note_closed(Instant::now());
             connection.retire();
         }
     }

@@ -1,0 +1,64 @@
+//! Notices that a pool is too small: it closes connections, and soon has to open them again.
+
+use std::time::{Duration, Instant};
+
+/// A pool is too small if it has to replace this many connections within [`WINDOW`].
+const TOO_MANY: u32 = 16;
+const WINDOW: Duration = Duration::from_secs(30);
+
+/// Counts the new connections that a larger pool would have saved.
+#[derive(Default)]
+pub(super) struct Churn {
+    /// Until when the two counts are valid.
+    window_ends: Option<Instant>,
+    closed: u32,
+    replaced: u32,
+    is_reported: bool,
+}
+
+impl Churn {
+    /// Notes that a full pool has closed a connection.
+    pub(super) fn note_closed(&mut self, now: Instant) {
+        if !self.is_counting(now) {
+            (self.window_ends, self.closed, self.replaced) = (Some(now + WINDOW), 0, 0);
+        }
+        self.closed += 1;
+    }
+
+    /// Notes a new connection. Returns `true` only the first time that the pool proves too small.
+    pub(super) fn note_opened(&mut self, now: Instant) -> bool {
+        if self.is_reported || !self.is_counting(now) || self.replaced == self.closed {
+            return false;
+        }
+        self.replaced += 1;
+        self.is_reported = self.replaced == TOO_MANY;
+        self.is_reported
+    }
+
+    fn is_counting(&self, now: Instant) -> bool {
+        self.window_ends.is_some_and(|end| now < end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How often ten bursts are reported, each of which opens 100 connections and then closes some.
+    fn reports(closed: u32, pause: Duration) -> usize {
+        let (mut churn, mut now, mut reports) = (Churn::default(), Instant::now(), 0);
+        for _ in 0..10 {
+            reports += (0..100).filter(|_| churn.note_opened(now)).count();
+            (0..closed).for_each(|_| churn.note_closed(now));
+            now += pause;
+        }
+        reports
+    }
+
+    #[test]
+    fn only_many_connections_that_are_replaced_soon_are_reported() {
+        assert_eq!(reports(100, WINDOW / 3), 1);
+        assert_eq!(reports(100, WINDOW), 0);
+        assert_eq!(reports(1, Duration::ZERO), 0);
+    }
+}
