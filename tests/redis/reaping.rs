@@ -1,6 +1,5 @@
 //! Members that are counted and do not answer.
 
-use std::sync::Mutex;
 use std::time::Instant;
 
 use portalock::Wait;
@@ -9,7 +8,7 @@ use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::network::BOTH_WAYS;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, lone_lock, ms, wait};
+use crate::{LONG, SOON, client, logged, lone_lock, ms, wait};
 
 #[test]
 fn a_stopped_holder_is_reaped_and_told_later() {
@@ -111,27 +110,10 @@ fn observers_report_silent_members_and_reap_silent_ends_them() {
     assert_eq!(client.holders("looked at", LONG).unwrap(), []);
 }
 
-static SAID: Mutex<Vec<String>> = Mutex::new(Vec::new());
-
-struct Recorder;
-
-impl log::Log for Recorder {
-    fn enabled(&self, _: &log::Metadata) -> bool {
-        true
-    }
-
-    fn log(&self, record: &log::Record) {
-        SAID.lock().unwrap().push(record.args().to_string());
-    }
-
-    fn flush(&self) {}
-}
-
 /// Such a waiter goes on waiting, and logs the refusal only once.
 #[test]
 fn a_waiter_that_may_not_reap_logs_one_warning() {
-    log::set_logger(&Recorder).unwrap();
-    log::set_max_level(log::LevelFilter::Warn);
+    logged::begin();
     let server = Server::start();
     // A reap scan needs both commands.
     for (user, denied) in [("meek", "-client|kill"), ("blind", "-client|list")] {
@@ -146,11 +128,10 @@ fn a_waiter_that_may_not_reap_logs_one_warning() {
         holder.cont();
         holder.expect("r", "released");
     }
-    let said = SAID.lock().unwrap().clone();
-    let refusals = said.iter().filter(|line| line.contains("the server refuses")).count();
+    let refusals = logged::levels_of("the server refuses").len();
     // The library logs this once in a process. In `cargo test`, other tests share the process.
     let is_alone = std::env::var_os("NEXTEST").is_some();
-    assert!(refusals == 1 || refusals == 0 && !is_alone, "{said:?}");
+    assert!(refusals == 1 || refusals == 0 && !is_alone, "{refusals} lines");
 }
 
 /// Each acquire comes to the lock channel only when the one before it gives up.

@@ -1,0 +1,54 @@
+//! Records the library's log. A process has only one logger, and plain cargo runs all tests in one process.
+
+use std::sync::{Mutex, Once};
+
+use log::kv::{Error, Key, Value, VisitSource};
+use log::{Level, LevelFilter, Log, Metadata, Record};
+
+static LINES: Mutex<Vec<Line>> = Mutex::new(Vec::new());
+
+struct Line {
+    level: Level,
+    /// The message, and the fields as `key=value`.
+    text: String,
+}
+
+impl VisitSource<'_> for Line {
+    fn visit_pair(&mut self, key: Key, value: Value) -> Result<(), Error> {
+        self.text += &format!(" {key}={value}");
+        Ok(())
+    }
+}
+
+struct Recorder;
+
+impl Log for Recorder {
+    fn enabled(&self, _: &Metadata) -> bool {
+        true
+    }
+
+    fn log(&self, record: &Record) {
+        // Other tests acquire and release without a pause. Their lines would fill the memory.
+        if record.level() == Level::Info && record.key_values().get("channel".into()).is_some() {
+            return;
+        }
+        let mut line = Line { level: record.level(), text: record.args().to_string() };
+        record.key_values().visit(&mut line).unwrap();
+        LINES.lock().unwrap().push(line);
+    }
+
+    fn flush(&self) {}
+}
+
+/// Records warnings and errors from now on, and the lines at `info` that are not about one lock.
+pub fn begin() {
+    static BEGUN: Once = Once::new();
+    BEGUN.call_once(|| log::set_logger(&Recorder).unwrap());
+    log::set_max_level(LevelFilter::Info);
+}
+
+/// The level of each line that has this text.
+pub fn levels_of(text: &str) -> Vec<Level> {
+    let lines = LINES.lock().unwrap();
+    lines.iter().filter(|line| line.text.contains(text)).map(|line| line.level).collect()
+}
