@@ -3,16 +3,23 @@
 use std::thread;
 use std::time::Duration;
 
-use portalock::{Lock, Result, Status};
+use portalock::{Lock, LockOptions, Result, Status};
 
 use crate::support::cluster::Cluster;
 use crate::support::locks::sharing_client;
-use crate::support::{Server, reconnect, wait_until};
-use crate::{LONG, client, lock, lone_lock, wait};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, lone_lock, wait};
 
 /// How often the nodes were asked for the slots. Each question has a connection of its own.
 fn surveys(nodes: &[Server]) -> u64 {
     nodes.iter().filter_map(|node| node.command_counts().remove("cluster|slots")).sum()
+}
+
+/// With these options, a short acquire does not take a node on a busy machine for a silent one.
+fn patient() -> LockOptions {
+    let mut options = LockOptions::new();
+    options.unavailable_timeout(LONG).unwrap();
+    options
 }
 
 /// Begins an acquire, and cancels it when `meanwhile` returns.
@@ -35,7 +42,7 @@ fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
     holder.acquire(wait(LONG)).unwrap();
     let observer = client(&cluster.url());
     for client in [client(&cluster.url()), sharing_client(&cluster.url())] {
-        let other = lock(&client, "jobs");
+        let other = client.lock("jobs", patient()).unwrap();
         let is_queued = || observer.members("jobs", LONG).is_ok_and(|all| all.len() == 2);
         let refuse = || assert_eq!(other.try_acquire().unwrap_err().status(), Status::Locked);
         refuse();
@@ -59,8 +66,8 @@ fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
 #[test]
 fn the_pause_of_a_new_master_keeps_the_slot_map() {
     let cluster = Cluster::start();
-    let mut options = reconnect::options();
-    options.session_timeout(Duration::from_secs(600)).unwrap();
+    let mut options = patient();
+    options.reconnect(true).session_timeout(Duration::from_secs(600)).unwrap();
     let lock = client(&cluster.url()).lock("jobs", options).unwrap();
     let meet_pause = || {
         let error = lock.acquire(wait(Duration::from_millis(200))).unwrap_err();
