@@ -54,8 +54,8 @@ cmd_test() {
     mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
     begin "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 \
         "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
-    # This one refuses HELLO to a user without the rule.
-    on_cousin redis-6.0 replicas::
+    # This one refuses HELLO to a user without the rule, and lists no connections by id.
+    on_cousin redis-6.0 replicas:: full_lists::
     # This server counts too high.
     on_cousin valkey-9.1 counts:: exclusion::
     finish tests "tests/redis, in memory"

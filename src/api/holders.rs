@@ -263,6 +263,12 @@ pub(crate) fn unknown_subscribers(
                 ..UnknownSubscribers::default()
             });
         }
+        // The silent ones have the names of members, so a second list would show nothing.
+        Ok(listed)
+            if listed.iter().filter(|one| !probe.heard(one)).count() as u64 >= probe.missing() =>
+        {
+            return Ok(UnknownSubscribers::default());
+        }
         outcome => outcome.map(|_| wire::bystanders(&probe.list))?,
     };
     // Ask again, so that members that came or left meanwhile do not count as silent.
@@ -282,10 +288,16 @@ pub(crate) fn unknown_subscribers(
 }
 
 pub(crate) fn reap_silent(dialogue: &mut Dialogue, names: &Names) -> Result<Reaped> {
+    check_right_to_list(dialogue, names)?;
     let mut probe = Probe::new(names);
+    let timeout = dialogue.time_left();
+    // A list is expensive for the server, and usually all members answer.
+    if probe.ask_and_listen(dialogue, timeout / 20)? {
+        return Ok(Reaped { alive: probe.pongs.len(), killed: 0 });
+    }
     let listed = probe.list_members(dialogue)?;
     probe.watched = listed.iter().copied().filter(Suspect::is_shared).collect();
-    let timeout = dialogue.time_left();
+    let timeout = dialogue.time_left() + timeout / 20;
     let complete = probe.ask_and_listen(dialogue, timeout.mul_f32(0.8))?;
     let listened = probe.delivered.ok_or_else(|| dialogue.silence())?.elapsed();
     let alive = probe.pongs.len();
@@ -318,6 +330,22 @@ pub(crate) fn reap_silent(dialogue: &mut Dialogue, names: &Names) -> Result<Reap
         killed += kill(dialogue, names, suspect)?;
     }
     Ok(Reaped { alive: probe.pongs.len(), killed })
+}
+
+/// Fails if the user may not list connections, so that an operator learns this before a member falls silent.
+fn check_right_to_list(dialogue: &mut Dialogue, names: &Names) -> Result<()> {
+    let mut commands = dialogue.commands(names)?;
+    commands.list_clients_by_id(&[1]);
+    dialogue.send(commands);
+    loop {
+        match dialogue.next()?.ok_or_else(|| dialogue.silence())? {
+            Frame::Answer(Answer::Clients(Err(words))) => {
+                return Err(denied("list connections", &words, rule::LIST));
+            }
+            Frame::Answer(Answer::Clients(Ok(_)) | Answer::NoListById) => return Ok(()),
+            _ => {}
+        }
+    }
 }
 
 fn kill(dialogue: &mut Dialogue, names: &Names, suspect: Suspect) -> Result<usize> {

@@ -3,19 +3,10 @@
 use std::time::Instant;
 
 use super::directory::{Demand, Via};
-use super::session::Session;
+use super::session::{Fetching, Session};
 use crate::protocol::Stake;
 use crate::protocol::client_list::ClientList;
 use crate::transport::Transport;
-
-/// How far a session is with a full list.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fetching {
-    No,
-    /// The command depends on the kind of server, which the login shows.
-    AfterLogin,
-    Sent,
-}
 
 impl<T: Transport> Session<T> {
     /// Has a new list fetched for one of its waiters, if the directory allows one now.

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use super::channel::ChannelState;
 use super::channels::Channels;
 use super::directory::SharedDirectory;
-use super::fetching::Fetching;
 use super::linger::Lingering;
 use super::request::Ended;
 use super::usage::Usage;
@@ -24,6 +23,15 @@ pub(crate) type Counted = Box<dyn FnOnce(Vec<bool>) + Send>;
 
 /// Learns of the holders of a semaphore, in the same way.
 pub(crate) type HoldersKnown = Box<dyn FnOnce(Holders) + Send>;
+
+/// How far a session is with a full list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fetching {
+    No,
+    /// The command depends on the kind of server, which the login shows.
+    AfterLogin,
+    Sent,
+}
 
 /// The state of one connection.
 pub(crate) struct Session<T> {

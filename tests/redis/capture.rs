@@ -94,7 +94,7 @@ fn with_names(line: &str, ids: &[(String, &str)]) -> String {
     for (id, name) in ids {
         line = line.replace(id, name);
     }
-    for (key, word) in [("since_ms", "TIME"), ("pid", "PID"), ("host", "HOST")] {
+    for (key, word) in [("since_ms", "TIME"), ("pid", "PID"), ("host", "HOST"), ("client", "ID")] {
         line = mask(&line, key, word);
     }
     line

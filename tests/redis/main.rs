@@ -29,6 +29,7 @@ mod exclusion;
 mod expiry;
 mod fencing;
 mod fencing_clock;
+mod full_lists;
 mod garbage;
 mod hand_over;
 mod health;

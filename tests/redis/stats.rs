@@ -254,7 +254,8 @@ fn reaped_members_and_the_wait_for_them_are_counted() {
         let mut worker = Worker::spawn(&server.url(), "silent");
         worker.expect("x", "got x");
         worker.stop();
-        let all = [("acquires", 1), ("held", 1), ("reaps", 1), ("waits", 1)];
+        // The connection fetches the directory, because the waiter has never met the holder.
+        let all = [("acquires", 1), ("connections", 1), ("held", 1), ("reaps", 1), ("waits", 1)];
         assert_changes(&client, &all, || lock.acquire(Wait::For(LONG)).unwrap());
         let waits = client.stats().unwrap().waits;
         assert!(waits.max() >= ms(900), "{waits:?}");

@@ -41,7 +41,8 @@ impl Membership {
         while let Some(output) = next {
             match output {
                 Output::Count(audience)
-                    if self.contender.is_resolved() || self.contender.is_scanning() =>
+                    if self.contender.is_resolved()
+                        || self.contender.is_scanning() && stream.is_shared() =>
                 {
                     stream.counting.add(Count {
                         owner: self.owner.clone(),

@@ -1,6 +1,6 @@
 //! A reap scan ends no connection that holds a lock and answers.
 
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
 use portalock::{Mode, Wait};
@@ -35,12 +35,15 @@ fn two_never_hold_after_a_reap_that_comes_late() {
             assert!(wait_until(LONG, || census(&server.url(), name) == (1, 1)));
             member.stop();
         }
-        let (network, lists) = (topology.network(), AtomicUsize::new(0));
+        let network = topology.network();
+        // The notes lie between the first list of a scan and its second one.
+        let [has_noted, has_relisted] = [false; 2].map(AtomicBool::new);
         network.silence_at(move |direction, text| match (late, direction) {
             (Late::Kill, _) => text.contains("KILL"),
-            (_, Direction::ToClient) => lists.load(SeqCst) >= 2,
+            (_, Direction::ToClient) => has_relisted.load(SeqCst),
             (_, Direction::ToServer) => {
-                lists.fetch_add(usize::from(text.contains("LIST")), SeqCst);
+                has_relisted.fetch_or(has_noted.load(SeqCst) && text.contains("LIST"), SeqCst);
+                has_noted.fetch_or(text.contains("noted"), SeqCst);
                 false
             }
         });

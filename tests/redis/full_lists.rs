@@ -1,0 +1,148 @@
+//! A list of all subscribers is expensive for the server, so waiters send few, or none.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Instant;
+
+use portalock::{Client, Lock, Wait};
+
+use crate::support::cut_off::{Topology, side_by_side};
+use crate::support::locks::census;
+use crate::support::network::{BOTH_WAYS, Network};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, lock, ms, sharing_client};
+
+const LOCKS: usize = 16;
+
+/// A host that holds all locks, and a network for waiters that counts their full lists.
+struct Scene {
+    held: Vec<Lock>,
+    of_holder: Network,
+    of_waiters: Network,
+    lists: Arc<AtomicUsize>,
+    server: Server,
+}
+
+impl Scene {
+    fn new(connect: fn(&str) -> Client) -> Self {
+        let server = Server::start();
+        let [of_holder, of_waiters] = [(); 2].map(|()| Topology::of(&server).network());
+        let holder = connect(&of_holder.url);
+        let held: Vec<_> = names().map(|name| lock(&holder, &name)).collect();
+        held.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+        let lists = Arc::new(AtomicUsize::new(0));
+        let counted = lists.clone();
+        of_waiters.on_data(move |_, text| {
+            counted.fetch_add(text.matches("LIST\r\n$4\r\nTYPE").count(), SeqCst);
+        });
+        Self { held, of_holder, of_waiters, lists, server }
+    }
+
+    fn can_list_by_id(&self) -> bool {
+        let mut connection = self.server.connection();
+        redis::cmd("CLIENT").arg(&["LIST", "ID", "1"]).exec(&mut connection).is_ok()
+    }
+
+    fn is_taken_over_by(&self, waiters: &[Lock]) {
+        let is_granted = |(new, old): (&Lock, &Lock)| {
+            let is_held = new.is_held();
+            assert!(!(is_held && old.is_held()), "two holders");
+            is_held
+        };
+        assert!(wait_until(LONG, || waiters.iter().zip(&self.held).all(is_granted)));
+    }
+
+    fn has_at_most_a_list_a_second(&self, since: Instant) {
+        let lists = self.lists.load(SeqCst);
+        assert!((1..=since.elapsed().as_secs() as usize + 2).contains(&lists), "{lists} lists");
+    }
+}
+
+fn names() -> impl Iterator<Item = String> {
+    (0..LOCKS).map(|n| format!("shard {n}"))
+}
+
+fn standbys(client: &Client) -> Vec<Lock> {
+    client.event_descriptor().unwrap();
+    let locks: Vec<_> = names().map(|name| lock(client, &name)).collect();
+    for lock in &locks {
+        lock.begin_acquire(None, Wait::Forever).unwrap();
+    }
+    locks
+}
+
+fn resp2_client(url: &str) -> Client {
+    client(&format!("{url}?protocol=resp2"))
+}
+
+fn with_each_kind(case: impl Fn(fn(&str) -> Client) + Sync) {
+    side_by_side(&[client, sharing_client, resp2_client], |connect, _| case(connect));
+}
+
+#[test]
+fn standbys_that_have_met_the_holder_need_no_full_list() {
+    with_each_kind(|connect| {
+        let scene = Scene::new(connect);
+        let waiters = standbys(&connect(&scene.of_waiters.url));
+        assert!(
+            wait_until(LONG, || names().all(|name| census(&scene.server.url(), &name) == (1, 1)))
+        );
+        // On a busy machine a first pong can be late, and its list may still be under way.
+        std::thread::sleep(ms(1_000));
+        let begun = Instant::now();
+        scene.lists.store(0, SeqCst);
+        scene.of_holder.silence(BOTH_WAYS);
+        scene.is_taken_over_by(&waiters);
+        if scene.can_list_by_id() {
+            assert_eq!(scene.lists.load(SeqCst), 0);
+        } else {
+            scene.has_at_most_a_list_a_second(begun);
+        }
+    });
+}
+
+#[test]
+fn waiters_that_never_met_the_holder_share_their_full_lists() {
+    with_each_kind(|connect| {
+        let (scene, begun) = (Scene::new(connect), Instant::now());
+        scene.of_holder.silence(BOTH_WAYS);
+        scene.is_taken_over_by(&standbys(&connect(&scene.of_waiters.url)));
+        scene.has_at_most_a_list_a_second(begun);
+    });
+}
+
+#[test]
+fn a_dead_host_is_passed_on_a_server_that_accepts_no_more_connections() {
+    let scene = Scene::new(client);
+    let waiter = sharing_client(&scene.of_waiters.url);
+    let own = lock(&waiter, "own");
+    own.acquire(Wait::For(LONG)).unwrap();
+    scene.server.run::<()>(&["CONFIG", "SET", "maxclients", "1"]);
+    let begun = Instant::now();
+    scene.of_holder.silence(BOTH_WAYS);
+    scene.is_taken_over_by(&standbys(&waiter));
+    scene.has_at_most_a_list_a_second(begun);
+    own.release_wait(LONG).unwrap();
+}
+
+#[test]
+fn single_attempts_of_new_clients_get_past_a_dead_host() {
+    with_each_kind(|connect| {
+        let (scene, name) = (Scene::new(connect), names().next().unwrap());
+        scene.of_holder.silence(BOTH_WAYS);
+        assert!(wait_until(LONG, || lock(&connect(&scene.of_waiters.url), &name)
+            .try_acquire()
+            .is_ok()));
+        assert!(!scene.held[0].is_held());
+    });
+}
+
+#[test]
+fn a_reap_lists_nothing_if_all_members_answer() {
+    let scene = Scene::new(client);
+    let operator = client(&scene.of_waiters.url);
+    for name in names() {
+        assert_eq!(operator.reap_silent(&name, 5 * LONG).unwrap().alive, 1);
+    }
+    assert_eq!(scene.lists.load(SeqCst), 0);
+}
