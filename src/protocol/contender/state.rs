@@ -293,9 +293,10 @@ impl Hash for Contender {
             Stage::Joining { .. } => (&self.roster, &self.late).hash(hasher),
             Stage::Waiting(waiting) => {
                 (&self.roster, &self.late, self.latest_passed).hash(hasher);
-                // An answer to the ping before still shows that a member is alive.
+                // An answer to the ping before still shows that a member is alive. If that ping was the scan's first,
+                // it also shows who is missing on the list.
                 let call = waiting.reap_scan.as_ref();
-                call.map(|call| (call.first() < self.number, call.timed < self.number))
+                call.map(|call| ((self.number - call.first()).min(2), call.timed < self.number))
                     .hash(hasher);
             }
             Stage::Held(_) | Stage::Leaving { .. } | Stage::Gone => return,
