@@ -72,6 +72,11 @@ struct Claim<'a> {
     ends: (u64, u64),
     life: u64,
     pause: u64,
+    /// The age at which the pause of this lock ends.
+    needed: u64,
+    /// The age that the term had when the sentinels were asked, and for how long their votes count.
+    vouched: u64,
+    votes_last: u64,
     term: String,
     wait: u64,
     announcement: u64,
@@ -232,6 +237,8 @@ impl Reservations {
             term,
             sureness,
             proven,
+            vouched,
+            votes_last,
             ref early @ ..,
         ] = words
         else {
@@ -242,9 +249,9 @@ impl Reservations {
         }
         let is_there = self.hash(own, now).is_some_and(|hash| hash.fields.contains_key(id));
         let (life, pause, proven) = (number(life)?, number(pause)?, number(proven));
-        let (term, is_sure) = (str::from_utf8(term).ok()?, sureness == b"sure");
+        let (assumed, is_sure) = (str::from_utf8(term).ok()?, sureness == b"sure");
         let (mut term, mut age) =
-            self.term_and_age(master, term, is_sure, proven.unwrap_or(0), now);
+            self.term_and_age(master, assumed, is_sure, proven.unwrap_or(0), now);
         if let Some((noted, since, _)) = self.texts.get(common).and_then(|text| parts(text))
             && (age < pause && common != master && (term == noted || term.is_empty()))
             && now > since + age
@@ -252,6 +259,8 @@ impl Reservations {
             let noted = noted.to_owned();
             (term, age) = self.term_and_age(master, &noted, true, now - since, now);
         }
+        let vouched = if term == assumed { number(vouched)? } else { 0 };
+        let votes_last = number(votes_last)?;
         let is_reader = mode != b"exclusive";
         let mut claim = Claim {
             own,
@@ -266,14 +275,18 @@ impl Reservations {
             ends: (0, 0),
             life,
             pause,
+            needed: pause,
+            vouched: vouched.max(age.saturating_sub(votes_last)),
+            votes_last,
             term,
-            wait: pause.saturating_sub(age),
+            wait: 0,
             announcement: 0,
             now,
         };
-        if claim.wait > 0 {
+        if age.min(claim.vouched) < pause {
             self.read_record(&mut claim);
         }
+        claim.wait = claim.needed.saturating_sub(age);
         let is_crowded = matches!(early, [_, members, readers, line]
             if count(members) + count(line) > count(readers) * usize::from(is_reader));
         let objection = match () {
@@ -293,13 +306,13 @@ impl Reservations {
     fn read_record(&mut self, claim: &mut Claim<'_>) {
         let words: Vec<_> = self.record(claim.record, claim.now).split(' ').collect();
         match words[..] {
-            [term, "returned"] if term == claim.term => claim.wait = 0,
+            [term, "returned"] if term == claim.term => claim.needed = 0,
             [term, ends, stored] if term == claim.term => {
                 claim.ends = (ends.parse().unwrap_or(0), stored.parse().unwrap_or(0));
                 let writer = self.hash(claim.writer(), claim.now);
                 let is_stored = writer.is_some_and(|hash| hash.fields.contains_key(PAUSE));
                 if claim.now < claim.ends.1 && !is_stored {
-                    claim.wait = claim.life.saturating_sub(claim.age);
+                    claim.needed = claim.life;
                 }
             }
             _ => {}
@@ -353,6 +366,10 @@ impl Reservations {
                 }
                 claim.wait = wait.max(shared_wait);
                 let is_paused = claim.wait > 0 && !claim.is_size;
+                if !is_paused && claim.vouched < claim.needed && !claim.is_size {
+                    claim.wait = claim.needed + claim.votes_last - claim.age;
+                    return Some("unvouched");
+                }
                 is_paused.then_some("too-new").or(is_crowded.then_some("crowded"))
             }
         }

@@ -100,6 +100,8 @@ pub enum Mutant {
     ThreeSentinelsAreAll,
     /// Lets the answers of sentinels count for ever.
     VotesNeverAge,
+    /// Grants after a pause by answers that the sentinels gave before its end.
+    VotesFromPauseCount,
     /// Lets a new master pause for the own time, although another member has a longer one.
     OwnTimeOnly,
     /// Lets a new master pause for the time of a member that has no reservation.

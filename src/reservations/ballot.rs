@@ -9,6 +9,9 @@ use crate::protocol::{Mutant, Mutation};
 /// How long an answer lets the master make and renew reservations.
 pub const VOUCHES_FOR: Duration = Duration::from_millis(2_500);
 
+/// The time between two questions to a sentinel, while a majority names the master.
+pub(crate) const VOTE_EVERY: Duration = Duration::from_secs(1);
+
 /// The latest answer of one sentinel.
 #[derive(Clone, Debug)]
 pub struct Vote {
@@ -42,6 +45,11 @@ pub(crate) struct Quorum {
 impl Quorum {
     pub(super) fn counts_at(&self, now: Instant) -> bool {
         self.until.is_none_or(|until| now < until)
+    }
+
+    /// How long ago the oldest of the needed votes was asked for. `None` if they count for ever.
+    pub(super) fn age_of_votes(&self, now: Instant) -> Option<Duration> {
+        Some((now + VOUCHES_FOR).saturating_duration_since(self.until?))
     }
 
     pub(super) fn age(&self, now: Instant) -> Duration {

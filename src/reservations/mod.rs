@@ -11,8 +11,8 @@ mod scripts;
 mod term;
 mod times;
 
-pub(crate) use ballot::Quorum;
 pub use ballot::{Ballot, VOUCHES_FOR, Vote};
+pub(crate) use ballot::{Quorum, VOTE_EVERY};
 pub use clock::clock_key;
 #[cfg(feature = "simulation")]
 pub use own_times::OwnTime;

@@ -9,12 +9,14 @@
 local words = {unpack(KEYS)}
 for _, word in ipairs(ARGV) do words[#words + 1] = word end
 local own, other, master, common, record, claim, id, pong, mode, life, pause, term, sureness, proven = unpack(words)
-local count, members, readers, line = unpack(words, 15, 18)
+-- The age that the term had when the sentinels were asked, and for how long their votes count. Both are 0 without votes.
+local vouched, votes_last = tonumber(words[15]), tonumber(words[16])
+local count, members, readers, line = unpack(words, 17, 20)
 -- `proven` is empty while the client has yet to ask for the age.
 life, pause, proven = tonumber(life), tonumber(pause), tonumber(proven)
 
 local KEPT, TAKEN, GONE, CROWDED, TOO_NEW = 'kept', 'taken', 'gone', 'crowded', 'too-new'
-local NO_TERM, UNPROVEN = 'no-term', 'unproven'
+local NO_TERM, UNPROVEN, UNVOUCHED = 'no-term', 'unproven', 'unvouched'
 -- Two fields are not holders: the rest of a period, and a pause that is longer than some members know.
 local PERIOD, PAUSE = 'period', 'pause'
 local MOST_VISITED = 64
@@ -24,6 +26,8 @@ local is_reader, age, wait, announcement = mode ~= 'exclusive', 0, 0, 0
 local rivals, writer = is_reader and {other} or {other, own}, is_reader and other or own
 -- By the lock's record: the end of the pause by the members' own times, and that of the field PAUSE.
 local ends, stored = 0, 0
+-- The age at which the pause of this lock ends.
+local needed = pause
 
 -- Most locks are free, and so have no keys. A user who may not ask goes through all steps.
 local is_unused = claim ~= 'renewal' and redis.pcall('exists', own, other) == 0
@@ -47,19 +51,21 @@ local function read_record()
   local text = call('get', record) or ''
   local its, first, second = text:match('^(%x+) (%d+) (%d+)$')
   if text == term .. ' returned' then
-    wait = 0
+    needed = 0
   elseif its == term then
     ends, stored = tonumber(first), tonumber(second)
     -- An operator has ended the longer pause, or a writer has returned.
-    if now < stored and call('hexists', writer, PAUSE) == 0 then wait = math.max(life - age, 0) end
+    if now < stored and call('hexists', writer, PAUSE) == 0 then needed = life end
   end
 end
 
 local function read_age()
+  local assumed = term
   term, age = term_and_age(master, term, sureness == 'sure', proven or 0)
   if age < pause and common ~= master then read_common_clock() end
-  wait = math.max(pause - age, 0)
-  if wait > 0 then read_record() end
+  vouched = math.max(term == assumed and vouched or 0, age - votes_last)
+  if math.min(age, vouched) < pause then read_record() end
+  wait = math.max(needed - age, 0)
 end
 
 -- Also notes the times in their ids. A holder that is away or cut off answers no ping, so only its entry can tell them.
@@ -124,6 +130,11 @@ local function objection()
     if wait > 0 then share_pause() end
     wait = math.max(wait, shared_wait)
     if wait > 0 and mode ~= 'size' then return TOO_NEW end
+    -- Votes from within the pause do not rule out a later master, at which a holder has returned in time.
+    if vouched < needed and mode ~= 'size' then
+      wait = needed + votes_last - age
+      return UNVOUCHED
+    end
     if claim == 'early' and is_crowded() then return CROWDED end
   end
   -- These change nothing. They fail if the release would fail, or if the server is full. Without them, `hset` is the first write.

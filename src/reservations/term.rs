@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::ballot::Quorum;
+use super::ballot::{Quorum, VOTE_EVERY, VOUCHES_FOR};
 use crate::protocol::{Mutant, Mutation, Verdict};
 
 /// For how long after an `INFO` a claim may replace the term in the master's key. An idle connection must not start the
@@ -14,6 +14,9 @@ use crate::protocol::{Mutant, Mutation, Verdict};
 const SURE_FOR: Duration = Duration::from_secs(1);
 
 const MOST_CHANGES: u8 = 4;
+
+/// The least time between two claims that wait for new votes. The old ones expire, which ends the attempt.
+const AWAIT_VOTES: Duration = Duration::from_millis(100);
 
 /// What can prove that a term is older than its first claim.
 #[derive(Debug)]
@@ -38,6 +41,10 @@ pub(crate) struct AssumedTerm {
     pub(crate) proven_age: Option<Duration>,
     /// Whether the questions for the age have to follow the claim.
     pub(crate) asks_age: bool,
+    /// An age at which the sentinels still named this term.
+    pub(crate) vouched_age: Duration,
+    /// For how long their votes count. Zero if the claim does not depend on recent votes.
+    pub(crate) votes_last: Duration,
 }
 
 /// What a script has returned.
@@ -46,6 +53,8 @@ pub(crate) struct Outcome {
     pub(crate) verdict: Verdict,
     pub(crate) term: String,
     pub(crate) age: Duration,
+    /// The pause is over, but the votes may be from before its end. The verdict has the time until all such votes have expired.
+    pub(crate) is_unvouched: bool,
 }
 
 /// What `INFO replication` says.
@@ -104,6 +113,8 @@ pub(crate) struct MasterTerm {
     outcome: Option<Outcome>,
     replies: Option<AgeReplies>,
     confirmed: String,
+    /// A term, and the highest age at which the sentinels are known to have named it.
+    vouched: (String, Duration),
     pub(crate) mutation: Mutation,
 }
 
@@ -117,6 +128,7 @@ impl MasterTerm {
             outcome: None,
             replies: None,
             confirmed: String::new(),
+            vouched: Default::default(),
             mutation: Mutation::default(),
         }
     }
@@ -152,7 +164,30 @@ impl MasterTerm {
         if asks_age {
             self.questions = AgeQuestions::Sent;
         }
-        AssumedTerm { term, is_sure, proven_age: self.proven_age(now), asks_age }
+        let vouched_age = self.vouched_age(&term);
+        // A quorum that comes before the reply lets the claim count.
+        let needs_votes = self.lacks_quorum(now) || self.age_of_votes(now).is_some();
+        let votes_last = if needs_votes { VOUCHES_FOR } else { Duration::ZERO };
+        AssumedTerm {
+            term,
+            is_sure,
+            proven_age: self.proven_age(now),
+            asks_age,
+            vouched_age,
+            votes_last,
+        }
+    }
+
+    fn age_of_votes(&self, now: Instant) -> Option<Duration> {
+        if self.mutation.is(Mutant::VotesFromPauseCount) {
+            return None;
+        }
+        self.quorum(now)?.age_of_votes(now)
+    }
+
+    fn vouched_age(&self, term: &str) -> Duration {
+        let (vouched_term, age) = &self.vouched;
+        if vouched_term == term { *age } else { Duration::ZERO }
     }
 
     fn epoch(&self, now: Instant) -> u64 {
@@ -259,8 +294,15 @@ impl MasterTerm {
         let proven = self.proven_age(now);
         let verdict = match (outcome.verdict, proven) {
             _ if present.as_ref() != Some(&outcome.term) && !is_unchecked => Verdict::Void,
+            (Verdict::TooNew(wait), Some(proven)) if outcome.is_unvouched => {
+                self.judge_votes(outcome, wait, proven, now)
+            }
             (Verdict::TooNew(wait), Some(proven)) => {
                 match wait.checked_sub(proven.saturating_sub(outcome.age)) {
+                    // A single attempt sets its deadline by this time, so it has to include the votes after the pause.
+                    Some(wait) if self.age_of_votes(now).is_some() => {
+                        Verdict::TooNew(wait + VOTE_EVERY)
+                    }
                     Some(wait) => Verdict::TooNew(wait),
                     None => Verdict::Void,
                 }
@@ -272,6 +314,25 @@ impl MasterTerm {
             self.questions = AgeQuestions::Due;
         }
         verdict
+    }
+
+    /// Repeats the claim at once if the votes are from after the pause, and otherwise when the next ones are due.
+    fn judge_votes(
+        &mut self,
+        outcome: &Outcome,
+        wait: Duration,
+        proven: Duration,
+        now: Instant,
+    ) -> Verdict {
+        let pause = (outcome.age + wait).saturating_sub(VOUCHES_FOR);
+        let age = outcome.age.max(proven);
+        let Some(age_of_votes) = self.age_of_votes(now) else { return Verdict::Void };
+        let vouched = age.saturating_sub(age_of_votes).max(self.vouched_age(&outcome.term));
+        self.vouched = (outcome.term.clone(), vouched);
+        if vouched >= pause {
+            return Verdict::Void;
+        }
+        Verdict::TooNew((pause + VOTE_EVERY).saturating_sub(age).max(AWAIT_VOTES))
     }
 }
 

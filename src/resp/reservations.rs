@@ -22,7 +22,7 @@ use crate::protocol::{
 };
 use crate::reservations::{
     ANCHOR, AgeSource, AssumedTerm, MasterTerm, Outcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE,
-    RESERVE_HASH, Replication, Unusable, clock_key,
+    RESERVE_HASH, Replication, Unusable, VOUCHES_FOR, clock_key,
 };
 
 /// How often a connection with claims asks for `cluster-node-timeout`, at most.
@@ -291,6 +291,8 @@ impl Commands {
             assumed.term.as_str().into(),
             if assumed.is_sure { "sure" } else { "unsure" }.into(),
             assumed.proven_age.map_or("".into(), |age| (age.as_millis() as u64).into()),
+            (assumed.vouched_age.as_millis() as u64).into(),
+            in_millis(assumed.votes_last).into(),
         ];
         if run.claim == Claim::Early {
             let count = if names.slot().is_some() { "shardnumsub" } else { "numsub" };
@@ -314,10 +316,14 @@ impl Commands {
         self.remove_field(expect, names, entry.mode, &entry.id.hex()[..], term);
     }
 
-    /// Lets the lock have no pause in this term. The record has to outlast the pauses that have begun, which take `span`.
+    /// Lets the lock have no pause in this term. The record has to outlast the pauses that have begun, which take `span`, and
+    /// the votes from within them.
     pub(crate) fn end_pause(&mut self, names: &Names, term: &str, span: Duration) {
         let (key, record) = (names.pause_key(), format!("{term} returned"));
-        self.push(Expect::BestEffort, words!["SET", key, &*record, "PX", in_millis(span)]);
+        self.push(
+            Expect::BestEffort,
+            words!["SET", key, &*record, "PX", in_millis(span + VOUCHES_FOR)],
+        );
         self.remove_field(Expect::BestEffort, names, Mode::Exclusive, PAUSE_FIELD, None);
     }
 
@@ -362,6 +368,8 @@ impl Commands {
             is_sure: true,
             proven_age: Some(second),
             asks_age: false,
+            vouched_age: Duration::ZERO,
+            votes_last: Duration::ZERO,
         };
         let readers = [1, 2].map(|id| Entry {
             id: HolderId(id),
@@ -398,18 +406,19 @@ fn outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
     let [result, master @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
         return None;
     };
-    let verdict = match text_of(result)?.as_str() {
+    let result = text_of(result)?;
+    let verdict = match result.as_str() {
         "kept" => Verdict::Kept,
         "taken" => Verdict::Taken,
         "gone" => Verdict::Gone,
         "crowded" => Verdict::Skipped,
-        "too-new" => Verdict::TooNew(millis(wait)?),
+        "too-new" | "unvouched" => Verdict::TooNew(millis(wait)?),
         "no-term" | "unproven" => Verdict::Void,
         _ => return None,
     };
     let (term, age) = term_and_age(master)?;
     let announced = u128::try_from(*announcement).ok().and_then(announced_by);
-    Some((Outcome { verdict, term, age }, announced))
+    Some((Outcome { verdict, term, age, is_unvouched: result == "unvouched" }, announced))
 }
 
 fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {

@@ -9,11 +9,12 @@ use super::sentinels::{PATIENCE, Sentinels};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::threads::spawn;
+use crate::reservations::VOTE_EVERY;
 use crate::resp::{Commands, Dialogue, Server};
 use crate::transport::Location;
 
 /// The time between two questions: while a majority names the master, and while none does.
-const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(250));
+const EVERY: (Duration, Duration) = (VOTE_EVERY, Duration::from_millis(250));
 /// The first and the longest time between two looks for a majority.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_micros(500), Duration::from_millis(50));
 

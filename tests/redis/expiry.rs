@@ -100,8 +100,8 @@ fn writing_runs(script: &str) -> &'static [&'static str] {
         "offer_turn" => &["1 key there turn 60 4"],
         "period" => &["1 key 60000 {}"],
         "reserve" => &[
-            "5 key other portalock-master portalock-master record new 01 {} exclusive 60000 0 ab sure 0",
-            "5 key other portalock-master portalock-master record new 01 {} exclusive 1000 60000 ab sure 0",
+            "5 key other portalock-master portalock-master record new 01 {} exclusive 60000 0 ab sure 0 0 0",
+            "5 key other portalock-master portalock-master record new 01 {} exclusive 1000 60000 ab sure 0 0 0",
         ],
         "restore_token" => &["1 key 4000000000000000 60000"],
         "anchor" | "exact_ping" | "remove_field" | "writers_ping" => &[],

@@ -147,7 +147,7 @@ fn the_size_of_a_semaphore_records_a_pause_and_does_not_wait_for_it() {
     for (mode, verdict) in [("shared", "too-new"), ("size", "kept")] {
         let keys =
             format!("5 {mode}-r {mode}-w portalock-master portalock-master {mode}-lock-hold-pause");
-        let rest = format!("{keys} new 01 {{}} {mode} 1000 3000 ab sure 0");
+        let rest = format!("{keys} new 01 {{}} {mode} 1000 3000 ab sure 0 0 0");
         let words: Vec<_> = ["EVAL", script].into_iter().chain(rest.split(' ')).collect();
         let reply = data.eval(Engine::Both, &Vec::from_iter(words.iter().map(|it| it.as_bytes())));
         assert!(matches!(reply, Reply::List(items) if items[0] == Reply::Text(verdict.into())));

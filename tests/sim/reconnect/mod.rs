@@ -73,6 +73,19 @@ fn a_try_to_return_does_not_confirm_a_release() {
     must_hold(Plan::varied, 279, |seed| seed == 279);
 }
 
+#[test]
+fn a_holder_that_skips_a_term_keeps_the_lock_for_itself() {
+    let run = |seed, slip| {
+        World::run(Plan::draw(seed, Some(&[Fault::Scene(Scene::SkippedTerm)]), slip)).judge
+    };
+    for seed in 1..=14 {
+        let Judge { violation, returns, losses, .. } = run(seed, None);
+        assert_eq!((violation, returns, losses), (None, 1, 0), "seed {seed}");
+        let violation = run(seed, Some(Slip::Client(Mutant::VotesFromPauseCount))).violation;
+        assert!(violation.is_some_and(|what| what.contains("believes")), "seed {seed}");
+    }
+}
+
 fn soak(draw: Draw) {
     let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
     let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));
@@ -167,7 +180,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
     are_found(
         Plan::draw,
         &[
-            (Lua("if wait > 0 and mode ~= 'size' then", "if false then"), &[Restart, Partition]),
+            (Lua("and mode ~= 'size' then", "and false then"), &[Restart, Partition]),
             (Lua("wait == 0 or has_entry_of_this_term(", "true or ("), &[Failover]),
             (NoOverlap, &[Failover]),
             (NoOverlap, &[Failback]),
@@ -184,6 +197,7 @@ fn the_simulator_finds_a_fault_for_each_rule_of_terms() {
             (Client(SentinelMayBeAlone), &[Failback, RestartOfSentinel, Crash]),
             (Client(ThreeSentinelsAreAll), &[Failback, RestartOfSentinel, Crash]),
             (Client(VotesNeverAge), &[Failback]),
+            (Lua("if vouched < needed and", "if false and"), &[Scene(self::Scene::SkippedTerm)]),
             (Client(OneClockForAll), &[Replacement, Partition]),
             (Client(TakeoverForgotten), &[Takeover, Partition]),
             (Client(RunIdIgnored), &[Failover, Partition]),

@@ -168,7 +168,7 @@ impl World {
 
     /// Stands in for the threads that ask the sentinels. The library also ends its connections when they stop vouching for
     /// the master. That is left out, because it can come late.
-    fn ask_sentinels(&mut self, host: usize) {
+    pub fn ask_sentinels(&mut self, host: usize) {
         if self.is_cut(host) {
             return;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portalock::protocol::{HolderId, Mode, Names};
-use portalock::simulation::Usage;
+use portalock::simulation::{Topology, Usage, VOUCHES_FOR};
 
 use super::jobs::Doing;
 use super::plan::{END, Plan, Setting, Slip, TIMEOUT, Weather};
@@ -28,8 +28,11 @@ pub enum Scene {
     Visitor,
     /// The only server, which the URL calls fixed, gets a new replication id.
     Backup,
+    /// The holder misses a failover, and returns after a second one. The other host misses that, and stays at the master in between.
+    SkippedTerm,
 }
 
+/// The scenes that a seed can choose.
 pub const SCENES: [Scene; 7] = {
     use Scene::*;
     [MixedTimes, OwnTimes, LoweredSetting, BehindGate, EndedPause, Visitor, Backup]
@@ -54,7 +57,12 @@ impl Scene {
             }
             Self::Visitor => vec![Setting { reconnects: false, ..long(7_200) }, other],
             Self::Backup => vec![usual, other],
+            Self::SkippedTerm => vec![usual, Setting { begins_at: SECOND, ..other }],
         };
+        if self == Self::SkippedTerm {
+            (plan.topology, plan.overlap) =
+                (Topology::Sentinels, VOUCHES_FOR.as_micros() as Moment);
+        }
         let is_calm = matches!(self, Self::Visitor | Self::Backup);
         plan.weather = if is_calm { Weather::Calm } else { Weather::Storm };
         plan.is_fixed = self == Self::Backup && plan.slip != Some(Slip::ServerNotFixed);
@@ -112,9 +120,27 @@ impl World {
                 return 2 * SECOND;
             }
             Scene::Backup => self.masters.all[master].node.replication_id += 1,
+            Scene::SkippedTerm => return self.skip_term(),
             _ => {}
         }
         self.dice.skewed(100 * MS, 3 * SECOND)
+    }
+
+    /// Each failover comes just after the last votes of the host that misses it. Returns the time to the next step.
+    fn skip_term(&mut self) -> Moment {
+        let (now, is_first) = (self.now, self.masters.all.len() == 1);
+        if is_first {
+            let Doing::Holding { until, .. } = &mut self.processes[0].threads[0].doing else {
+                return 10 * MS;
+            };
+            *until = now + 8 * SECOND;
+        }
+        let unaware = if is_first { 0 } else { 1 };
+        self.ask_sentinels(unaware);
+        self.sentinels.hide_from(&[unaware], now + 4 * SECOND);
+        let address = self.masters.promote(0, now);
+        self.sentinels.fail_over(address);
+        if is_first { 2 * SECOND } else { END }
     }
 
     fn ask_at_gate(&mut self) {

@@ -72,6 +72,11 @@ impl Sentinels {
         self.island = Some((few, hosts, now + dice.between(0, 12_000 * MS)));
     }
 
+    /// Lets these hosts reach no sentinel until this time.
+    pub fn hide_from(&mut self, hosts: &[usize], until: Moment) {
+        self.island = Some((Vec::new(), hosts.to_vec(), until));
+    }
+
     /// Restarts the sentinels that are cut off, or any other. They may have lost their lists of the others.
     pub fn restart(&mut self, dice: &mut Dice, now: Moment) {
         let (any, is_alone) = (vec![dice.below(self.all.len() as u64) as usize], dice.one_in(2));
