@@ -120,6 +120,20 @@ fn the_pause_of_a_new_master_runs_from_the_failover() {
     lock.acquire(Wait::For(Duration::from_secs(5))).unwrap();
 }
 
+#[test]
+fn a_single_attempt_waits_for_the_votes_after_a_pause() {
+    let estate = Estate::start();
+    let ignoring = format!("{}?sentinel_majority=ignored", estate.url());
+    std::thread::scope(|scope| {
+        for (name, url) in [("all", estate.url()), ("one", estate.url_of(&[0])), ("any", ignoring)]
+        {
+            scope.spawn(move || {
+                client(&url).lock(name, options()).unwrap().acquire(Wait::Once).unwrap()
+            });
+        }
+    });
+}
+
 /// This is what a client sees that is cut off with them.
 #[test]
 fn two_of_five_sentinels_that_have_forgotten_the_others_are_no_majority() {
