@@ -189,9 +189,7 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     let Some(address) = core.inner().server.clone() else {
         return Input::NotJoined(pool.target().not_found_in_time());
     };
-    match admit(core, plan, &address)
-        .and_then(|()| pool.join_new(&address, limit, plan.kind, membership))
-    {
+    match pool.join_new(&address, limit, tries_again(core, plan), plan.kind, membership) {
         Ok(reader) => {
             serve(core, plan, reader, caller);
             Input::Joined { is_new: true }
@@ -203,15 +201,12 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     }
 }
 
-/// Spares a new connection to an address that refuses those of other locks. A join that may be the last one of its acquire
-/// always tries, so that no acquire ends with the failure of another.
-fn admit(core: &LockCore, plan: &Join, address: &Address) -> Result<()> {
-    let now = Instant::now();
-    let tries_again = |deadline| now + LAST_TRIES < deadline && core.inner().machine.is_stalled();
-    if plan.deadline.is_none_or(tries_again) {
-        core.pool.target().access().outages.admit(address, now)?;
-    }
-    Ok(())
+/// Whether another join follows if this one fails. If not, it has to ask the server itself, so that no acquire ends with the
+/// failure of another.
+fn tries_again(core: &LockCore, plan: &Join) -> bool {
+    plan.deadline.is_none_or(|deadline| {
+        Instant::now() + LAST_TRIES < deadline && core.inner().machine.is_stalled()
+    })
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {

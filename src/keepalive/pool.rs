@@ -13,7 +13,7 @@ use super::directories::Directories;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
-use super::thread::{KeepAlive, spawn};
+use super::thread::KeepAlive;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::loss::LossReason;
@@ -200,18 +200,6 @@ impl Pool {
         }
     }
 
-    /// Finds the addresses of the server in a new thread, and passes the result to `then`.
-    pub(crate) fn look_up(
-        self: &Arc<Self>,
-        slot: Option<u16>,
-        then: impl FnOnce(Result<Vec<Address>>) + Send + 'static,
-    ) -> Result<()> {
-        let pool = self.clone();
-        spawn("portalock-look", move || then(pool.target.addresses(slot))).map_err(|error| {
-            Error::new(Status::Internal, format!("no thread to look the host up: {error}"))
-        })
-    }
-
     /// Finds the addresses of the server. Fails if that takes longer than `timeout`.
     pub(crate) fn addresses_within(
         self: &Arc<Self>,
@@ -222,7 +210,7 @@ impl Pool {
             return addresses;
         }
         let (sender, receiver) = std::sync::mpsc::channel();
-        self.look_up(slot, move |addresses| drop(sender.send(addresses)))?;
+        self.target.look_up(slot, move |addresses| drop(sender.send(addresses)));
         receiver.recv_timeout(timeout).unwrap_or_else(|_| Err(self.target.not_found_in_time()))
     }
 
@@ -284,16 +272,20 @@ impl Pool {
     }
 
     /// Joins on a new connection, which has to be established within `limit`. If all locks share one, another thread
-    /// may have opened it already.
+    /// may have opened it already. A caller that `tries_again` gets no connection to an address at which others keep failing.
     pub(crate) fn join_new(
         &self,
         address: &Address,
         limit: Duration,
+        tries_again: bool,
         terms: (Terms, Usage),
         membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
     ) -> Result<Reader> {
         let keep_alive = KeepAlive::get_unstarted()?;
         let open = |shared_as| {
+            if tries_again {
+                self.target.access().outages.admit(address, Instant::now())?;
+            }
             let server = self.target.at(address);
             let to = self.directories.destination(server, address, &self.options, &self.counters);
             let (revision, counters) = (self.target.login().revision(), self.counters.clone());

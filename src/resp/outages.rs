@@ -1,5 +1,6 @@
-//! Remembers the addresses at which no server listens. Each lock tries again by itself, up to twenty times a second. A few of
-//! these tries are enough to see the server come back, and thousands would keep the keep-alive thread from its other locks.
+//! Remembers the addresses at which no login succeeds, because the server is down or full. Each lock tries again by itself, up
+//! to twenty times a second. A few of these tries are enough to see the server come back. Thousands would burden a full server,
+//! and keep the keep-alive thread from its other locks.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use crate::transport::Address;
 /// How many tries of a client go to such an address in each `WINDOW`.
 const TRIES: u32 = 4;
 const WINDOW: Duration = Duration::from_millis(50);
-/// For how long a failure counts. Longer than the pause between two attempts of an acquire.
+/// For how long a failure or a login counts. Longer than the pause between two attempts of an acquire.
 const MEMORY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -21,6 +22,8 @@ struct Outage {
     address: Address,
     error: Error,
     failed: Instant,
+    /// The latest login. If only some tries fail, as behind a load balancer, each one has a chance.
+    logged_in: Option<Instant>,
     /// The beginning of the current window, and the tries in it.
     window: Instant,
     tries: u32,
@@ -29,7 +32,8 @@ struct Outage {
 impl Outages {
     /// Notes why a connection has ended before its login.
     pub(crate) fn note_failure(&self, address: &Address, error: &Error, now: Instant) {
-        if !matches!(error.status(), Status::Refused | Status::Unreachable) {
+        use Status::{Disconnected, Refused, Server, Unreachable};
+        if !matches!(error.status(), Refused | Unreachable | Disconnected | Server) {
             return;
         }
         let (mut outages, error) = (lock(&self.0), error.clone());
@@ -40,14 +44,17 @@ impl Outages {
                 address: address.clone(),
                 error,
                 failed: now,
+                logged_in: None,
                 window: now,
                 tries: 0,
             }),
         }
     }
 
-    pub(crate) fn note_login(&self, address: &Address) {
-        lock(&self.0).retain(|outage| outage.address != *address);
+    pub(crate) fn note_login(&self, address: &Address, now: Instant) {
+        if let Some(outage) = lock(&self.0).iter_mut().find(|outage| outage.address == *address) {
+            outage.logged_in = Some(now);
+        }
     }
 
     /// Counts a try. If enough others are trying, it fails as the latest of them has.
@@ -57,6 +64,9 @@ impl Outages {
         let Some(outage) = outages.iter_mut().find(|outage| outage.address == *address) else {
             return Ok(());
         };
+        if outage.logged_in.is_some_and(|at| now < at + MEMORY) {
+            return Ok(());
+        }
         if outage.window + WINDOW <= now {
             (outage.window, outage.tries) = (now, 0);
         }
@@ -88,7 +98,8 @@ mod tests {
         assert_eq!(admitted(&down, now + MEMORY), 100);
 
         outages.note_failure(&down, &refusal, now + MEMORY);
-        outages.note_login(&down);
+        outages.note_login(&down, now + MEMORY);
+        outages.note_failure(&down, &refusal, now + MEMORY);
         assert_eq!(admitted(&down, now + MEMORY), 100);
     }
 }

@@ -63,6 +63,8 @@ struct Core {
     rest: Rest,
     /// Whether the login has succeeded and the connection was counted.
     counted: bool,
+    /// How many facts the client knew about the server at the beginning. A login that lacks one fails at a healthy server.
+    learned: u8,
     /// Whether to close the connection as soon as no lock uses it.
     retired: bool,
     /// How many calls in a row have left their write to the next one.
@@ -158,6 +160,7 @@ impl Connection {
         counters: Arc<Counters>,
     ) -> Result<Arc<Self>> {
         let (uptime, now) = (uptime(), Instant::now());
+        let learned = server.access.learned();
         let transports = dial(&server, &address)?;
         let sockets = Sockets::of(&transports.0, transports.1.as_ref());
         let mut session = Session::new(
@@ -182,6 +185,7 @@ impl Connection {
             served_by: ServedBy::KeepAlive(None),
             rest: Rest::No,
             counted: false,
+            learned,
             retired: false,
             put_off: 0,
             idle_since: None,
@@ -292,7 +296,7 @@ impl Connection {
     fn count(&self, core: &mut Core) {
         if !core.counted && core.session.is_logged_in() {
             core.counted = true;
-            core.server.access.outages.note_login(&self.address);
+            core.server.access.outages.note_login(&self.address, Instant::now());
             core.session.transports().for_each(|_| self.counters.connected());
             log::debug!(connection = self.key; "connected");
         }

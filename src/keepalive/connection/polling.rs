@@ -90,6 +90,7 @@ impl Connection {
         if std::mem::replace(&mut core.served_by, ServedBy::Nobody) != ServedBy::Nobody {
             self.keep_alive.remove_sockets(&self.sockets);
             if !core.counted
+                && core.learned == core.server.access.learned()
                 && let Some(error) = core.session.why_ended()
             {
                 core.server.access.outages.note_failure(&self.address, error, Instant::now());
