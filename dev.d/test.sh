@@ -8,7 +8,7 @@ HUGE_PAGES=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 # .cargo/config.toml defines `core`.
 CORE=("${HUGE_PAGES[@]}" cargo core)
 # The suites of behaviour that need no optimised build. tests/repository belongs to `./dev check`.
-SUITES=(chaos cluster command fuzz interop layout mixed programs redis sentinel)
+SUITES=(chaos cluster command fuzz interop layout load mixed programs redis sentinel)
 # These of them wait for servers and timers most of the time. Without nextest they run side by side.
 WAITING=(cluster command interop redis sentinel)
 # These suites compute, and need an optimised build.
@@ -38,6 +38,8 @@ cmd_test() {
     FEATURES=(--locked --features "command simulation mutants")
     choose_runner
     export RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised
+    # With an optimised library all cases of tests/load can run side by side.
+    export PORTALOCK_LOAD_AT_ONCE=1200
     # Everything is built once, so what would make the next build faster is not worth its time.
     export CARGO_INCREMENTAL=0
     local all=("${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}") optimised=("${OPTIMISED[@]/#/--test=}") skip
@@ -85,11 +87,16 @@ cmd_soak() {
             PORTALOCK_CHAOS_PROCESSES=${PORTALOCK_CHAOS_PROCESSES:-40} \
             cargo test "${FEATURES[@]}" --test chaos -- --nocapture
         ;;
+    load)
+        RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised PORTALOCK_LOAD_LOCKS=${PORTALOCK_LOAD_LOCKS:-2000} \
+            cargo test "${FEATURES[@]}" --test load -- --nocapture
+        ;;
     all)
         local code=0
         PORTALOCK_SOAK=1 PORTALOCK_MODEL_SECONDS=${PORTALOCK_MODEL_SECONDS:-300} \
             "${CORE[@]}" --test model -- --include-ignored --nocapture --test-threads 2 || code=1
         PORTALOCK_SOAK=1 cargo test "${FEATURES[@]}" --test interop storm -- --nocapture || code=1
+        cmd_soak load || code=1
         cmd_soak sim || code=1
         cmd_soak chaos || code=1
         return "$code"

@@ -21,7 +21,8 @@ use super::{die_with_parent, signal, stop, wait_until};
 pub const ENTRY: [&str; 5] =
     ["--exact", "worker_entry", "--ignored", "--nocapture", "--test-threads=1"];
 
-const MARK: &str = "worker> ";
+/// The beginning of each answer. The test harness prints lines, too.
+pub const MARK: &str = "worker> ";
 /// Longer than a worker takes for an answer on a busy machine.
 const ANSWER: Duration = Duration::from_secs(20);
 

@@ -1,0 +1,61 @@
+//! Counts the connections and threads of this process, by standing in for two functions of the C library. A server cannot
+//! count the connections that fail, and samples would miss threads that live for a millisecond.
+
+use std::ffi::{c_int, c_void};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use libc::{pthread_attr_t, pthread_t, sockaddr, socklen_t};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+pub static CONNECTS: AtomicU64 = AtomicU64::new(0);
+pub static THREAD_STARTS: AtomicU64 = AtomicU64::new(0);
+pub static MOST_THREADS: AtomicU64 = AtomicU64::new(0);
+pub static MOST_DESCRIPTORS: AtomicU64 = AtomicU64::new(0);
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn connect(socket: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
+    CONNECTS.fetch_add(1, Relaxed);
+    // A new socket gets the lowest free number, so all below it were in use.
+    MOST_DESCRIPTORS.fetch_max(socket as u64 + 1, Relaxed);
+    // SAFETY: the caller's arguments go to the system call that they are meant for.
+    unsafe { libc::syscall(libc::SYS_connect, socket, address, length) as c_int }
+}
+
+type Start = extern "C" fn(*mut c_void) -> *mut c_void;
+type Create =
+    unsafe extern "C" fn(*mut pthread_t, *const pthread_attr_t, Start, *mut c_void) -> c_int;
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pthread_create(
+    thread: *mut pthread_t,
+    attributes: *const pthread_attr_t,
+    start: Start,
+    argument: *mut c_void,
+) -> c_int {
+    THREAD_STARTS.fetch_add(1, Relaxed);
+    MOST_THREADS.fetch_max(threads() + 1, Relaxed);
+    // SAFETY: the next function with this name is that of the C library, which has this type.
+    unsafe {
+        let create = libc::dlsym(libc::RTLD_NEXT, c"pthread_create".as_ptr());
+        std::mem::transmute::<*mut c_void, Create>(create)(thread, attributes, start, argument)
+    }
+}
+
+pub fn threads() -> u64 {
+    entries("/proc/self/task")
+}
+
+pub fn descriptors() -> u64 {
+    entries("/proc/self/fd")
+}
+
+fn entries(folder: &str) -> u64 {
+    std::fs::read_dir(folder).unwrap().count() as u64
+}
+
+/// Lets this process and its children open at least so many files. Returns `false` if the system does not allow it.
+pub fn allow_descriptors(count: u64) -> bool {
+    let limit = getrlimit(Resource::Nofile);
+    let current = limit.current.map(|current| current.max(count));
+    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).is_ok()
+}
