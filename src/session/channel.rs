@@ -114,7 +114,7 @@ impl ChannelState {
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let last = self.memberships.back()?;
         let readers = if last.usage() == Usage::Plain { &[] } else { &self.readers[..] };
-        let own = [last.next_timer().map(|(at, _)| at), last.request.timer];
+        let own = [last.next_timer().map(|(at, _)| at), last.request.timer, last.next_look()];
         own.into_iter().chain(readers.iter().map(|reader| reader.timer)).flatten().min()
     }
 
@@ -477,6 +477,7 @@ impl ChannelState {
         while let Some((_, timer)) = membership.next_timer().filter(|(at, _)| *at <= now) {
             membership.handle(now, Input::Timer(timer), stream);
         }
+        membership.look_for_edition(now, stream);
         // The holder may have forgotten a member that has gone.
         self.admit_readers(now, stream);
     }

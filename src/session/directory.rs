@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::sweeps::Sweeps;
 use crate::protocol::client_list::{Account, ClientList};
 use crate::protocol::{Mutant, Mutation};
 
@@ -88,6 +89,7 @@ impl Edition {
 pub(crate) struct Directory {
     /// Whether the server has shown that it cannot list connections by id.
     pub(super) lacks_ids: bool,
+    pub(super) sweeps: Sweeps,
     latest: Option<Arc<Edition>>,
     fetch: Option<Fetch>,
     /// The time up to which the lists so far have used the client's share.
@@ -131,6 +133,13 @@ impl Directory {
         self.spent_until = Some(spent_until + SPACING);
         self.fetch = Some(Fetch { since: now, via, name: demand.name });
         Some(via)
+    }
+
+    /// Notes that the command goes out only now, after the login.
+    pub(super) fn note_sent(&mut self, now: Instant) {
+        if let Some(fetch) = &mut self.fetch {
+            fetch.since = fetch.since.max(now);
+        }
     }
 
     /// Takes the server's reply.

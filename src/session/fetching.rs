@@ -35,6 +35,7 @@ impl<T: Transport> Session<T> {
             && stream.is_logged_in()
         {
             self.fetching = Fetching::Sent;
+            self.directory.with(|directory| directory.note_sent(now));
             let mut commands = stream.commands_of(None);
             commands.list_clients();
             stream.queue(&mut commands, now, None);

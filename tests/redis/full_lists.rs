@@ -1,5 +1,7 @@
 //! A list of all subscribers is expensive for the server, so waiters send few, or none.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Instant;
@@ -8,7 +10,7 @@ use portalock::{Client, Lock, Wait};
 
 use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::locks::census;
-use crate::support::network::{BOTH_WAYS, Network};
+use crate::support::network::{BOTH_WAYS, Direction, Network};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, lock, ms, sharing_client};
 
@@ -109,6 +111,31 @@ fn waiters_that_never_met_the_holder_share_their_full_lists() {
         scene.is_taken_over_by(&standbys(&connect(&scene.of_waiters.url)));
         scene.has_at_most_a_list_a_second(begun);
     });
+}
+
+#[test]
+fn not_every_waiter_counts_all_shared_connections_of_the_server() {
+    const OTHERS: u32 = 600;
+    let scene = Scene::new(sharing_client);
+    let other = |number: u32| {
+        let mut socket = TcpStream::connect(("127.0.0.1", scene.server.port())).unwrap();
+        write!(socket, "CLIENT SETNAME portalock-abcdef{number:026x}\r\nSUBSCRIBE other\r\n")
+            .unwrap();
+        socket
+    };
+    let _others: Vec<_> = (0..OTHERS).map(other).collect();
+    assert!(wait_until(LONG, || scene.server.members("other") == u64::from(OTHERS)));
+    let channels = Arc::new(AtomicUsize::new(0));
+    let counted = channels.clone();
+    scene.of_waiters.on_data(move |direction, text| {
+        if direction == Direction::ToServer {
+            counted.fetch_add(text.matches("-abcdef").count(), SeqCst);
+        }
+    });
+    scene.of_holder.silence(BOTH_WAYS);
+    scene.is_taken_over_by(&standbys(&sharing_client(&scene.of_waiters.url)));
+    let sweeps = channels.load(SeqCst).div_ceil(OTHERS as usize);
+    assert!((1..LOCKS).contains(&sweeps), "{sweeps} sweeps");
 }
 
 #[test]

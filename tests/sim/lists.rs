@@ -5,6 +5,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, SECOND, span};
 use crate::dice::Dice;
+use crate::faults::Fault;
 use crate::node::{Ids, Lists};
 use crate::scenarios::{self, HELD, session, silent_holder};
 use crate::setup::{Role, Setup};
@@ -38,7 +39,7 @@ fn all_servers() -> Vec<Lists> {
 /// One process holds several locks and falls silent at `at`. Another one waits for all of them.
 fn standbys(dice: &mut Dice, at: u64, more: u64) -> Setup {
     let mut setup = silent_holder(dice, session(4 * SECOND, 500 * MS), 1, at, more);
-    setup.planned[0].1 = crate::faults::Fault::Vanish;
+    setup.planned[0].1 = Fault::Vanish;
     setup.actors[1].think = (MS, 500 * MS);
     setup.actors[1].session = setup.actors[0].session;
     let pair = std::mem::take(&mut setup.actors);
@@ -98,6 +99,27 @@ fn a_dead_host_is_passed_on_every_kind_of_server() {
         must_hold(|dice| standbys(dice, 2 * SECOND, 4 * SECOND), lists, 8);
         must_hold(never_met, lists, 8);
         must_hold(short_attempts, lists, 12);
+    }
+}
+
+#[test]
+fn a_distant_waiter_passes_a_dead_host() {
+    fn distant(dice: &mut Dice) -> Setup {
+        let mut setup = silent_holder(dice, session(8 * SECOND, 0), 1, 4 * SECOND, 20 * SECOND);
+        setup.planned[0].1 = Fault::Vanish;
+        setup.actors[0].waits = [Wait::Forever; 2];
+        // The second list of a shared connection takes two round trips, which is too long at this distance.
+        setup.shares[0] = false;
+        (setup.actors[1].starts, setup.actors[1].session) = (4 * SECOND, setup.actors[0].session);
+        Setup {
+            latency: (300 * MS, 350 * MS),
+            answer_timeout: 5 * SECOND,
+            is_resp2: false,
+            ..setup
+        }
+    }
+    for ids in [Ids::True, Ids::NotListed] {
+        must_hold(distant, Lists { ids, ..Lists::default() }, 3);
     }
 }
 

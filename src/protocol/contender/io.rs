@@ -57,7 +57,7 @@ pub enum Input {
     /// The reply to [`Output::ListMembers`]: the members of the lock channel, by the names of their
     /// connections. It is `None` if the server refuses the list.
     Listed(Option<Vec<Suspect>>),
-    /// The server was asked for the coming second list at this time, and not at [`Output::ListMembers`].
+    /// The age of the coming second list counts from this time, and not from [`Output::ListMembers`].
     ListAsked(Time),
     /// A reply to [`Output::FindMembers`]: a new list would have more members.
     Found,

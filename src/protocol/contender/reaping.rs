@@ -126,8 +126,12 @@ impl Contender {
     }
 
     /// Begins a new scan. A member that was found may have come after the ping from which the running scan counts.
+    /// A scan that has begun to judge other members finishes that first.
     pub(super) fn on_found(&mut self, now: Time) {
-        if self.reap_scan().is_some_and(|scan| scan.coverage.is_some()) {
+        if self
+            .reap_scan()
+            .is_some_and(|scan| scan.coverage.is_some() || scan.silent().next().is_none())
+        {
             self.begin_scan(now);
         }
     }

@@ -152,9 +152,6 @@ impl Membership {
         {
             self.joined = Some(now);
         }
-        if let Answer::Counted(_) = answer {
-            self.relist_from_directory(now, stream);
-        }
         Some(match answer {
             // In a cluster, the slot has just moved away. With two connections, the other one reports that.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,

@@ -25,8 +25,8 @@ pub(super) struct Reaping {
     /// The members whose connections the server has to end.
     pub(super) killed: VecDeque<Suspect>,
     pub(super) search: Search,
-    /// Whether the attempt has got more time because it had to wait for the directory.
-    pub(super) has_discounted: bool,
+    /// How often the attempt has got more time because it had to wait for the directory.
+    pub(super) discounts: u8,
 }
 
 pub(super) struct ListById {
@@ -46,6 +46,10 @@ pub(super) struct Search {
     pub(super) has_news: bool,
     /// Since when the waiter demands a newer edition.
     pub(super) waits_since: Option<Instant>,
+    /// When it looks next whether that has come.
+    pub(super) next_look: Option<Instant>,
+    /// The revision of the client's sweeps at which there was no room for one of this waiter.
+    pub(super) refused_sweep: Option<u64>,
     /// The demand that the session has yet to pass on.
     pub(super) demand: Option<Demand>,
     /// How many demanded editions in a row have had no news.

@@ -1,12 +1,13 @@
 //! A waiter looks in the directory for members whose ids it does not know.
 //!
-//! It looks again after each of its counts, so no connection has to wake another. An old edition can delay a reap, but
+//! It polls for a new edition, so no connection has to wake another. An old edition can delay a reap, but
 //! cannot cause one: the second list decides.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Membership;
+use super::outputs::Urgency;
 use super::scan_state::Presence;
 use crate::protocol::client_list::Listed;
 use crate::protocol::{Input, Mutant};
@@ -17,6 +18,9 @@ use crate::transport::Transport;
 /// The time after an edition without news doubles this often, from one second. A subscriber without a member's name is
 /// never found.
 const MOST_DOUBLINGS: u32 = 4;
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// An edition has this time for its own round trip. Only the rest counts as the age of a second list.
+const DELIVERY: Duration = Duration::from_secs(1);
 
 impl Membership {
     pub(in crate::session) fn set_directory(&mut self, directory: Arc<dyn SharedDirectory>) {
@@ -40,21 +44,45 @@ impl Membership {
         self.reaping.as_mut().is_some_and(|reaping| std::mem::take(&mut reaping.search.has_news))
     }
 
-    pub(super) fn find_members(&mut self, now: Instant, commands: &mut Commands) {
-        if self.reaping().counts.iter().any(|count| matches!(count, Presence::Found(_))) {
+    pub(in crate::session) fn next_look(&self) -> Option<Instant> {
+        self.reaping.as_ref()?.search.next_look
+    }
+
+    /// Looks whether the demanded edition has come, if it is time for that.
+    pub(in crate::session) fn look_for_edition<T: Transport>(
+        &mut self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        if self.next_look().is_none_or(|at| now < at) {
             return;
         }
-        let was_demanded = self.reaping().search.waits_since.is_some();
+        let mut commands = stream.commands(&self.owner.names);
+        let search = &mut self.reaping().search;
+        search.next_look = None;
+        match search.relists_since {
+            Some(since) => self.relist(since, now, &mut commands),
+            None => self.find_members(now, &mut commands),
+        }
+        stream.queue(&mut commands, now, Some(&self.owner));
+        stream.keep(commands);
+        self.carry_out(Urgency::AtOnce, now, stream);
+    }
+
+    pub(super) fn find_members(&mut self, now: Instant, commands: &mut Commands) {
+        if self.awaits_sweep(now) {
+            return;
+        }
+        let demanded_at = self.reaping().search.waits_since;
         if let Some(edition) = self.next_edition(now) {
-            let search = &mut self.reaping().search;
-            if was_demanded && search.waits_since.is_none() {
+            if demanded_at.is_some_and(|at| at <= edition.asked_at()) {
+                let search = &mut self.reaping().search;
                 let gap = Duration::from_secs(1 << search.misses.min(MOST_DOUBLINGS));
                 (search.misses, search.next_demand) = (search.misses + 1, Some(now + gap));
             }
-            let list = edition.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default();
+            let list = self.others_of(&edition);
             if list.iter().any(|one| one.suspect.is_shared()) {
-                self.count_presence(&list, commands);
-                return self.reaping().counts.push_back(Presence::Found(list));
+                return self.sweep(list, now, commands);
             }
             self.found(list);
         }
@@ -64,7 +92,35 @@ impl Membership {
         }
     }
 
+    /// Whether a sweep is under way, or has to wait for room.
+    fn awaits_sweep(&mut self, now: Instant) -> bool {
+        let refused_at = self.reaping().search.refused_sweep;
+        refused_at.is_some_and(|at| {
+            !self.with_directory(|directory| directory.sweeps.is_worth_a_try(at, now))
+        }) || self.reaping().counts.iter().any(|count| matches!(count, Presence::Found(_)))
+    }
+
+    fn sweep(&mut self, mut list: Vec<Listed>, now: Instant, commands: &mut Commands) {
+        let refusal = self.with_directory(|directory| directory.sweeps.book(list.len(), now));
+        let search = &mut self.reaping().search;
+        search.refused_sweep = None;
+        if let Some((revision, finds)) = refusal {
+            list.retain(|one| {
+                !one.suspect.is_shared()
+                    || finds.contains(&one.suspect)
+                    || search.found.contains(one)
+            });
+            // The rest of the edition is still unread.
+            (search.refused_sweep, search.edition) = (Some(revision), 0);
+        }
+        self.count_presence(&list, commands);
+        self.reaping().counts.push_back(Presence::Found(list));
+    }
+
     pub(super) fn found(&mut self, list: Vec<Listed>) {
+        self.with_directory(|directory| {
+            list.iter().for_each(|one| directory.sweeps.note_find(one.suspect))
+        });
         let uses_ids = !self.lacks_ids();
         let search = &mut self.reaping.get_or_insert_default().search;
         let is_known = |one: &Listed| {
@@ -78,15 +134,7 @@ impl Membership {
     }
 
     /// On a server that cannot list by id, the second list is an edition that was asked for after the members' time was over.
-    pub(super) fn relist_from_directory<T: Transport>(
-        &mut self,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) {
-        let Some(since) = self.reaping.as_ref().and_then(|reaping| reaping.search.relists_since)
-        else {
-            return;
-        };
+    fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
         let (name, number) = (self.connection_name(), self.reaping().list);
         let counts = |edition: &Arc<Edition>| {
             edition.asked_at() >= since
@@ -95,23 +143,26 @@ impl Membership {
         let Some(edition) = self.next_edition(now).filter(counts) else {
             return self.demand_edition(now);
         };
-        let mut list = edition.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default();
+        let mut list = self.others_of(&edition);
         let search = &mut self.reaping().search;
         search.found.retain(|one| list.contains(one));
         // The next scan may need other members of this edition.
         (search.relists_since, search.edition) = (None, 0);
         let suspects = self.contender.suspects_on_trial().unwrap_or_default();
         list.retain(|one| suspects.contains(&one.suspect));
-        let mut commands = stream.commands(&self.owner.names);
-        self.confirm(number, list, &mut commands);
-        stream.queue(&mut commands, now, Some(&self.owner));
-        self.handle(now, Input::ListAsked(self.time(edition.asked_at())), stream);
+        self.confirm(number, list, commands);
+        self.feed(now, Input::ListAsked(self.time(now.min(edition.asked_at() + DELIVERY))));
+    }
+
+    fn others_of(&self, edition: &Edition) -> Vec<Listed> {
+        edition.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default()
     }
 
     pub(super) fn demand_edition(&mut self, now: Instant) {
         let name = self.connection_name();
         let search = &mut self.reaping().search;
         search.waits_since.get_or_insert(now);
+        search.next_look = Some(now + LOOK_EVERY);
         search.demand = Some(Demand { name });
     }
 
@@ -127,10 +178,10 @@ impl Membership {
         let name = self.connection_name();
         let reaping = self.reaping();
         reaping.account = reaping.account.take().or_else(|| edition.own_account(&name));
-        if let Some(since) =
-            reaping.search.waits_since.take_if(|since| *since <= edition.asked_at())
-        {
-            if !edition.is_from_server_of(&name) && !self.mutation().is(Mutant::AnyServersList) {
+        reaping.search.next_look = None;
+        if let Some(since) = reaping.search.waits_since.take() {
+            let is_astray = since <= edition.asked_at() && !edition.is_from_server_of(&name);
+            if is_astray && !self.mutation().is(Mutant::AnyServersList) {
                 self.with_directory(|directory| directory.unreachable_at = Some(now));
             }
             self.discount_wait(since, now);
@@ -138,10 +189,11 @@ impl Membership {
         Some(edition)
     }
 
-    /// Gives a short attempt back the time that it has waited for the directory, once. Otherwise a TLS handshake or a
-    /// distant server could keep it from ever leaving a note.
+    /// Gives a short attempt back the time that it has waited for the directory. Otherwise a TLS handshake or a distant
+    /// server could keep it from ever leaving a note. It needs two editions at most.
     fn discount_wait(&mut self, since: Instant, now: Instant) {
-        if !std::mem::replace(&mut self.reaping().has_discounted, true) {
+        if self.reaping().discounts < 2 {
+            self.reaping().discounts += 1;
             self.joined = self.joined.map(|at| at + now.saturating_duration_since(since.max(at)));
         }
     }
