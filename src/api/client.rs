@@ -11,7 +11,7 @@ use crate::acquire::{Event, EventQueue, Events, Handle, Lingering, LockCore};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
-use crate::keepalive::Pool;
+use crate::keepalive::{KeptDialogues, Pool};
 use crate::machine::worth_another;
 use crate::protocol::Names;
 use crate::resp::{Dialogue, Login};
@@ -257,12 +257,24 @@ impl Client {
         timeout: Duration,
         talk: impl Fn(&mut Dialogue) -> Result<T>,
     ) -> Result<T> {
+        self.converse_keeping(None, slot, timeout, talk)
+    }
+
+    /// Does the same, and leaves the connection in `kept` for the next call. After its success, `talk` must have no
+    /// subscription left, and no answer to wait for.
+    pub(crate) fn converse_keeping<T>(
+        &self,
+        kept: Option<&KeptDialogues>,
+        slot: Option<u16>,
+        timeout: Duration,
+        talk: impl Fn(&mut Dialogue) -> Result<T>,
+    ) -> Result<T> {
         self.check_process()?;
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let mut hops = self.pool.hops();
         let mut retry = self.pool.credentials().begin();
         loop {
-            let outcome = self.converse_once(slot, until, &talk);
+            let outcome = self.converse_once(kept, slot, until, &talk);
             if let Err(error) = &outcome
                 && let Some(pause) = self.pool.credentials().retry_after(&mut retry, error, false)
                 && Instant::now() + pause * 2 < until
@@ -284,6 +296,7 @@ impl Client {
 
     fn converse_once<T>(
         &self,
+        kept: Option<&KeptDialogues>,
         slot: Option<u16>,
         until: Instant,
         talk: &impl Fn(&mut Dialogue) -> Result<T>,
@@ -298,12 +311,30 @@ impl Client {
             let connected_by = Instant::now() + share;
             let server = self.target().at(address);
             let is_reached = Cell::new(false);
+            let login = self.target().login().revision();
+            let talk_on = |mut dialogue: Dialogue| {
+                let outcome = talk(&mut dialogue);
+                is_reached.set(dialogue.is_logged_in());
+                if let (Some(kept), Ok(_)) = (kept, &outcome)
+                    && let Some(idle) = dialogue.into_idle()
+                {
+                    kept.keep(idle, login);
+                }
+                outcome
+            };
+            if let Some(idle) = kept.and_then(|kept| kept.take(address, login)) {
+                match talk_on(idle.resume(&server, until)) {
+                    // The server may have closed the connection, or may be a master no more.
+                    Err(error) if error.status() != Status::Unclear && !left().is_zero() => {
+                        is_reached.set(false)
+                    }
+                    outcome => return outcome,
+                }
+            }
             let attempt = || {
                 let mut dialogue = Dialogue::open(&server, address, until)?;
                 dialogue.has_to_connect_by(connected_by);
-                let outcome = talk(&mut dialogue);
-                is_reached.set(dialogue.is_logged_in());
-                outcome
+                talk_on(dialogue)
             };
             let outcome = server.access.try_in(attempt);
             match outcome {

@@ -10,6 +10,7 @@ use super::connection::Connection;
 use super::connection::caller::Reader;
 use super::credentials::Credentials;
 use super::directories::Directories;
+use super::kept_dialogues::KeptDialogues;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
@@ -43,6 +44,7 @@ pub(crate) struct Pool {
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
     directories: Arc<Directories>,
+    pub(crate) kept_dialogues: KeptDialogues,
     pub(crate) busy_locks: BusyLocks,
     /// The end of the latest pause of a new master that an acquire has met.
     pause: Arc<Mutex<Option<Instant>>>,
@@ -74,6 +76,7 @@ impl Pool {
             credentials: Credentials::start(&target, &options)?,
             orphans: Orphans::new(&target),
             directories: Arc::default(),
+            kept_dialogues: KeptDialogues::new(&options),
             target,
             connections: match options.shared_connection {
                 true => Connections::Shared(SharedConnections::default()),
@@ -108,6 +111,7 @@ impl Pool {
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
             directories: self.directories.clone(),
+            kept_dialogues: KeptDialogues::new(&self.options),
         })
     }
 

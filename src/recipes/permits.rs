@@ -62,7 +62,8 @@ impl Client {
     }
 
     /// Returns who holds the first so many [places](Self::places) with this name, in the order of their slots. It costs the
-    /// server much less than [`permits`](Self::permits). Changes nothing.
+    /// server much less than [`permits`](Self::permits). Changes nothing. The client keeps one connection to the server for
+    /// the next call, unless its `pool_size` is 0.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).
@@ -76,13 +77,18 @@ impl Client {
         check_number(places)?;
         let mut locks = semaphore.slots(places)?;
         locks.push(semaphore.gate.clone());
-        self.converse(semaphore.gate.slot(), timeout, |dialogue| {
-            dialogue.observe(&semaphore.gate);
-            let mut members = holders_of(dialogue, &locks)?;
-            let of_lock = members.pop_if(|member| member.slot == Some(places));
-            add_lock(&mut members, of_lock);
-            Ok(members)
-        })
+        self.converse_keeping(
+            Some(&self.pool.kept_dialogues),
+            semaphore.gate.slot(),
+            timeout,
+            |dialogue| {
+                dialogue.observe(&semaphore.gate);
+                let mut members = holders_of(dialogue, &locks)?;
+                let of_lock = members.pop_if(|member| member.slot == Some(places));
+                add_lock(&mut members, of_lock);
+                Ok(members)
+            },
+        )
     }
 }
 

@@ -27,14 +27,38 @@ pub(crate) struct Dialogue<'a> {
     owner: Option<Owner>,
 }
 
+/// The connection of a dialogue that has had all its answers.
+pub(crate) struct IdleDialogue {
+    address: Address,
+    stream: RespStream<Stream>,
+    sockets: Sockets,
+}
+
+impl IdleDialogue {
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Begins another dialogue. The server may have closed the connection meanwhile.
+    pub(crate) fn resume(self, server: &Server, until: Instant) -> Dialogue<'_> {
+        let Self { address, stream, sockets } = self;
+        Dialogue { server, address, stream, sockets, until, connected_by: until, owner: None }
+    }
+}
+
 impl<'a> Dialogue<'a> {
     /// Begins to connect and to log in.
     pub(crate) fn open(server: &'a Server, address: &Address, until: Instant) -> Result<Self> {
         let streams = dial(server, address)?;
         let sockets = Sockets::of(&streams.0, streams.1.as_ref());
         let stream = RespStream::new(streams, server, server.access.login.get(), Instant::now());
-        let address = address.clone();
-        Ok(Self { server, address, stream, sockets, until, connected_by: until, owner: None })
+        Ok(IdleDialogue { address: address.clone(), stream, sockets }.resume(server, until))
+    }
+
+    /// Sends the last commands, and returns the connection if it still works.
+    pub(crate) fn into_idle(mut self) -> Option<IdleDialogue> {
+        self.stream.flush(Instant::now()).ok()?;
+        Some(IdleDialogue { address: self.address, stream: self.stream, sockets: self.sockets })
     }
 
     /// Opens a dialogue with each address of a server in turn, until `talk` succeeds. Each attempt can take `patience`.

@@ -59,7 +59,7 @@ pub(crate) use commands::{Commands, EXACT_PING, WRITERS_PING};
 pub(crate) use connection_error::ConnectionError;
 pub(crate) use counting::Count;
 pub(crate) use dial::dial;
-pub(crate) use dialogue::Dialogue;
+pub(crate) use dialogue::{Dialogue, IdleDialogue};
 pub(crate) use fencing::DRAW_BY_CLOCK;
 
 pub(crate) use frame::{Frame, Owner, Purpose};

@@ -119,6 +119,11 @@ fn parked_jobs_start_in_their_order_when_a_place_is_free() {
 }
 
 #[test]
+fn backlogs_of_parked_jobs_drain_in_order() {
+    passes("test_job_backlogs.rb");
+}
+
+#[test]
 fn limits_of_jobs_are_checked_and_work_in_the_tests_of_an_application() {
     passes("test_job_limits.rb");
 }

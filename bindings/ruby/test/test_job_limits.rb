@@ -56,7 +56,7 @@ class JobLimitsTest < PortalockTest
   def key(value) = Portalock::JobLimit.new(key: ->(*) { value }, group: "g").place_for(self, []).name
 
   def test_a_wrong_option_is_refused_when_the_class_loads
-    wrong = [{ duration: 5 }, { key: :account_id }, { key: Object.new }, { group: Object.new }, { to: 0 }, { to: "2" },
+    wrong = [{ duration: 5 }, { key: Object.new }, { group: Object.new }, { to: 0 }, { to: "2" },
              { session_timeout: "long" }, { timeout: -1 }, { permits: 2 }, { take: 2 }, { to: 2, shared: true }]
     wrong.each do |options|
       assert_raises(ArgumentError, options.inspect) { active(:test, **options) }
@@ -164,5 +164,20 @@ class JobLimitsTest < PortalockTest
     ENV["RAILS_ENV"] = "test"
     job.perform_now(3)
     assert_equal [[3, true]], Pages.done
+  end
+
+  def test_a_symbol_as_key_is_a_constant_and_gets_a_warning
+    job = active(:test, key: :global)
+    assert_equal ["#{job}(global)"], Portalock::JobLimit.places(job.portalock_job_limits, job.new, []).map(&:name)
+    assert_includes @log.string, "key: :global is a constant"
+  end
+
+  def test_only_a_further_limit_that_renames_a_lock_gets_a_warning
+    job = active(:test, key: "a")
+    job.portalock_limit(to: 10, group: "all")
+    Class.new(job).portalock_limit(to: 2)
+    refute_includes @log.string, "group:"
+    job.portalock_limit(to: 10)
+    assert_includes @log.string, "without group:"
   end
 end

@@ -4,8 +4,6 @@ require_relative "jobs/case"
 
 # Jobs that wait for a place in Sidekiq's schedule, with real workers.
 class JobParkingTest < JobsCase
-  def await_no_lines = eventually("no lines") { server.run("KEYS", "portalock:line*").empty? }
-
   def test_a_backlog_runs_in_its_order_with_few_fetches_and_takes_no_thread
     worker("a", THREADS: 3)
     enqueue("Single", "a", 0)
@@ -54,8 +52,8 @@ class JobParkingTest < JobsCase
 
   def test_a_request_that_the_client_repeats_parks_its_job_once
     twice = "def line.run(...) = super(...) && super(...)"
-    park = 'line.park({ "queue" => "q" }, nil, 5, behind_others: false)'
-    application.run("line = Portalock::ParkingLine.new('n', 1); #{twice}; #{park}")
+    park = 'line.park({ "queue" => "q" }, nil)'
+    application.run("line = Portalock::ParkingLine.new('n', 1, 'q'); #{twice}; #{park}")
     assert_equal 1, server.run("ZCARD", "schedule")
   end
 

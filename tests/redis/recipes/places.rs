@@ -118,3 +118,20 @@ fn a_crowd_of_single_attempts_gets_all_places() {
         crowd.iter().for_each(|one| drop(scope.spawn(|| one.try_acquire().unwrap())));
     });
 }
+
+#[test]
+fn questions_for_places_share_a_connection_and_replace_it_after_a_restart() {
+    let mut server = Server::start();
+    let observer = client(&server.url());
+    for connections in 1..=2 {
+        let lock = place(&server, 2).unwrap();
+        for _ in 0..10 {
+            lock.acquire(Wait::For(LONG)).unwrap();
+            assert_eq!(holders(&observer, 2), ["0 of 2"]);
+            lock.release_wait(LONG).unwrap();
+            assert!(holders(&observer, 2).is_empty());
+        }
+        assert_eq!(observer.stats().unwrap().connections, connections);
+        server.restart();
+    }
+}

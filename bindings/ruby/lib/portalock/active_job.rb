@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 require "active_support"
-require_relative "job_run"
+require_relative "jobs/job_run"
 require_relative "sidekiq" if defined?(Sidekiq::Worker)
 
 module Portalock
@@ -22,7 +22,7 @@ module Portalock
       def portalock_limit(**options)
         limit = JobLimit.new(**options)
         own = (@portalock_own_limits ||= [])
-        self.portalock_job_limits = JobLimit.add(limit, portalock_job_limits - own, own)
+        self.portalock_job_limits = JobLimit.add(limit, portalock_job_limits - own, own, self)
         own << limit
         # The first place keeps the other callbacks from running for a job that does not run.
         around_perform :perform_within_portalock_limit, prepend: true

@@ -1,21 +1,35 @@
 # frozen_string_literal: true
 
 require_relative "../portalock"
-require_relative "job_key"
-require_relative "job_place"
+require_relative "jobs/job_key"
+require_relative "jobs/job_place"
 
 module Portalock
   # How many jobs with the same key may run at a time, and what the others do. Active Job and Sidekiq share it.
   class JobLimit
     CONFLICTS = %i[enqueue wait discard].freeze
-    private_constant :CONFLICTS
+    SYMBOL_KEY = "key: %s is a constant, so all jobs share one limit. Write it as a string, or use a proc such as " \
+                 "->(id) { id } for a limit per argument"
+    NO_GROUP = "a further limit without group: renames the lock of the one before it, so workers with and without it " \
+               "do not limit each other. Give each limit that you add a group: of its own"
+    private_constant :CONFLICTS, :SYMBOL_KEY, :NO_GROUP
 
     # @api private
-    attr_reader :group, :on_conflict, :delay, :options
+    attr_reader :key, :group, :on_conflict, :delay, :options
 
     # Returns the limits of a class that declares one more. It replaces the inherited one of the same group.
     # @api private
-    def self.add(limit, inherited, own) = inherited.reject { |other| other.group == limit.group } + own + [limit]
+    def self.add(limit, inherited, own, job_class)
+      warn_of(job_class, format(SYMBOL_KEY, limit.key.inspect)) if limit.key.is_a?(Symbol)
+      warn_of(job_class, NO_GROUP) unless limit.group || own.all?(&:group)
+      inherited.reject { |other| other.group == limit.group } + own + [limit]
+    end
+
+    def self.warn_of(job_class, text)
+      line = "portalock_limit in #{job_class}: #{text}"
+      Log.write(:warn, line, line)
+    end
+    private_class_method :warn_of
 
     # Returns what a job needs. Limits without a group get different names, or an account 7 would exclude a user 7. The
     # last one has the name of the class.
@@ -54,15 +68,12 @@ module Portalock
     # @api private
     def place_for(job, arguments, suffix = nil)
       to, key, group = [@to, @key, @group].map { |it| it.is_a?(Proc) ? job.instance_exec(*arguments, &it) : it }
-      # The parentheses keep a key from ending like the other channels of a lock.
-      JobPlace.new(self, "#{name_of(group) || job.class.name}#{suffix}(#{JobKey.text(key)})", number_of(to))
+      JobPlace.new(self, JobKey.lock_name("#{name_of(group) || job.class.name}#{suffix}", key), number_of(to))
     end
 
     private
 
     def check
-      raise ArgumentError, "key is a proc, such as ->(id) { id }, or a text; not #{@key.inspect}" if @key.is_a?(Symbol)
-
       number_of(@to) unless @to.is_a?(Proc)
       name_of(@group) unless @group.is_a?(Proc)
       JobKey.text(@key) unless @key.is_a?(Proc)

@@ -1,8 +1,10 @@
 # frozen_string_literal: true
 
 require "sidekiq"
-require_relative "job_run"
-require_relative "parking"
+require_relative "jobs/backlog"
+require_relative "jobs/job_run"
+require_relative "jobs/parking"
+require_relative "jobs/reparking"
 
 module Portalock
   # Limits the concurrency of plain jobs of Sidekiq. This file adds it to all job classes, and adds the middleware to
@@ -57,7 +59,7 @@ module Portalock
       limit = JobLimit.new(**options)
       own = (@portalock_own_limits ||= [])
       before = self < Job ? allocate.portalock_job_limits : []
-      limits = JobLimit.add(limit, before - own, own)
+      limits = JobLimit.add(limit, before - own, own, self)
       remove_method(:portalock_job_limits) if own.any?
       own << limit
       include Job
@@ -109,10 +111,22 @@ module Portalock
     def call(job, payload, _queue, &block)
       before = Thread.current[:portalock_sidekiq]
       Thread.current[:portalock_sidekiq] = execution = SidekiqExecution.new(job, payload:)
-      job.is_a?(SidekiqLimit::Job) ? job.within_portalock_limits(execution, payload["args"], &block) : yield
+      return job.within_portalock_limits(execution, payload["args"], &block) if job.is_a?(SidekiqLimit::Job)
+
+      # The next parked job need not wait for the end of one whose limit was removed.
+      execution.parking&.leave_former_line if payload[ParkingLine::LINE] && !wraps_limits?(payload)
+      yield
     ensure
       Thread.current[:portalock_sidekiq] = before
-      execution&.parking&.finish
+      execution&.parking&.leave_former_line
+    end
+
+    private
+
+    def wraps_limits?(payload)
+      Object.const_get(payload["wrapped"] || payload.dig("args", 0, "job_class")).portalock_job_limits.any?
+    rescue NameError, TypeError
+      false
     end
   end
 end
@@ -120,6 +134,10 @@ end
 Sidekiq::Worker::ClassMethods.include(Portalock::SidekiqLimit)
 Sidekiq.configure_server do |config|
   config.server_middleware { |chain| chain.add(Portalock::SidekiqMiddleware) }
+  config.client_middleware { |chain| chain.prepend(Portalock::Reparking) }
   config.on(:startup) { Portalock::ParkingWatch.start }
-  config.on(:shutdown) { Portalock::ParkingWatch.stop }
+  config.on(:shutdown) do
+    Portalock::ParkingWatch.stop
+    Portalock::RunningJobs.keep_turns
+  end
 end

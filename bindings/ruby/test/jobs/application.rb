@@ -33,13 +33,15 @@ class Failure < StandardError; end
 # What all jobs do: they work until their file exists, or until they lose their lock.
 module Work
   def perform(_key, id)
-    note("begins", id, (portalock.fencing_token unless self.class.name.start_with?("Reading")), tries)
+    note("begins", id, (portalock&.fencing_token unless self.class.name.start_with?("Reading")), tries)
     fail_once(id) if File.exist?("#{id}-fails")
-    sleep 0.01 while portalock.held? && !File.exist?(id) && !File.exist?("open")
-    note(portalock.held? ? "ends" : "loses", id)
+    sleep 0.01 while held? && !File.exist?(id) && !File.exist?("open")
+    note(held? ? "ends" : "loses", id)
   ensure
     sleep ENV["CLEAN_UP"].to_f
   end
+
+  def held? = ENV["DEPLOY"] == "remove" || portalock.held?
 
   def fail_once(id)
     note("fails", id)
@@ -78,7 +80,8 @@ end
 LIMITS = {
   Pair: { to: 2 }, Single: {}, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 },
   Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
-  Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false }
+  Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false },
+  Hourly: { hold_at_least: 3600 }
 }.freeze
 
 [RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
@@ -86,6 +89,17 @@ LIMITS = {
   job.sidekiq_options(retry: 1) if %i[Periodic Retried].include?(name)
   job.portalock_limit(to: 2, group: ->(*) { "all of #{self.class}" }) if name == :Twice
   job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
+end
+
+# Replaces the classes with one place, as a new version of the application would.
+def deploy(change)
+  [RailsJob, PlainJob].each do |base|
+    Object.send(:remove_const, "Single#{base}")
+    job = Object.const_set("Single#{base}", Class.new(base))
+    next job.define_method(:portalock) { nil } if change == "remove"
+
+    job.portalock_limit(key: KEY, fencing: true, group: "Renamed#{base}")
+  end
 end
 
 def enqueue(name, queue, *arguments)
@@ -104,6 +118,7 @@ def worker(queue, env)
     [$stdout, $stderr].each { |stream| stream.reopen("workers.log", "a") }
     Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
     ENV.update(env)
+    deploy(env["DEPLOY"]) if env["DEPLOY"]
     # With less time to stop, a thread that still waits for a job takes one along.
     words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
     Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run

@@ -78,6 +78,9 @@ class JobsCase < PortalockTest
 
   def await_parked(count) = eventually("#{count} parked") { server.run("ZCARD", "schedule") == count * KINDS.size }
 
+  # The counter of turns stays. Receipts and the turns of interrupted jobs expire.
+  def await_no_lines = eventually("no lines") { server.run("KEYS", "portalock:*").grep_v(/:turn|:receipts/).empty? }
+
   def ids(verb, kind) = journal.filter_map { |its, id| id[/\A#{kind}-(\d+)/, 1]&.to_i if its == verb }
 
   def touch(id) = KINDS.each { |kind| FileUtils.touch(path("#{kind}-#{id}")) }

@@ -11,6 +11,9 @@ module Portalock
     private_constant :LONGEST
 
     class << self
+      # The parentheses keep a key from ending like the other channels of a lock.
+      def lock_name(group, key) = "#{group}(#{text(key)})"
+
       # @raise [TypeError] the key has an object without a lasting text
       def text(key)
         text = outer(key).join(",")

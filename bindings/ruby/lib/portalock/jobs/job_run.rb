@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-require_relative "job_limit"
+require_relative "../job_limit"
 require_relative "job_locks"
 require_relative "job_tests"
 
@@ -92,7 +92,7 @@ module Portalock
       entered || !(e.retryable? || e.is_a?(ConnectionError)) ? raise : raise(Conflict.new(place, e))
     end
 
-    def wait_for(place) = place == @first && (place == called_for ? CALLED_WAIT : true)
+    def wait_for(place) = place == @first && (place == called_for ? !@job.parking.rechecks? && CALLED_WAIT : true)
 
     def give_back(lock)
       lock.release_unused

@@ -2,41 +2,45 @@
 
 require_relative "parking_line"
 require_relative "parking_watch"
+require_relative "running_jobs"
 
 module Portalock
   # The way of one job of Sidekiq through the lines of its places. It decides only the order: the locks keep the limit.
   # So a job goes on without its lines when they cannot be used.
   # @api private
   class Parking
-    # The fields that a parked job gets: its number in all lines, its line, and whether it has changed that.
-    TURN = "portalock_turn"
-    LINE = "portalock_line"
+    # The field of a job that has changed its line.
     MOVED = "portalock_moved"
     # For how many seconds a job with several limits waits for an older one that has been called too.
     PATIENCE = 0.3
-    private_constant :TURN, :LINE, :MOVED, :PATIENCE
+    private_constant :MOVED, :PATIENCE
 
     # @return [JobPlace, nil] the place whose line has called the job
     attr_reader :called_for
 
     def initialize(payload)
       @payload = payload
-      @turn = payload[TURN]
+      @turn = payload[ParkingLine::TURN]
+      @lines = {}
+      @standings = {}
       @called_for = nil
-      @arrived = false
+      # The line in which it was parked, until it turns out to be one of its present lines.
+      @former = payload[ParkingLine::LINE]&.first
     end
 
     # Returns whether the job is parked, because others have waited longer for one of its places.
     def arrive(places)
-      @arrived = true
+      @former = nil if places.any? { |place| place.name == @former }
       safely do
-        @called_for = caller_among(places)
+        places.each { |place| @turn, @standings[place] = line(place).arrive(@turn, jid) }
+        @called_for = @standings.key("called") || @standings.key("rechecked")
         queued = places.select { |place| place.limit.on_conflict == :enqueue }
-        next places.size > 1 && give_way(queued) if @called_for
-
-        queued.sort_by(&:to).any? { |place| store(place, behind_others: true) }
+        @called_for ? places.size > 1 && give_way(queued) : join_others(queued)
       end
     end
+
+    # Whether the job was called only to see whether its limit has changed, so that no place is about to be free.
+    def rechecks? = @standings[@called_for] == "rechecked"
 
     # Returns whether the job is parked. If its server is away, only one that has waited in a line is.
     def park(place, error) = error.is_a?(Busy) || @called_for ? enter(place) : false
@@ -44,34 +48,52 @@ module Portalock
     # Leaves the line that has called the job, and passes the call on.
     def leave = quit(calls: true)
 
-    # Passes the call on if the job has ended before it came to its limits, for example because its record is gone.
-    def finish
-      return if @arrived || !@payload[LINE]
+    # Passes the call on if the job takes no place of the line that it comes from: its limit was changed or removed, or
+    # it has ended before it came to its limits.
+    def leave_former_line
+      return unless @former
 
-      line = ParkingLine.new(*@payload[LINE])
-      safely { line.call(1) if line.leave(@turn) }
+      line = ParkingLine.new(@former, nil, queue)
+      @former = nil
+      safely { line.call if line.leave(@turn) }
     end
 
     # Yields for the job, and then calls the next one for each place. That comes before the release, so that the
     # {ParkingWatch} never sees a free place for which a call is still to come.
-    def running(places)
+    def running(places, &)
       quit
+      leave_former_line
       # The next job may be a reader too.
-      places.select(&:shared?).each { |place| safely { line(place).call(1) } }
+      places.select(&:shared?).each { |place| safely { line(place).call } }
       began = now
-      yield
+      RunningJobs.track(self, &)
+    rescue ::Sidekiq::Shutdown
+      interrupted = @turn
+      raise
     ensure
-      soon_free = places.select { |place| place.period - (now - (began || now)) <= ParkingWatch::SOON }
-      soon_free.each { |place| safely { line(place).call(1) } }
+      interrupted ? keep_places(places) : call_next(places, now - (began || now))
     end
+
+    # If Sidekiq interrupts the job, another worker can fetch it before this one learns of that.
+    def keep_turn = @turn && safely { ParkingLine.new("").keep_turn(@turn, jid) }
 
     private
 
-    def line(place) = ParkingLine.new(place.name, place.to)
+    def jid = @payload["jid"]
 
-    def caller_among(places) = @turn && places.find { |place| line(place).arrive(@turn) }
+    def queue = @payload["queue"].to_s
+
+    def line(place) = (@lines[place] ||= ParkingLine.new(place.name, place.to, queue))
 
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+
+    def keep_places(places) = places.each { |place| safely { line(place).interrupt(@turn, jid) } }
+
+    def call_next(places, took)
+      places.each { |place| safely { line(place).call } if place.period - took <= ParkingWatch::SOON }
+    end
+
+    def join_others(places) = places.sort_by(&:to).any? { |place| @standings[place] == "behind" && store(place) }
 
     # An older job with the same limits can be in another line, or be called at the same time. Returns whether this
     # one is parked again, so as not to overtake it.
@@ -79,8 +101,8 @@ module Portalock
       deadline = now + PATIENCE
       loop do
         # Twice, because the other job can change its line between two looks.
-        older = (places * 2).to_h { |place| [line(place).older(@turn, @payload["queue"]), place] }
-        line(@called_for).arrive(@turn) # Without a sign, the call would count as lost.
+        older = (places * 2).to_h { |place| [line(place).older(@turn), place] }
+        line(@called_for).arrive(@turn, jid) # Without a sign, the call would count as lost.
         return enter(older["parked"]) if older["parked"]
         return false unless older["called"]
         return enter(older["called"]) if now > deadline
@@ -99,13 +121,10 @@ module Portalock
       end
     end
 
-    def store(place, behind_others: false, moved: false)
-      payload = @payload.except(TURN, "enqueued_at", "at").merge(moved ? { MOVED => true } : {})
-      payload[LINE] = [place.name, place.to]
-      ahead = line(place).park(payload, @turn, place.limit.delay, behind_others:)
+    def store(place, moved: false)
       # The place may have become free since the attempt.
-      ParkingWatch.wake if ahead&.zero?
-      !ahead.nil?
+      ParkingWatch.wake if line(place).park(moved ? @payload.merge(MOVED => true) : @payload, @turn)
+      true
     end
 
     def quit(calls: false)
@@ -113,7 +132,7 @@ module Portalock
 
       @called_for = nil
       safely { line(place).leave(@turn) }
-      safely { line(place).call(1) } if calls
+      safely { line(place).call } if calls
     end
 
     def safely

@@ -1,0 +1,122 @@
+-- The state of the line: the turns of its jobs in each queue, and its calls.
+
+-- After how many milliseconds a call counts as stuck in a queue that nobody serves.
+local STUCK_AFTER = 5000
+-- The milliseconds between two renewals of all jobs of a line.
+local RENEW_EVERY = 300000
+
+local state = read_hash(keys.state)
+local places = tonumber(request.places or state.places or 1)
+
+-- By the turn: the time of the call or of the job's arrival, and its queue. Without `is_seen`, the job is missing since then.
+local calls = {}
+for turn, text in pairs(read_hash(keys.called)) do
+  local at, seen, queue = text:match('^(%d+) (%d+) (.*)')
+  calls[turn] = {at = tonumber(at), is_seen = seen ~= '0', queue = queue}
+end
+
+-- Jobs that a worker of 0.4.0 has parked, each followed by its turn.
+local old_jobs = redis.call('zrange', keys.old_jobs, 0, BATCH - 1, 'withscores')
+
+-- The caller cannot know the queues of a line in advance. It has to come again with their keys.
+local undeclared = {}
+local function need(queue)
+  if queue and not queues[queue] then undeclared[#undeclared + 1] = queue end
+end
+for field in pairs(state) do need(field:match('^queue:(.*)')) end
+for _, call in pairs(calls) do need(call.queue) end
+for i = 1, #old_jobs, 2 do need(old_jobs[i]:match('^(.-)\n')) end
+if #undeclared > 0 then return {'declare', undeclared} end
+
+local function set(field, value)
+  if state[field] == value then return end
+  state[field] = value
+  if value then redis.call('hset', keys.state, field, value) else redis.call('hdel', keys.state, field) end
+end
+
+-- Makes a count of free places from before now worthless, and plans the next one.
+local function changed(look_at)
+  set('version', digits((state.version or 0) + 1))
+  look_by(look_at, name)
+end
+
+local function set_call(turn, queue, is_seen)
+  calls[turn] = {at = now, is_seen = is_seen, queue = queue}
+  redis.call('hset', keys.called, turn, digits(now) .. ' ' .. digits(is_seen and now or 0) .. ' ' .. queue)
+end
+
+local function end_call(turn)
+  local call = calls[turn]
+  if not call then return false end
+  calls[turn] = nil
+  redis.call('hdel', keys.called, turn)
+  set('job:' .. turn, nil)
+  if state.recheck == turn then set('recheck', nil) end
+  return true
+end
+
+-- Returns the number of calls that are under way, and the queues in which others are stuck.
+local function count_calls()
+  local count, stuck = 0, {}
+  for _, call in pairs(calls) do
+    if now - call.at > STUCK_AFTER then stuck[call.queue] = true else count = count + 1 end
+  end
+  return count, stuck
+end
+
+-- Returns the earliest turn outside the stuck queues, and its queue.
+local function first_turn(stuck)
+  local first, its_queue
+  for _, queue in pairs(queues) do
+    local turn = state['queue:' .. queue.name] and not stuck[queue.name] and redis.call('zrange', queue.order, 0, 0)[1]
+    if turn and (not first or tonumber(turn) < tonumber(first)) then first, its_queue = turn, queue end
+  end
+  return first, its_queue
+end
+
+local function enter(queue, job)
+  if not state['queue:' .. queue.name] then
+    set('queue:' .. queue.name, '')
+    redis.call('sadd', keys.queues, queue.name)
+  end
+  set('renew_at', state.renew_at or digits(next_in_cycle(RENEW_EVERY, name)))
+  set('checked_at', digits(now))
+  if end_call(job.turn) then redis.call('zrem', queue.ready, ready_entry(job.turn)) end
+  redis.call('zadd', queue.order, job.turn, job.turn)
+  schedule(queue, job)
+end
+
+-- Calls jobs until so many calls are under way. Returns the turn of the last one.
+local function call_up_to(most)
+  local count, stuck = count_calls()
+  local last
+  for _ = 1, BATCH do
+    if count >= most then return last end
+    local turn, queue = first_turn(stuck)
+    if not turn then return last end
+    redis.call('zrem', queue.order, turn)
+    if find(queue, turn) then
+      count, last = count + 1, turn
+      set_call(turn, queue.name, true)
+      make_ready(queue, turn)
+      feed(queue)
+    end
+  end
+  changed(now)
+end
+
+-- Both releases draw turns from one counter. So the order is right as soon as the earliest of those jobs are taken over.
+if #old_jobs > 0 then
+  set('places', state.places or redis.call('hget', keys.old_state, 'places') or '1')
+  places = tonumber(request.places or state.places)
+  for i = 1, #old_jobs, 2 do
+    local queue, payload = old_jobs[i]:match('^(.-)\n(.*)')
+    local turn, due = digits(old_jobs[i + 1]), redis.call('zscore', keys.schedule, payload)
+    if due and not find(queues[queue], turn) then
+      local since = math.max(math.min((due - FALLBACK) * 1000, now), 0)
+      enter(queues[queue], {turn = turn, since = digits(since), payload = payload})
+    end
+    redis.call('zrem', keys.old_jobs, old_jobs[i])
+  end
+  changed(now)
+end

@@ -1,0 +1,53 @@
+-- A called job is *ready*, and stays in the schedule until there is room near the front of its queue. So the cost of a call
+-- depends neither on the length of the queue nor on the number of lines.
+
+-- Called jobs go among this many at the front.
+local FRONT = 32
+-- Workers that shut down put their jobs back before all others. This many of them can hide a called job.
+local MOST_PUT_BACK = 2000
+
+local function ready_entry(turn) return turn .. ' ' .. name end
+
+local function make_ready(queue, turn) redis.call('zadd', queue.ready, digits(now), ready_entry(turn)) end
+
+local function is_ready(queue, turn) return redis.call('zscore', queue.ready, ready_entry(turn)) end
+
+local function is_queued(queue, text)
+  for _, depth in ipairs({FRONT, FRONT + MOST_PUT_BACK}) do
+    for _, payload in ipairs(redis.call('lrange', queue.list, -depth, -1)) do
+      if payload:find(text, 1, true) then return true end
+    end
+  end
+end
+
+-- How many jobs stay ahead of a new one: the called ones, and one more, so that lines do not keep all threads for themselves.
+-- Sidekiq fetches from the end of the list.
+local function count_ahead(front)
+  for i, payload in ipairs(front) do
+    if is_marked(payload, TURN) then return math.min(#front - i + 2, #front) end
+  end
+  return math.min(1, #front)
+end
+
+-- Moves ready jobs of any line into the queue, as long as there is room.
+local function feed(queue)
+  local entries = redis.call('zrange', queue.ready, 0, FRONT - 1)
+  if #entries == 0 then return end
+  local front = redis.call('lrange', queue.list, -FRONT, -1)
+  for _, entry in ipairs(entries) do
+    local ahead = count_ahead(front)
+    if ahead >= FRONT then return end
+    local turn, line = entry:match('^(%d+) (.*)')
+    local job = find(queue, turn)
+    if job then
+      local at = #front - ahead + 1
+      table.insert(front, at, '{"enqueued_at":' .. request.enqueued_at .. ',' .. job.payload:sub(2))
+      redis.call('ltrim', queue.list, 0, -ahead - 1)
+      redis.call('rpush', queue.list, unpack(front, at))
+      redis.call('zrem', keys.schedule, job.payload)
+      unindex(queue, turn)
+    end
+    redis.call('zrem', queue.ready, entry)
+    look_by(now + LOOK_AFTER, line)
+  end
+end

@@ -1,0 +1,101 @@
+# frozen_string_literal: true
+
+require "securerandom"
+require_relative "parking_script"
+
+module Portalock
+  # The Sidekiq jobs that are parked for the places of one name. The Lua files in +parking+ have the rules.
+  # @api private
+  class ParkingLine
+    # The fields that a parked job gets: its number in all lines, its line, and since when it waits.
+    TURN = "portalock_turn"
+    LINE = "portalock_line"
+    SINCE = "portalock_since"
+
+    # Claims lines that have to be looked at.
+    # @return [Array] the lines to review, the resting ones to check, and whether there are any lines
+    def self.due
+      lines, resting, any = ParkingScript.run("due", "", [])
+      resting = resting.map { |entry| ParkingScript.text(entry).partition(" ") }
+      [lines.map { |name| new(ParkingScript.text(name)) }, resting.map { |to, _, name| new(name, to.to_i) }, any == 1]
+    end
+
+    attr_reader :name, :places
+
+    # @param queue [String, nil] the queue of the job that the calls are about
+    def initialize(name, places = nil, queue = nil)
+      @name = name
+      @places = places
+      @queue = queue
+      @queues = [*queue]
+    end
+
+    # @return [Array(Integer, String)] the job's turn, and whether it is "called", "rechecked", "behind" or "first"
+    def arrive(turn, jid) = run("arrive", turn, jid:).then { |drawn, standing| [drawn.to_i, standing] }
+
+    # @return [String] where a job with an earlier turn is: "parked", "called" into this queue, or ""
+    def older(turn) = run("older", turn)
+
+    # @return [Boolean] whether the line has to be looked at now
+    def park(payload, turn)
+      since = waits_since(payload)
+      payload = payload.except(TURN, "enqueued_at", "at").merge(LINE => [name, places], SINCE => since)
+      request = { payload: ::Sidekiq.dump_json(payload), since: since.to_s, receipt: SecureRandom.hex(8) }
+      until_answered { run("park", turn, **request) } == 1
+    end
+
+    # @return [Boolean] whether this line had called the job with this turn
+    def leave(turn) = run("leave", turn) == 1
+
+    # Calls the next job.
+    def call = run("call")
+
+    # Lets a job that has no turn in its payload get this one again.
+    def keep_turn(turn, jid) = run("keep_turn", turn, jid:)
+
+    # Keeps the place for a job that Sidekiq has put back into its queue.
+    def interrupt(turn, jid) = run("interrupt", turn, jid:)
+
+    # Renews the jobs, and forgets calls that have come to nothing.
+    # @return [Array] the number of places and the version if a job could be called, and otherwise nothing
+    def review(uptime) = run("review", uptime: (uptime * 1000).round)
+
+    # Calls jobs for the free places, unless the line has changed since the {#review} with this +version+.
+    # @param first_end [Float, nil] the seconds until a period ends
+    # @param rests [Boolean] whether only periods have the places
+    def settle(version, free:, first_end: nil, rests: false)
+      run("settle", version:, free:, first_end: first_end && (first_end * 1000).ceil, rests:)
+    end
+
+    # Has a resting line reviewed.
+    def wake = run("wake")
+
+    def run(step, turn = nil, **request)
+      ParkingScript.run(step, name, @queues, places:, queue: @queue, turn: turn&.to_s, **request)
+    end
+
+    private
+
+    # In milliseconds. The time before a retry was no wait for a place.
+    def waits_since(payload)
+      since = payload[SINCE]
+      return since if since && since >= milliseconds(payload["retried_at"] || payload["failed_at"] || 0)
+
+      milliseconds(payload["enqueued_at"] || Time.now.to_f)
+    end
+
+    # Sidekiq 8 writes milliseconds, and earlier versions write seconds.
+    def milliseconds(time) = time.to_f > 1e11 ? time.to_i : (time.to_f * 1000).to_i
+
+    # Without an answer the job may be parked, so it must neither run nor be enqueued again.
+    def until_answered
+      yield
+    rescue StandardError => e
+      raise if e.class.ancestors.none? { |kind| kind.name&.end_with?("ConnectionError") }
+
+      Log.write(:warn, "the queue does not answer, and the job waits in its thread: #{e.class}: #{e.message}", :kept)
+      sleep 1
+      retry
+    end
+  end
+end

@@ -1,0 +1,22 @@
+# frozen_string_literal: true
+
+module Portalock
+  # The jobs with limits that run in this worker, which a shutdown may interrupt.
+  # @api private
+  module RunningJobs
+    @mutex = Mutex.new
+    @parkings = []
+
+    class << self
+      def track(parking)
+        @mutex.synchronize { @parkings << parking }
+        yield
+      ensure
+        @mutex.synchronize { @parkings.delete(parking) }
+      end
+
+      # Stops at the first failure, so that a server that is down does not hold up the shutdown for each job.
+      def keep_turns = @mutex.synchronize { @parkings.dup }.all?(&:keep_turn)
+    end
+  end
+end
