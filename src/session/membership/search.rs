@@ -18,6 +18,8 @@ use crate::transport::Transport;
 /// The time after an edition without news doubles this often, from one second. A subscriber without a member's name is
 /// never found.
 const MOST_DOUBLINGS: u32 = 4;
+/// So many shared connections go on the first list without a sweep, which saves a short attempt a second scan.
+const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// An edition has this time for its own round trip. Only the rest counts as the age of a second list.
 const DELIVERY: Duration = Duration::from_secs(1);
@@ -81,9 +83,10 @@ impl Membership {
                 (search.misses, search.next_demand) = (search.misses + 1, Some(now + gap));
             }
             let list = self.others_of(&edition);
-            if list.iter().any(|one| one.suspect.is_shared()) {
+            if list.iter().filter(|one| one.suspect.is_shared()).count() > FEW_SHARED {
                 return self.sweep(list, now, commands);
             }
+            self.reaping().search.refused_sweep = None;
             self.found(list);
         }
         let search = &self.reaping().search;
