@@ -1296,7 +1296,7 @@ pl_status pl_probe_permits(const struct pl_client *client,
 
 /**
  * Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
- * Changes nothing. Blocks. The client keeps one connection for the next call, unless its `pool_size` is 0.
+ * Changes nothing. Blocks. The client keeps the connection for the next call, up to `pool_size` of them.
  *
  * @param client      the client
  * @param name        the name of the places

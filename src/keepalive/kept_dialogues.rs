@@ -8,7 +8,7 @@ use crate::base::options::ClientOptions;
 use crate::resp::IdleDialogue;
 use crate::transport::Address;
 
-/// At most one for each server. No thread serves them, so an old one is closed by the next question, or with its client.
+/// At most `pool_size`, the latest first. No thread serves them, so an old one is closed by the next question, or with its client.
 pub(crate) struct KeptDialogues {
     all: Mutex<Vec<Kept>>,
     most: usize,
@@ -38,7 +38,6 @@ impl KeptDialogues {
 
     pub(crate) fn keep(&self, dialogue: IdleDialogue, login: u32) {
         let mut all = lock(&self.all);
-        all.retain(|kept| kept.dialogue.address() != dialogue.address());
         all.insert(0, Kept { dialogue, login, since: Instant::now() });
         all.truncate(self.most);
     }

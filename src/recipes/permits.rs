@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::pauses::Signs;
 use super::question::{accepted, ask_followed, followed, send};
 use super::semaphore_names::{MAX_PERMITS, SemaphoreNames, check_number};
-use super::survey::{Answers, ping_all};
+use super::survey::{Answers, count_all, ping_all};
 use crate::api::{Client, Holder, Member, Pause, holders};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Mode, Names, State};
@@ -62,8 +62,8 @@ impl Client {
     }
 
     /// Returns who holds the first so many [places](Self::places) with this name, in the order of their slots. It costs the
-    /// server much less than [`permits`](Self::permits). Changes nothing. The client keeps one connection to the server for
-    /// the next call, unless its `pool_size` is 0.
+    /// server much less than [`permits`](Self::permits). Changes nothing. The client keeps the connection for the next call,
+    /// and up to `pool_size` of them after concurrent calls.
     ///
     /// # Errors
     /// As [`holders`](Self::holders).
@@ -83,7 +83,13 @@ impl Client {
             timeout,
             |dialogue| {
                 dialogue.observe(&semaphore.gate);
-                let mut members = holders_of(dialogue, &locks)?;
+                // A question that is repeated is mostly about periods. A new connection has no time to spare for that guess.
+                let counted =
+                    dialogue.is_logged_in().then(|| count_all(dialogue, &locks)).transpose()?;
+                let mut members = match counted.filter(|all| all.iter().all(Answers::is_complete)) {
+                    Some(all) => holders_in(&all)?,
+                    None => holders_of(dialogue, &locks)?,
+                };
                 let of_lock = members.pop_if(|member| member.slot == Some(places));
                 add_lock(&mut members, of_lock);
                 Ok(members)
@@ -172,10 +178,10 @@ fn holders_of(dialogue: &mut Dialogue, slots: &[Names]) -> Result<Vec<Member>> {
     let mut patience = PATIENCE;
     loop {
         let all = ping_all(dialogue, &Vec::from_iter(slots), patience)?;
-        all.iter().try_for_each(Answers::check_holders)?;
+        let holders = holders_in(&all)?;
         let is_unclear = |one: &Answers| one.unknown() > 0 && one.holders().next().is_none();
         let Some(slot) = all.iter().position(is_unclear) else {
-            return Ok((0..).zip(&all).filter_map(|(slot, one)| holder_of(slot, one)).collect());
+            return Ok(holders);
         };
         if dialogue.time_left() <= patience {
             let text = format!("a client of slot {slot} does not answer, and may hold a permit");
@@ -183,6 +189,11 @@ fn holders_of(dialogue: &mut Dialogue, slots: &[Names]) -> Result<Vec<Member>> {
         }
         patience *= 2;
     }
+}
+
+fn holders_in(slots: &[Answers]) -> Result<Vec<Member>> {
+    slots.iter().try_for_each(Answers::check_holders)?;
+    Ok((0..).zip(slots).filter_map(|(slot, one)| holder_of(slot, one)).collect())
 }
 
 fn holder_of(slot: u32, answers: &Answers) -> Option<Member> {

@@ -34,6 +34,16 @@ pub(super) struct Answers {
 pub(super) type Seen<'a> = (&'a [u8], wire::Pong, Holder);
 
 impl Answers {
+    fn add_entries(&mut self, entries: &std::result::Result<Vec<ListedEntry>, Box<Error>>) {
+        match entries {
+            Ok(entries) => {
+                self.entries.extend(entries.iter().filter(|one| !one.is_pause()).cloned())
+            }
+            Err(error) => self.unlisted = Some(Error::clone(error)),
+        }
+        self.lists += 1;
+    }
+
     /// Whether the server has said who got the ping, and who has a reservation.
     pub(super) fn is_delivered(&self) -> bool {
         self.lists == 2
@@ -158,15 +168,7 @@ impl<'a> Survey<'a> {
             Frame::Answer(Answer::Pinged(_, Count::Beside { receivers, members })) => {
                 answers.members = Some(*receivers.min(members));
             }
-            Frame::Answer(Answer::Entries(entries)) => {
-                match entries {
-                    Ok(entries) => answers
-                        .entries
-                        .extend(entries.iter().filter(|one| !one.is_pause()).cloned()),
-                    Err(error) => answers.unlisted = Some(Error::clone(error)),
-                }
-                answers.lists += 1;
-            }
+            Frame::Answer(Answer::Entries(entries)) => answers.add_entries(entries),
             _ => {}
         }
         Some(number)
@@ -210,6 +212,28 @@ impl<'a> Survey<'a> {
         }
         dialogue.next()?.ok_or_else(|| dialogue.silence()).map(Some)
     }
+}
+
+/// Counts the members of each lock, and lists its entries. That takes half the commands of a ping, and is all there is to
+/// know of a lock without members.
+pub(super) fn count_all(dialogue: &mut Dialogue, locks: &[Names]) -> Result<Vec<Answers>> {
+    for names in locks {
+        let mut commands = Commands::of(names);
+        commands.count_at_master(names.channel());
+        commands.list_reservations(names);
+        dialogue.send(commands);
+    }
+    let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
+    for answers in &mut all {
+        while !answers.is_delivered() {
+            match dialogue.next()?.ok_or_else(|| dialogue.silence())? {
+                Frame::Answer(Answer::Counted(members)) => answers.members = Some(members),
+                Frame::Answer(Answer::Entries(entries)) => answers.add_entries(&entries),
+                _ => {}
+            }
+        }
+    }
+    Ok(all)
 }
 
 /// Pings each lock, and waits until all members have answered, or until none has for the time `patience`. The server

@@ -329,6 +329,12 @@ impl Commands {
         self.count_all(Expect::Members(why), &[channel.into()]);
     }
 
+    /// Does the same for an observer. In a cluster only the slot's master answers.
+    pub(crate) fn count_at_master(&mut self, channel: &str) {
+        self.guard();
+        self.count(Members::Now, channel);
+    }
+
     /// Subscribes to a response channel.
     pub(crate) fn open_response(&mut self, response: Name<'_>) {
         self.subscribe(&[response]);

@@ -29,7 +29,8 @@ module Portalock
         return if @seen&.key?(kind)
 
         @seen&.store(kind, true)
-        warn "portalock: #{level}: #{line}"
+        # Kernel#warn writes nothing under -W0, which many applications set against the warnings of Ruby itself.
+        $stderr.write("portalock: #{level}: #{line}\n")
       end
     end
 

@@ -123,7 +123,10 @@ module Portalock
 
     def store(place, moved: false)
       # The place may have become free since the attempt.
-      ParkingWatch.wake if line(place).park(moved ? @payload.merge(MOVED => true) : @payload, @turn)
+      if line(place).park(moved ? @payload.merge(MOVED => true) : @payload, @turn)
+        # Lines with periods need no running job, so they can arise faster than one thread looks at them.
+        place.period.positive? ? ParkingWatch.look_at(line(place)) : ParkingWatch.wake
+      end
       true
     end
 

@@ -19,7 +19,7 @@ module Portalock
     @woken = ConditionVariable.new
     @thread = nil
     @awake = false
-    @probes_from = @warns_from = 0
+    @started = @probes_from = @warns_from = 0
 
     class << self
       def start
@@ -37,6 +37,9 @@ module Portalock
         end
       end
 
+      # Reviews a line in the calling thread.
+      def look_at(line) = safely { review(line) }
+
       private
 
       def run
@@ -50,7 +53,7 @@ module Portalock
           lines, resting, any = ParkingLine.due
           return any if lines.empty? && resting.empty?
 
-          lines.each { |line| safely { review(line) } }
+          lines.each { |line| look_at(line) }
           resting.each { |line| safely { check(line) } }
         end
       end
