@@ -33,13 +33,15 @@ class Failure < StandardError; end
 # What all jobs do: they work until their file exists, or until they lose their lock.
 module Work
   def perform(_key, id)
-    note("begins", id, (portalock&.fencing_token unless self.class.name.start_with?("Reading")), tries)
+    note("begins", id, token, tries)
     fail_once(id) if File.exist?("#{id}-fails")
     sleep 0.01 while held? && !File.exist?(id) && !File.exist?("open")
     note(held? ? "ends" : "loses", id)
   ensure
     sleep ENV["CLEAN_UP"].to_f
   end
+
+  def token = (portalock&.fencing_token unless self.class.name.start_with?("Reading"))
 
   def held? = ENV["DEPLOY"] == "remove" || portalock.held?
 

@@ -32,8 +32,7 @@ module Portalock
     def arrive(places)
       @former = nil if places.any? { |place| place.name == @former }
       safely do
-        places.each { |place| @turn, @standings[place] = line(place).arrive(@turn, jid) }
-        @called_for = @standings.key("called") || @standings.key("rechecked")
+        ask_lines(places)
         queued = places.select { |place| place.limit.on_conflict == :enqueue }
         @called_for ? places.size > 1 && give_way(queued) : join_others(queued)
       end
@@ -86,6 +85,11 @@ module Portalock
     def line(place) = (@lines[place] ||= ParkingLine.new(place.name, place.to, queue))
 
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+
+    def ask_lines(places)
+      places.each { |place| @turn, @standings[place] = line(place).arrive(@turn, jid) }
+      @called_for = @standings.key("called") || @standings.key("rechecked")
+    end
 
     def keep_places(places) = places.each { |place| safely { line(place).interrupt(@turn, jid) } }
 

@@ -88,10 +88,11 @@ module Portalock
       def vacancy(holders, places)
         soon = Time.now + SOON
         holders = holders.reject { |holder| holder.period_only && holder.period_ends <= soon }
-        ends = holders.filter_map(&:period_ends).map { |time| time - soon }.select(&:positive?)
         free = places - holders.size
-        { free:, first_end: ends.min, rests: free.zero? && holders.all?(&:period_only) }
+        { free:, first_end: first_end(holders, soon), rests: free.zero? && holders.all?(&:period_only) }
       end
+
+      def first_end(holders, from) = holders.filter_map(&:period_ends).map { _1 - from }.select(&:positive?).min
 
       def safely
         yield
