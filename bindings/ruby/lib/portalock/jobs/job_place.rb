@@ -48,6 +48,17 @@ module Portalock
       []
     end
 
+    # A job that has ended still answers as a holder until the server has stored its period. This waits for that.
+    def lasting_holders(client)
+      25.times do
+        found = holders(client)
+        return found if period.zero? || found.empty? || found.any?(&:period_only)
+
+        sleep 0.02
+      end
+      holders(client)
+    end
+
     # @return [Boolean] whether these holders are known to be other jobs, and have all places
     def taken_by_others?(holders, job)
       holders.size >= to && holders.all? { |holder| ![nil, job.id].include?(holder.label&.slice(JOB, 1)) }

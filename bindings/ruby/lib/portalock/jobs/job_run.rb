@@ -120,7 +120,7 @@ module Portalock
     end
 
     def settled_by_holders?(place, error)
-      holders = place.holders(client)
+      holders = @tested ? place.lasting_holders(client) : place.holders(client)
       return skip_period(place) if @tested && holders.any?(&:period_only)
 
       place.discards? && place.taken_by_others?(holders, @job) ? discard(error) : put_off(place, error)

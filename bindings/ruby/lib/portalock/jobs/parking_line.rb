@@ -11,6 +11,9 @@ module Portalock
     TURN = "portalock_turn"
     LINE = "portalock_line"
     SINCE = "portalock_since"
+    # In seconds. Less than any client waits before it repeats a request.
+    QUICK = 0.1
+    private_constant :QUICK
 
     # Claims lines that have to be looked at.
     # @return [Array] the lines to review, the resting ones to check, and whether there are any lines
@@ -40,8 +43,8 @@ module Portalock
     def park(payload, turn)
       since = waits_since(payload)
       payload = payload.except(TURN, "enqueued_at", "at").merge(LINE => [name, places], SINCE => since)
-      request = { payload: ::Sidekiq.dump_json(payload), since: since.to_s, receipt: SecureRandom.hex(8) }
-      until_answered { run("park", turn, **request) } == 1
+      request = { payload: ::Sidekiq.dump_json(payload), since: since.to_s }
+      with_receipt { |receipt| until_answered { run("park", turn, receipt:, **request) } } == 1
     end
 
     # @return [Boolean] whether this line had called the job with this turn
@@ -86,6 +89,19 @@ module Portalock
 
     # Sidekiq 8 writes milliseconds, and earlier versions write seconds.
     def milliseconds(time) = time.to_f > 1e11 ? time.to_i : (time.to_f * 1000).to_i
+
+    # The receipt keeps a repeated request from parking the job twice. After a quick answer no copy is still on its way.
+    def with_receipt
+      receipt = SecureRandom.hex(8)
+      began = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+      yield(receipt).tap { drop(receipt) if Process.clock_gettime(Process::CLOCK_MONOTONIC) - began < QUICK }
+    end
+
+    def drop(receipt)
+      ::Sidekiq.redis { |redis| redis.zrem(ParkingScript::RECEIPTS, receipt) }
+    rescue StandardError
+      nil # The job is parked, and the receipt expires.
+    end
 
     # Without an answer the job may be parked, so it must neither run nor be enqueued again.
     def until_answered

@@ -13,6 +13,7 @@ module Portalock
     HASH = Digest::SHA1.hexdigest(TEXT).freeze
     LINES = "portalock:parked:lines"
     QUEUES = "portalock:parked:queues"
+    RECEIPTS = "portalock:receipts"
     private_constant :PARTS, :TEXT, :HASH
 
     class << self
@@ -39,7 +40,7 @@ module Portalock
         {
           schedule: "schedule", lines: LINES, queues: QUEUES, resting: "portalock:parked:resting",
           state: "portalock:parked:state:#{name}", kept_turn: "portalock:parked:turn:#{jid}",
-          turns: "portalock:turn", receipts: "portalock:receipts", called: "portalock:line:called:#{name}",
+          turns: "portalock:turn", receipts: RECEIPTS, called: "portalock:line:called:#{name}",
           old_lines: "portalock:lines", old_jobs: "portalock:line:jobs:#{name}",
           old_state: "portalock:line:state:#{name}"
         }
