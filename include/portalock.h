@@ -623,6 +623,11 @@ typedef int32_t pl_stat;
 #define PL_STAT_RETURNS 16
 
 /**
+ * Acquires that are running now, cannot use the server, and go on trying. A gauge.
+ */
+#define PL_STAT_STALLED 17
+
+/**
  * Success.
  */
 #define PL_OK 0
@@ -846,6 +851,27 @@ void pl_lock_count_outcome(struct pl_lock *lock, pl_status status, int64_t waite
  * as `PL_STAT_TIMEOUTS`.
  */
 void pl_lock_cancel_overdue(struct pl_lock *lock);
+
+/**
+ * Returns why the acquires of this lock object cannot use the server at present. A binding tells this to a caller that
+ * has not got its turn, because the lock may well be free. Sends nothing, and does not block.
+ *
+ * @param lock   the lock
+ * @param error  receives the error; may be `NULL`
+ * @retval PL_OK            no outage is known
+ * @retval PL_UNRESPONSIVE  the server has not answered them for half a second
+ * @return any other status is as in `pl_lock_acquire`
+ */
+pl_status pl_lock_outage(const struct pl_lock *lock,
+                         struct pl_error **error);
+
+/**
+ * Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
+ * server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter does.
+ *
+ * Does not block, and ignores `NULL` and a lock that was freed before.
+ */
+void pl_lock_note_lost_term(struct pl_lock *lock);
 
 /**
  * Makes a client. Does not connect yet.

@@ -1899,6 +1899,8 @@ enum class stat : pl_stat {
     wait_max_us = PL_STAT_WAIT_MAX_US,
     /// How often a holder with the option `reconnect` has kept its lock on a new connection.
     returns = PL_STAT_RETURNS,
+    /// Acquires that are running now, cannot use the server, and go on trying. A gauge.
+    stalled = PL_STAT_STALLED,
 };
 
 /// Returns the name of a statistic, such as "hand_overs"; empty if the library does not know it.

@@ -36,6 +36,8 @@ pub(crate) struct Handle {
     whole: Option<Arc<Handle>>,
     tag: AtomicUsize,
     closed: AtomicBool,
+    /// Whether the present acquire, or else the next, is a campaign after a lost term.
+    follows_term: AtomicBool,
     latest_hold: AtomicU64,
     on_lost: CallbackSlot<Loss>,
     on_acquired: CallbackSlot<Result<()>>,
@@ -85,6 +87,7 @@ impl Handle {
             whole: None,
             tag: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
+            follows_term: AtomicBool::new(false),
             latest_hold: AtomicU64::new(0),
             on_lost: CallbackSlot::default(),
             on_acquired: CallbackSlot::default(),
@@ -113,6 +116,14 @@ impl Handle {
 
     pub(crate) fn set_tag(&self, tag: usize) {
         self.tag.store(tag, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_lost_term(&self) {
+        self.follows_term.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn follows_term(&self) -> bool {
+        self.whole.as_deref().unwrap_or(self).follows_term.load(Ordering::Relaxed)
     }
 
     pub(crate) fn on_lost(&self, callback: Option<LostCallback>) {
@@ -163,9 +174,8 @@ impl Handle {
 
     /// Reports the end of the present acquire.
     pub(super) fn acquired(self: &Arc<Self>, outcome: Result<()>) {
-        self.count(|tally| {
-            tally.ends(outcome.as_ref().map_or_else(Error::status, |()| Status::Ok))
-        });
+        self.follows_term.store(false, Ordering::Relaxed);
+        self.count(|tally| tally.ends(&outcome));
         let mut reports = lock(&self.reports);
         reports.troubles.clear();
         match reports.outlet.take() {

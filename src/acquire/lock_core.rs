@@ -294,6 +294,7 @@ impl LockCore {
     fn count(&self, inner: &mut Inner, notice: &Notice) {
         let tally = &self.handle.tally;
         match *notice {
+            Notice::Stalled(ref error) => tally.note_stall(error),
             Notice::Failed(_, Some(_)) => tally.note_wait(None),
             Notice::Granted { waited: Some(_), is_hand_over } => {
                 tally.note_wait(Some(is_hand_over))
@@ -321,6 +322,14 @@ impl RequestObserver for LockCore {
         }
         if let RequestEvent::MetLine(has_line) = event {
             self.pool.busy_locks.note(self.names.channel(), has_line);
+        }
+        if let RequestEvent::Granted { .. }
+        | RequestEvent::Queued(_)
+        | RequestEvent::Blocked(_)
+        | RequestEvent::Deferred(_)
+        | RequestEvent::Unanswered = event
+        {
+            self.handle.tally.note_answer();
         }
         let is_confirmed = matches!(event, RequestEvent::Granted { .. } | RequestEvent::Renewed(_));
         let mut inner = self.inner();

@@ -18,6 +18,7 @@ mod holder_info;
 mod lingering;
 mod lock_core;
 mod lockable;
+mod outage;
 mod periods;
 mod process_holds;
 mod random;

@@ -40,6 +40,7 @@ impl LockCore {
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
         })?;
         inner.login = login;
+        inner.login.1.follows_term = self.handle.follows_term();
         Ok(hold)
     }
 

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::base::error::Status;
+use super::outage::Unanswered;
+use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::stats::Counters;
 
@@ -24,6 +25,7 @@ struct State {
     /// How long the caller of the next acquire has waited for its turn.
     turn: Option<Duration>,
     acquire: Option<Acquire>,
+    unanswered: Option<Unanswered>,
     is_held: bool,
     /// How many of its single locks need another connection.
     away: usize,
@@ -36,6 +38,7 @@ struct Acquire {
     has_waited: bool,
     is_hand_over: bool,
     is_overdue: bool,
+    is_stalled: bool,
 }
 
 impl Tally {
@@ -46,12 +49,15 @@ impl Tally {
     pub(super) fn begins(&self) {
         let mut state = lock(&self.state);
         let turn = state.turn.take();
+        let begun = Instant::now();
+        state.unanswered = Some(Unanswered::after(state.unanswered.take(), begun));
         state.acquire = Some(Acquire {
-            begun: Instant::now(),
+            begun,
             turn: turn.unwrap_or_default(),
             has_waited: turn.is_some(),
             is_hand_over: turn.is_some(),
             is_overdue: false,
+            is_stalled: false,
         });
         self.counters.begins();
     }
@@ -71,9 +77,48 @@ impl Tally {
         }
     }
 
-    pub(super) fn ends(&self, status: Status) {
+    /// Notes that one of its single locks has to wait for the server.
+    pub(super) fn note_stall(&self, error: &Error) {
         let mut state = lock(&self.state);
-        let Some(acquire) = state.acquire.take() else { return };
+        let Some(acquire) = &mut state.acquire else { return };
+        self.set_stalled(acquire, true);
+        let begin = || Unanswered::after(None, Instant::now());
+        state.unanswered.get_or_insert_with(begin).error = Some(error.clone());
+    }
+
+    /// Notes that the server has answered one of its single locks.
+    pub(super) fn note_answer(&self) {
+        let mut state = lock(&self.state);
+        state.unanswered = None;
+        if let Some(acquire) = &mut state.acquire {
+            self.set_stalled(acquire, false);
+        }
+    }
+
+    fn set_stalled(&self, acquire: &mut Acquire, is_stalled: bool) {
+        if std::mem::replace(&mut acquire.is_stalled, is_stalled) != is_stalled {
+            self.counters.stalls(is_stalled);
+        }
+    }
+
+    /// Why its acquires cannot use the server at present.
+    pub(crate) fn outage(&self) -> Option<Error> {
+        lock(&self.state).unanswered.as_ref()?.outage(Instant::now())
+    }
+
+    pub(super) fn ends(&self, outcome: &Result<()>) {
+        let status = outcome.as_ref().map_or_else(Error::status, |()| Status::Ok);
+        let mut state = lock(&self.state);
+        let Some(mut acquire) = state.acquire.take() else { return };
+        self.set_stalled(&mut acquire, false);
+        if matches!(status, Status::Ok | Status::Locked | Status::Timeout) {
+            state.unanswered = None;
+        } else if let Some(unanswered) = &mut state.unanswered {
+            unanswered.ended = Some(Instant::now());
+            if status != Status::Cancelled {
+                unanswered.error = outcome.clone().err();
+            }
+        }
         let is_timeout = acquire.is_overdue && status == Status::Cancelled;
         let waited = acquire.has_waited.then(|| acquire.turn + acquire.begun.elapsed());
         self.count(if is_timeout { Status::Timeout } else { status }, waited, acquire.is_hand_over);

@@ -284,6 +284,12 @@ impl Lock {
         self.handle().set_tag(tag);
     }
 
+    /// Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
+    /// server refuses the login, that acquire waits up to `connect_timeout` for new credentials, as a waiter does.
+    pub fn note_lost_term(&self) {
+        self.handle().note_lost_term();
+    }
+
     /// Returns the fencing token of the exclusive grant that is held. It is higher than the token of every
     /// grant before. Returns `None` if the option `fencing` is not set.
     pub fn fencing_token(&self) -> Option<u64> {

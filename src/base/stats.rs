@@ -37,7 +37,7 @@ const DIGITS: u8 = 2;
 const LEAST: f64 = 1e-9;
 
 /// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…` constants.
-pub(crate) const NAMES: [&CStr; 16] = [
+pub(crate) const NAMES: [&CStr; 17] = [
     c"acquires",
     c"locked",
     c"timeouts",
@@ -54,10 +54,11 @@ pub(crate) const NAMES: [&CStr; 16] = [
     c"wait_sum_us",
     c"wait_max_us",
     c"returns",
+    c"stalled",
 ];
 
-/// The statistics of a client at one moment, counted from its making. All values except `held` and `waiting`
-/// only rise. A permit or a lock set counts as one lock.
+/// The statistics of a client at one moment, counted from its making. All values except `held`, `waiting`
+/// and `stalled` only rise. A permit or a lock set counts as one lock.
 ///
 /// Each value is exact. If other threads work meanwhile, two values may be from slightly different moments.
 /// But a part is never greater than its whole.
@@ -94,6 +95,8 @@ pub struct Stats {
     pub held: u64,
     /// Acquires that are running now, whatever they wait for.
     pub waiting: u64,
+    /// Those of them that cannot use the server, and go on trying.
+    pub stalled: u64,
     /// The waits of the acquires.
     pub waits: Waits,
 }
@@ -124,6 +127,7 @@ impl Stats {
             self.waits.sum_us,
             self.waits.max_us,
             self.returns,
+            self.stalled,
         ]
     }
 }
@@ -227,6 +231,7 @@ pub(crate) struct Counters {
     health_checks: AtomicU64,
     connections: AtomicU64,
     held: AtomicU64,
+    stalled: AtomicU64,
     waits: Mutex<Waits>,
 }
 
@@ -270,6 +275,15 @@ impl Counters {
     /// Counts the end of a held lock.
     pub(crate) fn holds_no_more(&self) {
         self.held.fetch_sub(1, Ordering::Release);
+    }
+
+    /// Counts an acquire that begins, or ceases, to wait for the server.
+    pub(crate) fn stalls(&self, begins: bool) {
+        if begins {
+            self.stalled.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.stalled.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Counts a loss.
@@ -323,6 +337,7 @@ impl Counters {
             connections: read(&self.connections),
             held,
             waiting,
+            stalled: read(&self.stalled).min(waiting),
             waits,
         }
     }

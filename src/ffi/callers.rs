@@ -1,9 +1,11 @@
-//! Lets a binding count the calls of its program that wait or end outside the library.
+//! Lets a binding count and answer the calls of its program that wait, end or repeat outside the library.
 
 use std::time::Duration;
 
+use super::boundary::guard;
+use super::error::pl_error;
 use super::handle::get;
-use super::lock::pl_lock;
+use super::lock::{ours, pl_lock};
 use super::shield::complete;
 use super::status::{PL_CANCELLED, PL_LOCKED, PL_OK, PL_TIMEOUT, pl_status};
 use crate::api::Lock;
@@ -69,4 +71,26 @@ pub extern "C" fn pl_lock_cancel_overdue(lock: *mut pl_lock) {
         lock.tally().note_overdue();
         lock.cancel();
     });
+}
+
+/// Returns why the acquires of this lock object cannot use the server at present. A binding tells this to a caller that
+/// has not got its turn, because the lock may well be free. Sends nothing, and does not block.
+///
+/// @param lock   the lock
+/// @param error  receives the error; may be `NULL`
+/// @retval PL_OK            no outage is known
+/// @retval PL_UNRESPONSIVE  the server has not answered them for half a second
+/// @return any other status is as in `pl_lock_acquire`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error) -> pl_status {
+    guard(error, || ours(lock)?.lock.tally().outage().map_or(Ok(()), Err))
+}
+
+/// Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
+/// server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter does.
+///
+/// Does not block, and ignores `NULL` and a lock that was freed before.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_note_lost_term(lock: *mut pl_lock) {
+    with_own(lock, Lock::note_lost_term);
 }

@@ -63,6 +63,8 @@ pub const PL_STAT_WAIT_SUM_US: pl_stat = 14;
 pub const PL_STAT_WAIT_MAX_US: pl_stat = 15;
 /// How often a holder with the option `reconnect` has kept its lock on a new connection.
 pub const PL_STAT_RETURNS: pl_stat = 16;
+/// Acquires that are running now, cannot use the server, and go on trying. A gauge.
+pub const PL_STAT_STALLED: pl_stat = 17;
 
 /// Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,
 /// does not block, and copies only some kilobytes.
@@ -174,11 +176,11 @@ mod tests {
 
     #[test]
     fn every_statistic_has_a_name_and_other_numbers_have_none() {
-        assert_eq!(NAMES.len(), PL_STAT_RETURNS as usize);
-        for which in [i32::MIN, -1, 0, PL_STAT_RETURNS + 1, i32::MAX] {
+        assert_eq!(NAMES.len(), PL_STAT_STALLED as usize);
+        for which in [i32::MIN, -1, 0, PL_STAT_STALLED + 1, i32::MAX] {
             assert!(pl_stat_name(which).is_null(), "{which}");
         }
-        for which in PL_STAT_ACQUIRES..=PL_STAT_RETURNS {
+        for which in PL_STAT_ACQUIRES..=PL_STAT_STALLED {
             assert!(!pl_stat_name(which).is_null(), "{which}");
         }
     }

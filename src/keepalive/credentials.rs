@@ -44,6 +44,8 @@ pub(crate) struct LoginRetry {
     revision: u32,
     /// When the refusals began, and the reading of the files that the call waits for.
     refused: Option<(Instant, Option<u64>)>,
+    /// Whether the call is a campaign after a lost term.
+    pub(crate) follows_term: bool,
 }
 
 impl Credentials {
@@ -99,11 +101,12 @@ impl Credentials {
 
     /// Begins a call that may have to log in.
     pub(crate) fn begin(&self) -> LoginRetry {
-        LoginRetry { revision: self.target.login().revision(), refused: None }
+        LoginRetry { revision: self.target.login().revision(), refused: None, follows_term: false }
     }
 
     /// The pause before another attempt, if new credentials may mend this error. The server can be ahead of the client in
     /// a rotation. So a call waits for one reading of the files, and a waiter that has lost its connection waits longer.
+    /// So does a former leader, because the rotation may be what has ended its term.
     pub(crate) fn retry_after(
         &self,
         retry: &mut LoginRetry,
@@ -113,7 +116,7 @@ impl Credentials {
         let refused = retry.refused.take();
         let has_files = match error.status() {
             Status::Auth if retry.revision != self.target.login().revision() => {
-                *retry = self.begin();
+                retry.revision = self.target.login().revision();
                 return Some(Duration::ZERO);
             }
             Status::Auth => self.has_login_file,
@@ -124,7 +127,7 @@ impl Credentials {
             refused.unwrap_or_else(|| (Instant::now(), has_files.then(|| self.ask_for_reading())));
         retry.refused = Some((since, reading.filter(|number| lock(&self.readings).done < *number)));
         let waited = since.elapsed();
-        ((is_waiter || reading.is_some()) && waited < self.patience)
+        ((is_waiter || retry.follows_term || reading.is_some()) && waited < self.patience)
             .then(|| waited.clamp(PAUSES.0, PAUSES.1))
     }
 

@@ -119,19 +119,9 @@ struct Candidate {
     wait: Wait,
 }
 
-/// Where a candidate stands.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    FirstCampaign,
-    Leads,
-    /// It campaigns after a lost term.
-    Again,
-}
-
 impl Candidate {
     fn run(self, mut tell: impl FnMut(&Term)) {
-        let credentials = self.client.pool.credentials();
-        let (mut standing, mut login) = (Standing::FirstCampaign, credentials.begin());
+        let mut leads = false;
         let mut news = self.campaign();
         loop {
             news = match news {
@@ -139,7 +129,7 @@ impl Candidate {
                     let token = self.lock.fencing_token();
                     // A grant that is lost already is no term.
                     if self.lock.holder_id().is_some() {
-                        standing = Standing::Leads;
+                        leads = true;
                         tell(&Term::Began { token });
                     } else {
                         self.lock.give_period_back();
@@ -147,27 +137,22 @@ impl Candidate {
                     self.next()
                 }
                 Ok(EventKind::Lost(loss)) => {
-                    if standing == Standing::Leads {
+                    if std::mem::take(&mut leads) {
                         tell(&Term::Lost(loss));
                     }
-                    (standing, login) = (Standing::Again, credentials.begin());
+                    self.lock.note_lost_term();
                     self.campaign()
                 }
                 Ok(EventKind::Acquired(Err(error))) | Err(error) => {
                     if error.status() == Status::Cancelled {
                         break;
                     }
-                    // Like a waiter, a former leader waits for a password that comes late.
-                    match credentials.retry_after(&mut login, &error, standing == Standing::Again) {
-                        Some(pause) => thread::sleep(pause),
-                        None => return tell(&Term::Failed(error)),
-                    }
-                    self.campaign()
+                    return tell(&Term::Failed(error));
                 }
                 Ok(_) => self.next(),
             };
         }
-        if standing == Standing::Leads {
+        if leads {
             tell(&Term::Resigned);
             let _ = self.lock.release_wait(RELEASE);
         } else {

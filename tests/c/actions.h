@@ -144,6 +144,8 @@ static void count_callers(uint64_t *dice)
     pl_lock_count_caller(any_lock(dice));
     pl_lock_count_turn(any_lock(dice), below(dice, 2) ? INT64_MAX : INT64_MIN);
     pl_lock_count_outcome(any_lock(dice), (pl_status)below(dice, 30) - 1, below(dice, 1000));
+    pl_lock_note_lost_term(any_lock(dice));
+    ONE_OF(ACQUIRE, pl_lock_outage(any_lock(dice), &error));
 }
 
 static void release(uint64_t *dice)

@@ -55,3 +55,28 @@ fn an_evicted_leader_campaigns_again_when_its_job_has_ended_and_has_a_guard_agai
     candidate.signal(libc::SIGKILL);
     assert!(wait_until(LONG, || !crate::support::is_alive(pid) && server.members("boss") == 0));
 }
+
+#[test]
+fn a_former_leader_waits_for_a_late_password() {
+    for kind in [&[][..], &["--permits", "2"], &["--with", "other"]] {
+        let server = Server::start();
+        server.run::<()>(&["ACL", "SETUSER", "own", "on", ">old", "&*", "~*", "+@all"]);
+        let file = server.dir().join("secret");
+        std::fs::write(&file, "old").unwrap();
+        let mut program = portalock(&server)
+            .args(&["--password-file", file.to_str().unwrap()])
+            .args(&CAMPAIGN[..2])
+            .args(kind)
+            .args(&["--grace", "1s"])
+            .args(&CAMPAIGN[4..]);
+        program.env("PORTALOCK_URL", &format!("redis://own@127.0.0.1:{}", server.port()));
+        let candidate = program.start();
+        await_term(&candidate, 1);
+        server.run::<()>(&["ACL", "SETUSER", "own", "resetpass", ">new"]);
+        server.run::<()>(&["CLIENT", "KILL", "USER", "own"]);
+        candidate.await_err("campaigns again");
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        std::fs::write(&file, "new").unwrap();
+        await_term(&candidate, 2);
+    }
+}

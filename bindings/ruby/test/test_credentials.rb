@@ -35,7 +35,27 @@ class CredentialsTest < PortalockTest
     assert_predicate Process.wait2(child).last, :success?
   end
 
+  def test_a_campaign_waits_for_a_late_password_after_a_lost_term
+    late = nil
+    result = @client.campaign("office") do |term|
+      next :second if late
+
+      late = rotate_late
+      term.wait(LONG)
+    end
+    assert_equal :second, result
+  end
+
   private
+
+  def rotate_late
+    server.run("ACL", "SETUSER", "ann", "resetpass", ">new")
+    server.run("CLIENT", "KILL", "USER", "ann")
+    Thread.new do
+      sleep 0.5
+      @client.set_credentials(password: "new")
+    end
+  end
 
   def replace_user
     @client.set_credentials(user: "bob", password: "wrong")

@@ -125,7 +125,7 @@ class PackageTest < PortalockTest
     described = described_names
     [Portalock::Client, Portalock::Lock].each do |klass|
       name = klass.name.split("::").last.to_sym
-      written = klass.public_instance_methods(false) - %i[pointer register start_pump begin_term]
+      written = klass.public_instance_methods(false) - %i[pointer register start_pump begin_term note_lost_term]
       assert_equal written.sort, (described[name] - [:initialize]).sort
     end
     errors = Portalock.constants.select { |name| error?(Portalock.const_get(name)) }

@@ -49,6 +49,20 @@ class StatsTest < PortalockTest
     assert_raises(Portalock::Invalid) { gone.stats }
   end
 
+  def test_threads_behind_a_standby_get_the_outage_and_the_statistics_show_it
+    Dir.mktmpdir do |folder|
+      own = client("unix://#{folder}/none")
+      lock = own.lock(lock_name)
+      standby = Thread.new { assert_raises(Portalock::Cancelled) { lock.acquire(timeout: nil) } }
+      eventually { own.stats.stalled == 1 }
+      assert_raises(Portalock::ConnectionError) { lock.acquire(timeout: 0.05) }
+      assert_raises(Portalock::ConnectionError) { lock.try_acquire }
+      lock.cancel
+      standby.join
+      assert_equal [0, 2, 0, 0], own.stats.to_h.values_at(:stalled, :failed, :timeouts, :locked)
+    end
+  end
+
   def test_the_statistics_have_every_number_of_the_library
     names = (1..).lazy.map { |which| Portalock::Native.pl_stat_name(which) }.take_while(&:itself).to_a
     members = Portalock::Stats.members.map(&:to_s)

@@ -325,7 +325,7 @@ impl World {
         let within = index < pl_stats_wait_buckets(stats);
         assert_eq!(pl_stats_wait_bound_us(stats, index) > 0, within);
         assert_eq!(pl_stats_wait_bucket(stats, index), 0);
-        assert_eq!(pl_stat_name(which).is_null(), !(1..=PL_STAT_RETURNS).contains(&which));
+        assert_eq!(pl_stat_name(which).is_null(), !(1..=PL_STAT_STALLED).contains(&which));
         pl_stats_free(stats);
         pl_stats_free(stats);
         Ok(())

@@ -21,6 +21,7 @@ module Portalock
       raise @error if @error && !@lost
 
       Log.write(:warn, "a lost term has ended with #{@error.class}: #{@error.message}", @error.class) if foreign_error?
+      @lock.note_lost_term if @lost
       @lost
     end
 

@@ -27,7 +27,7 @@ module Portalock
     # Waits until it is this turn. The caller calls {#leave} unless it keeps the lock.
     # @param timeout [Integer] milliseconds, 0, or Native::WAIT_FOREVER
     # @return [Integer] what is left of the timeout
-    # @raise [Active, Locked, Timeout, Cancelled]
+    # @raise [Active, Locked, Timeout, Cancelled, ConnectionError]
     def enter(turn, timeout, patient:)
       raise Active, "this thread already uses the lock; locks are not reentrant" if nested?(turn.owner)
 
@@ -110,8 +110,17 @@ module Portalock
 
       turn.await(timeout, RECHECK) { admit?(turn) }.tap { turn.tally.pass }
     rescue Busy => e
+      raise_outage(turn)
       turn.tally&.finish(e.is_a?(Locked) ? Native::LOCKED : Native::TIMEOUT)
       raise
+    end
+
+    # If the thread that comes first cannot use the server, the lock may well be free.
+    def raise_outage(turn)
+      outage = Native.attempt(:pl_lock_outage, @inbox.handle.pointer_or_null) do |status|
+        turn.tally&.finish(status) unless status == Native::OK
+      end
+      raise outage, cause: nil if outage
     end
 
     def nested?(owner)

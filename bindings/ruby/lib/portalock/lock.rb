@@ -320,6 +320,9 @@ module Portalock
     # @api private
     def begin_term = (@inbox.term = Term.new(self))
 
+    # @api private
+    def note_lost_term = Native.pl_lock_note_lost_term(@handle.pointer_or_null)
+
     private
 
     # Sets the handle last, because other threads go on as soon as they see it.

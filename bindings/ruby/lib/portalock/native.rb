@@ -160,6 +160,8 @@ module Portalock
     attach_function :pl_lock_count_caller, [:pointer], :void
     attach_function :pl_lock_count_turn, %i[pointer int64], :void
     attach_function :pl_lock_count_outcome, %i[pointer int32 int64], :void
+    attach_function :pl_lock_note_lost_term, [:pointer], :void
+    fallible :pl_lock_outage, %i[pointer]
     fallible :pl_client_stats, %i[pointer pointer]
     attach_function :pl_stats_value, %i[pointer int32], :uint64
     attach_function :pl_stat_name, [:int32], :string

@@ -25,9 +25,10 @@ module Portalock
   # - +connections+ are connections that were made.
   # - +held+ is the number of locks that are held now.
   # - +waiting+ is the number of acquires that are running now.
+  # - +stalled+ is the number of those that cannot use the server, and go on trying.
   Stats = Struct.new(:acquires, :locked, :timeouts, :cancelled, :failed, :waits, :hand_overs, :losses, :reaps,
                      :health_checks, :connections, :held, :waiting, :wait_sum, :wait_max, :wait_percentiles,
-                     :wait_buckets, :returns, keyword_init: true)
+                     :wait_buckets, :returns, :stalled, keyword_init: true)
 
   # Makes {Stats} from the numbers of the C library.
   # @api private
@@ -38,7 +39,8 @@ module Portalock
     WAIT_SUM_US = 14
     WAIT_MAX_US = 15
     RETURNS = 16
-    private_constant :COUNTS, :WAIT_SUM_US, :WAIT_MAX_US, :RETURNS
+    STALLED = 17
+    private_constant :COUNTS, :WAIT_SUM_US, :WAIT_MAX_US, :RETURNS, :STALLED
 
     class << self
       def read(client)
@@ -57,7 +59,7 @@ module Portalock
         percentiles = [50, 90, 99].to_h { |at| [at, seconds(Native.pl_stats_wait_percentile_us(raw, at))] }
         new(
           **counts,
-          returns: Native.pl_stats_value(raw, RETURNS),
+          returns: Native.pl_stats_value(raw, RETURNS), stalled: Native.pl_stats_value(raw, STALLED),
           wait_sum: seconds(Native.pl_stats_value(raw, WAIT_SUM_US)),
           wait_max: seconds(Native.pl_stats_value(raw, WAIT_MAX_US)),
           wait_percentiles: percentiles.freeze, wait_buckets: buckets(raw).freeze

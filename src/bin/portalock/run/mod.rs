@@ -56,8 +56,8 @@ pub fn run(
     }
     let mut inbox = Inbox::open(client)?;
     deferral::report_to(inbox.outbox());
+    let mut lock = Arc::new(lock_of(client, arguments)?);
     loop {
-        let lock = Arc::new(lock_of(client, arguments)?);
         match run_once(client, &guard, &lock, &mut inbox, arguments)? {
             End::Status(code) => return Ok(code),
             End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
@@ -68,6 +68,8 @@ pub fn run(
         inbox.forget_lock();
         drop(guard);
         guard = start_guard()?;
+        lock = Arc::new(lock_of(client, arguments)?);
+        lock.note_lost_term();
     }
 }
 
