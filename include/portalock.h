@@ -21,7 +21,14 @@
  * - After a fork, the handles of the parent return PL_FORKED in the child, and the parent keeps its locks. The
  *   child can make its own client.
  * - A thread that pthread_cancel ends during a call ends after it. Use pl_lock_cancel to end a wait.
- * - Callbacks have 2 MB of stack.
+ * - Stack. A thread or coroutine that calls the library needs 32 KB of free stack: 64 KB with TLS, and 256 KB
+ *   with a debug build of the library. Callbacks have 2 MB.
+ * - A signal handler may call only pl_version, pl_status_name and pl_status_retryable. Every other function can
+ *   deadlock there, also pl_lock_cancel. A signal does not end a wait. Let the handler set a flag or write to a
+ *   pipe, or take signals with sigwait, as examples/c/shutdown.c does.
+ * - The signal mask of the library's threads, on which callbacks run, blocks all signals except those of a
+ *   crash, such as SIGSEGV. A thread or process that a callback starts inherits this mask, and would ignore
+ *   SIGTERM. Give it another with pthread_sigmask or posix_spawnattr_setsigmask, as examples/c/leader.c does.
  */
 
 #ifndef PORTALOCK_H
@@ -183,6 +190,7 @@ typedef struct pl_term {
 /**
  * The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails.
  * `call` may call every function. It should return soon: the end of a term is told only after that.
+ * A worker that it starts inherits a signal mask that blocks SIGTERM: see the rules at the top of this header.
  */
 typedef struct pl_term_callback {
   /**
@@ -1263,6 +1271,11 @@ pl_status pl_hold_fencing_token(const struct pl_lock *lock,
 pl_status pl_hold_release(struct pl_lock *lock, pl_hold hold, struct pl_error **error);
 
 /**
+ * Like `pl_lock_release_nowait`, for this hold only.
+ */
+pl_status pl_hold_release_nowait(struct pl_lock *lock, pl_hold hold, struct pl_error **error);
+
+/**
  * Like `pl_lock_release_unused`, for this hold only. The period of a lost hold stays if the object was acquired again.
  */
 pl_status pl_hold_release_unused(struct pl_lock *lock,
@@ -1468,14 +1481,12 @@ pl_status pl_lock_acquire_mode(struct pl_lock *lock,
 /**
  * Releases the lock.
  *
- * Normally this only writes the release to the connection and does not block. The server tells the next
- * waiter.
+ * This can block: for a round trip, or for seconds if the server stalls. An event loop uses
+ * `pl_lock_release_nowait`.
  *
  * The call waits for the confirmation of the server if the last one is older than half of the unavailable
  * timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s. Without a
  * confirmation by then, the lock counts as lost.
- *
- * `pl_lock_free`, and `pl_lock_release_wait` with 0, never wait.
  *
  * @param lock   the lock
  * @param error  receives the error; may be `NULL`
@@ -1488,6 +1499,21 @@ pl_status pl_lock_acquire_mode(struct pl_lock *lock,
  */
 pl_status pl_lock_release(struct pl_lock *lock,
                           struct pl_error **error);
+
+/**
+ * Releases the lock, and never waits for the server. If the server stalls, the release goes on in the background. The
+ * object can be acquired again at once.
+ *
+ * @param lock   the lock
+ * @param error  receives the error; may be `NULL`
+ * @retval PL_OK       the lock is released. `pl_lock_is_held` was true, and no loss is known. A loss whose news is
+ *                     still on its way is not reported
+ * @retval PL_TIMEOUT  the lock is released, but may have been lost: the server had not confirmed it within the
+ *                     session timeout, for example because this process stood still
+ * @return any other status is as in `pl_lock_release`
+ */
+pl_status pl_lock_release_nowait(struct pl_lock *lock,
+                                 struct pl_error **error);
 
 /**
  * Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
@@ -1518,7 +1544,9 @@ pl_status pl_lock_release_wait(struct pl_lock *lock,
 
 /**
  * Cancels an acquire of this lock that is running in another thread. The acquire returns `PL_CANCELLED`,
- * unless it gets the lock first. Does nothing if no acquire is running. Does not block.
+ * unless it gets the lock first. Does nothing if no acquire is running. Does not wait for the server.
+ *
+ * A signal handler must not call it: it locks a mutex that the interrupted thread may have.
  */
 void pl_lock_cancel(struct pl_lock *lock);
 
@@ -2420,6 +2448,12 @@ void pl_stats_free(struct pl_stats *stats);
  * lives forever. Thread-safe.
  */
 const char *pl_status_name(pl_status status);
+
+/**
+ * Returns whether a call that ended with this status can succeed later without any change by the caller, like
+ * `pl_error_retryable`. Use it for the status of an event or a callback. It is false for `PL_OK` and for an unknown number.
+ */
+bool pl_status_retryable(pl_status status);
 
 /**
  * Returns the version of the library at run time, such as `"0.4.0"`. The `PORTALOCK_VERSION_…` macros have

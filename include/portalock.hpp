@@ -20,6 +20,7 @@
  * - Callables are moved into the library. It calls them on its callback thread, and destroys them exactly once,
  *   also if the function that takes them fails. If a callable throws, the program ends with std::terminate, as
  *   for a std::thread, because no caller could catch the exception.
+ * - The rules of portalock.h for signal handlers, the signal mask and the stack apply here too.
  */
 #ifndef PORTALOCK_HPP
 #define PORTALOCK_HPP
@@ -123,6 +124,10 @@ template <> struct std::is_error_code_enum<portalock::errc> : std::true_type {};
 
 namespace portalock {
 
+// Categories are compared by address, and so are the types of exceptions in some runtimes. With -fvisibility=hidden, each
+// shared library would have its own.
+#pragma GCC visibility push(default)
+
 namespace detail {
 
 class error_category final : public std::error_category {
@@ -193,7 +198,10 @@ public:
 } // namespace detail
 
 /// Returns the category of this library's error codes. Its name is "portalock".
-inline const std::error_category &category() noexcept
+///
+/// Shared libraries have to agree on its address. So a version script must not hide the symbols `*portalock*category*`, and
+/// a program that gets error codes from a library through dlopen needs -rdynamic.
+[[gnu::visibility("default")]] inline const std::error_category &category() noexcept
 {
     static const detail::error_category instance;
     return instance;
@@ -221,6 +229,15 @@ public:
 private:
     bool retryable_;
 };
+
+#pragma GCC visibility pop
+
+/// Returns whether a call that ended with this code can succeed later without any change by the caller. It is false for
+/// an empty code, and for one of another category.
+inline bool retryable(const std::error_code &code) noexcept
+{
+    return code.category() == category() && pl_status_retryable(code.value());
+}
 
 namespace detail {
 
@@ -795,6 +812,9 @@ struct want {
     pl_hold hold = 0;
 };
 
+/// The kinds of release that take no time limit.
+enum class leaving { plain, unused, nowait };
+
 /// Lets the threads of this process share a lock of the C interface, which runs only one acquire at a time.
 /// The threads take turns in the order of their calls. Readers share one grant.
 class turnstile {
@@ -835,7 +855,7 @@ public:
         return turn;
     }
 
-    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, bool unused) noexcept
+    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, leaving how) noexcept
     {
         if (is_inherited())
             return ask(pl_lock_release, handle());
@@ -843,7 +863,7 @@ public:
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
         if (is_counted(hold) && has_other_readers()) {
             guard.unlock();
-            outcome held = still_held(hold);
+            outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold);
             guard.lock();
             if (is_counted(hold) && has_other_readers()) {
                 readers_--;
@@ -856,7 +876,10 @@ public:
         if (counted)
             phase_ = phase::changing;
         guard.unlock();
-        outcome left = confirm_ms < 0 ? ask(unused ? pl_hold_release_unused : pl_hold_release, handle(), hold)
+        const auto end = how == leaving::unused   ? pl_hold_release_unused
+                         : how == leaving::nowait ? pl_hold_release_nowait
+                                                  : pl_hold_release;
+        outcome left = confirm_ms < 0 ? ask(end, handle(), hold)
                                       : ask(pl_hold_release_wait, handle(), hold, confirm_ms);
         guard.lock();
         if (counted)
@@ -903,6 +926,12 @@ private:
     {
         outcome held = ask(pl_hold_check, handle(), hold);
         return held.is(errc::timeout) ? outcome(PL_LOST) : std::move(held);
+    }
+
+    /// The same without a wait. A verification without time tells a loss from a doubt.
+    outcome believed_held(pl_hold hold) noexcept
+    {
+        return pl_hold_is_held(handle(), hold) ? outcome() : ask(pl_hold_verify, handle(), hold, 0);
     }
 
     enum class phase { idle, changing, shared, exclusive };
@@ -1167,7 +1196,7 @@ public:
     }
 
     /// Releases the lock. Does not report a loss, but the callback of on_lost() does, unless the object is
-    /// destroyed before it runs. Blocks only if the server was silent for long. See release().
+    /// destroyed before it runs. It can block, as release() does.
     void unlock() noexcept { leave(); }
 
     /// Locks together with other readers. Otherwise like lock(). While a writer waits, later readers wait
@@ -1236,18 +1265,24 @@ public:
     /// Releases the lock. Throws errc::not_held, or errc::lost if the lock was lost while it was held. After
     /// that the lock can be acquired again.
     ///
-    /// Normally this does not block. It waits for the confirmation of the server if the last one is older than
+    /// This can block. It waits for the confirmation of the server if the last one is older than
     /// half of the unavailable timeout, or of the session timeout. It waits for the longest of these two
     /// timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
     void release() { leave().check(); }
     /// Like release(), but sets `ec` in place of throwing.
     void release(std::error_code &ec) noexcept { leave().store(ec); }
 
+    /// Releases the lock, and never waits for the server: for event loops. Throws as release() if a loss is known, and
+    /// errc::timeout if the server had not confirmed the lock within the session timeout. It is released then too.
+    void release_nowait() { leave(-1, {}, detail::leaving::nowait).check(); }
+    /// Like release_nowait(), but sets `ec` in place of throwing.
+    void release_nowait(std::error_code &ec) noexcept { leave(-1, {}, detail::leaving::nowait).store(ec); }
+
     /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, also after a loss.
     /// The period of a shared hold stays. Throws as release(), and waits only without a connection, up to 2 s.
-    void release_unused() { leave(-1, {}, true).check(); }
+    void release_unused() { leave(-1, {}, detail::leaving::unused).check(); }
     /// Like release_unused(), but sets `ec` in place of throwing.
-    void release_unused(std::error_code &ec) noexcept { leave(-1, {}, true).store(ec); }
+    void release_unused(std::error_code &ec) noexcept { leave(-1, {}, detail::leaving::unused).store(ec); }
 
     /// Like acquire(), and returns the number of the grant. A function that takes this number neither sees nor
     /// ends a later hold of this object.
@@ -1279,12 +1314,20 @@ public:
     /// The same, with an error code.
     void release_hold(hold own, std::error_code &ec) noexcept { leave(-1, static_cast<pl_hold>(own)).store(ec); }
 
+    /// Like release_nowait(), for this hold only. It takes the place of release_hold().
+    void release_hold_nowait(hold own) { leave(-1, static_cast<pl_hold>(own), detail::leaving::nowait).check(); }
+    /// The same, with an error code.
+    void release_hold_nowait(hold own, std::error_code &ec) noexcept
+    {
+        leave(-1, static_cast<pl_hold>(own), detail::leaving::nowait).store(ec);
+    }
+
     /// Like release_unused(), for this hold only. It takes the place of release_hold().
-    void release_hold_unused(hold own) { leave(-1, static_cast<pl_hold>(own), true).check(); }
+    void release_hold_unused(hold own) { leave(-1, static_cast<pl_hold>(own), detail::leaving::unused).check(); }
     /// The same, with an error code.
     void release_hold_unused(hold own, std::error_code &ec) noexcept
     {
-        leave(-1, static_cast<pl_hold>(own), true).store(ec);
+        leave(-1, static_cast<pl_hold>(own), detail::leaving::unused).store(ec);
     }
 
     /// Releases the lock, and always waits until the server has confirmed that it was held until then. Also
@@ -1525,9 +1568,10 @@ private:
         return true;
     }
 
-    detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {}, bool unused = false) noexcept
+    detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {},
+        detail::leaving how = detail::leaving::plain) noexcept
     {
-        return turns_ ? turns_->release(confirm_ms, only, unused) : detail::outcome(PL_INVALID);
+        return turns_ ? turns_->release(confirm_ms, only, how) : detail::outcome(PL_INVALID);
     }
 
     /// The C interface needs a limit here. So a wait without a limit becomes the longest possible one.

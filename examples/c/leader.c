@@ -4,16 +4,32 @@
  *   leader URL NAME ROUNDS MILLISECONDS
  *
  * Campaigns, leads for MILLISECONDS, and steps down. Does this ROUNDS times. After a lost term the campaign goes on.
+ * A worker process runs during each term.
  *
  * A leader that is cut off from the server learns of it after the session timeout. The next one starts no sooner than
  * the grace after that, so the work has to stop within the grace (500 ms by default).
  */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* for kill() */
+#endif
+#include <fcntl.h>
 #include <poll.h>
 #include <portalock.h>
+#include <signal.h>
+#include <spawn.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
+
+extern char **environ;
+
+/* Only the election's thread uses it. 0 between terms. */
+static pid_t worker;
+/* The worker's input. It ends when this process dies, and so tells the worker to end too. */
+static int lifeline[2];
 
 __attribute__((format(printf, 1, 2))) static void say(const char *format, ...)
 {
@@ -32,9 +48,51 @@ static int fail(pl_error *error)
     return 1;
 }
 
-/* Runs on a thread of the election. Start and stop the work of the leader here. A pipe tells the main thread. */
+static void start_worker(void)
+{
+    char program[] = "cat"; /* It stands for the work. */
+    char *const words[] = {program, NULL};
+    /* With the signal mask of a callback, the worker would ignore SIGTERM. */
+    sigset_t none;
+    posix_spawnattr_t attributes;
+    sigemptyset(&none);
+    posix_spawnattr_init(&attributes);
+    posix_spawnattr_setsigmask(&attributes, &none);
+    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
+    posix_spawn_file_actions_t files;
+    posix_spawn_file_actions_init(&files);
+    posix_spawn_file_actions_adddup2(&files, lifeline[0], STDIN_FILENO);
+
+    const int failure = posix_spawnp(&worker, program, &files, &attributes, words, environ);
+    posix_spawn_file_actions_destroy(&files);
+    posix_spawnattr_destroy(&attributes);
+    if (failure) {
+        fprintf(stderr, "leader %d: cannot start the worker: %s\n", (int)getpid(), strerror(failure));
+        _exit(1); /* So another process can lead. */
+    }
+    fprintf(stderr, "leader %d has the worker %d\n", (int)getpid(), (int)worker);
+}
+
+/* Returns when the worker has ended. It gets half of the grace to end by itself. */
+static void stop_worker(void)
+{
+    kill(worker, SIGTERM);
+    for (int waited_ms = 0; waitpid(worker, NULL, WNOHANG) == 0; waited_ms += 5) {
+        if (waited_ms == 250)
+            kill(worker, SIGKILL);
+        poll(NULL, 0, 5);
+    }
+    worker = 0;
+}
+
+/* Runs on a thread of the election. A pipe tells the main thread. */
 static void on_term(void *pipe_end, const pl_term *term)
 {
+    if (term->kind == PL_TERM_BEGAN)
+        start_worker();
+    else if (worker != 0)
+        stop_worker();
+
     if (term->kind == PL_TERM_BEGAN)
         say("leads");
     else if (term->kind == PL_TERM_LOST)
@@ -89,6 +147,10 @@ int main(int argc, char **argv)
     if (argc != 5) {
         fprintf(stderr, "usage: leader URL NAME ROUNDS MILLISECONDS\n");
         return 2;
+    }
+    if (pipe(lifeline) != 0 || fcntl(lifeline[1], F_SETFD, FD_CLOEXEC) != 0) {
+        perror("leader");
+        return 1;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
     if (pl_client_new(argv[1], NULL, &client, &error) != PL_OK)

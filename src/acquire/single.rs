@@ -113,6 +113,17 @@ impl LockCore {
         }
     }
 
+    /// Checks a hold that will linger, and waits no longer than its release may.
+    fn check_before(&self, how: Release) -> Result<()> {
+        let mut check = self.begin_check(None)?;
+        match how {
+            Release::Unconfirmed => return Ok(()),
+            Release::Confirmed(until) => check.until = check.until.min(until),
+            _ => {}
+        }
+        self.finish_check(check)
+    }
+
     /// Ends the hold for the program. The caller has to drive the job that it gets.
     pub(super) fn begin_release(&self, only: Option<HoldId>, how: Release) -> Result<Option<Job>> {
         self.change(&mut self.inner(), |machine, now| machine.release(only, how, now))
@@ -185,7 +196,7 @@ impl Lockable for LockCore {
         let is_kept = || self.inner().machine.lingers_until(now()).is_some();
         let needs_check =
             how != Release::Abandon && !self.handle.options.hold_at_least.is_zero() && is_kept();
-        let was_held = if needs_check { self.check(None) } else { Ok(()) };
+        let was_held = if needs_check { self.check_before(how) } else { Ok(()) };
         self.begin_release(only, how)?.map_or(Ok(()), |job| finish(self, job)).and(was_held)
     }
 

@@ -115,6 +115,12 @@ impl<'a> Hold<'a> {
         hold.lock.end(Some(hold.id), Release::Plain)
     }
 
+    /// Like [`Lock::release_nowait`], for this hold.
+    pub fn release_nowait(self) -> Result<()> {
+        let hold = ManuallyDrop::new(self);
+        hold.lock.end_nowait(Some(hold.id))
+    }
+
     /// Like [`Lock::release_unused`], for this hold. The period of a lost hold stays if the object was acquired again.
     pub fn release_unused(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);

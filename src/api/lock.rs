@@ -77,6 +77,18 @@ impl Lock {
         outcome
     }
 
+    /// Ends a hold without a question to the server. So nothing can clear the doubt about a hold that is past its deadline.
+    pub(super) fn end_nowait(&self, only: Option<HoldId>) -> Result<()> {
+        self.check_process()?;
+        let is_overdue = self.core.certainty().is_some_and(|hold| hold.left.is_none());
+        self.end(only, Release::Unconfirmed)?;
+        if is_overdue {
+            let text = "the lock is released, but it may have been lost: the server had not confirmed it within the session timeout";
+            return Err(Error::new(Status::Timeout, text));
+        }
+        Ok(())
+    }
+
     /// Closes a lock whose job has not started. After a mere cancel, a grant could still come behind the release.
     pub(crate) fn close_unused(&self) {
         self.close_by(|| self.end_unused(None));
@@ -186,7 +198,7 @@ impl Lock {
 
     /// Releases the lock.
     ///
-    /// Normally this only writes the release to the connection and does not block. The call waits for the
+    /// This can block, unlike [`release_nowait`](Self::release_nowait). The call waits for the
     /// confirmation of the server if the last one is older than half of the unavailable timeout, or of the session
     /// timeout. It waits for the longest of these two timeouts and 1 s. Without a confirmation by then, the lock
     /// counts as lost.
@@ -197,6 +209,16 @@ impl Lock {
     ///   acquired again.
     pub fn release(&self) -> Result<()> {
         self.end(None, Release::Plain)
+    }
+
+    /// Releases the lock, and never waits for the server. `Ok` means that [`is_held`](Self::is_held) was true, and that no
+    /// loss is known.
+    ///
+    /// # Errors
+    /// * As [`release`](Self::release).
+    /// * `Timeout`: the lock is released, but the server had not confirmed it within the session timeout.
+    pub fn release_nowait(&self) -> Result<()> {
+        self.end_nowait(None)
     }
 
     /// Releases a lock whose job has not started, and gives its period of

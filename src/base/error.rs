@@ -55,6 +55,23 @@ pub enum Status {
     TooManyFiles = 22,
 }
 
+impl Status {
+    /// After these, the same call can succeed later without any change by the caller.
+    pub(crate) const RETRYABLE: &[Self] = &[
+        Self::Timeout,
+        Self::Locked,
+        Self::Active,
+        Self::Lost,
+        Self::Refused,
+        Self::Unreachable,
+        Self::Unresponsive,
+        Self::Server,
+        Self::Disconnected,
+        Self::Unclear,
+        Self::TooManyFiles,
+    ];
+}
+
 /// An error: a status, a message for people, and whether a retry can help. Never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
@@ -87,21 +104,7 @@ impl Error {
 
     /// Returns whether the same call can succeed later without any change by the caller.
     pub fn is_retryable(&self) -> bool {
-        use Status::*;
-        matches!(
-            self.status,
-            Timeout
-                | Locked
-                | Active
-                | Lost
-                | Refused
-                | Unreachable
-                | Unresponsive
-                | Server
-                | Disconnected
-                | Unclear
-                | TooManyFiles
-        )
+        Status::RETRYABLE.contains(&self.status)
     }
 }
 

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::error::{pl_error, store_error};
+use super::sanitizer;
 use super::shield::{Uncancelled, invalid};
 use super::status::{PL_DEFAULT, PL_OK, PL_WAIT_FOREVER, pl_status};
 use crate::base::error::{Error, Result, Status};
@@ -95,18 +96,22 @@ unsafe impl Sync for Context {}
 
 impl Context {
     pub(super) fn new(context: *mut c_void, drop: Option<extern "C" fn(*mut c_void)>) -> Self {
+        sanitizer::publish();
         Self(context, drop)
     }
 
-    pub(super) fn pointer(&self) -> *mut c_void {
-        self.0
+    /// Runs a function of the program with the context.
+    pub(super) fn enter(&self, call: impl FnOnce(*mut c_void)) {
+        sanitizer::observe();
+        call(self.0);
+        sanitizer::publish();
     }
 }
 
 impl Drop for Context {
     fn drop(&mut self) {
         if let Some(drop) = self.1 {
-            drop(self.0);
+            self.enter(|context| drop(context));
         }
     }
 }

@@ -9,6 +9,7 @@ use super::error::{c_string, pl_error};
 use super::handle::{get, make, opaque, take, with};
 use super::holders::{HolderList, pl_holders};
 use super::options::{lock_options, pl_lock_options};
+use super::sanitizer;
 use super::shield::{complete, invalid, shield};
 use super::status::{PL_LOST, PL_OK, PL_WAIT_FOREVER, pl_loss_reason, pl_status};
 use crate::base::mutex::lock;
@@ -43,6 +44,7 @@ pub struct pl_term {
 
 /// The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails.
 /// `call` may call every function. It should return soon: the end of a term is told only after that.
+/// A worker that it starts inherits a signal mask that blocks SIGTERM: see the rules at the top of this header.
 #[repr(C)]
 pub struct pl_term_callback {
     /// The first argument of both functions.
@@ -96,7 +98,7 @@ pub extern "C" fn pl_election_new(
             };
             let message = c_string(message);
             let told = pl_term { kind, status, reason, token, message: message.as_ptr() };
-            call(context.pointer(), &raw const told);
+            context.enter(|context| call(context, &raw const told));
         };
         let (name, options) = (text("the name", name)?, lock_options(options)?);
         put(
@@ -117,12 +119,14 @@ pub extern "C" fn pl_election_is_leader(election: *const pl_election) -> bool {
 /// It does not wait if the call comes from that callback, or from one for which that callback waits.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_resign(election: *mut pl_election) {
+    let _order = sanitizer::exchange();
     complete(|| get(election.cast_const()).iter().for_each(|election| election.resign()));
 }
 
 /// Resigns, and frees an election. Ignores `NULL` and an election that was freed before.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_free(election: *mut pl_election) {
+    let _order = sanitizer::exchange();
     complete(|| take(election).iter().for_each(|election| election.resign()));
 }
 

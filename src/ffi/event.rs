@@ -10,6 +10,7 @@ use super::error::{c_string, pl_error};
 use super::handle::{get, make, opaque, take, with};
 use super::lock::pl_lock;
 use super::options::mode_of;
+use super::sanitizer;
 use super::shield::{complete, shield};
 use super::status::{
     PL_LOST, PL_MODE_NONE, PL_OK, PL_WAIT_FOREVER, pl_loss_reason, pl_mode, pl_status,
@@ -201,6 +202,9 @@ pub(super) fn fetch(
         _ => Some(span("the timeout", timeout_ms)?),
     };
     let handle = next(timeout)?.map(|next| make::<pl_event>(EventHandle::new(next)));
+    if handle.is_some() {
+        sanitizer::observe();
+    }
     put("event", event, handle.unwrap_or(std::ptr::null_mut()))
 }
 
@@ -319,7 +323,7 @@ pub extern "C" fn pl_lock_acquire_start(
                     Ok(()) => (PL_OK, CString::default()),
                     Err(error) => (error.status() as pl_status, c_string(error.message())),
                 };
-                call(context.pointer(), status, message.as_ptr());
+                context.enter(|context| call(context, status, message.as_ptr()));
             })
         });
         handle.lock.start_acquire(mode, wait, done)
@@ -357,6 +361,7 @@ pub extern "C" fn pl_lock_acquire_begin(
     held: *mut bool,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    let _order = sanitizer::exchange();
     guard(error, || {
         check_place("held", held)?;
         let handle = get(lock.cast_const())?;
@@ -379,6 +384,7 @@ pub extern "C" fn pl_lock_set_data(
     data: *mut c_void,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    sanitizer::publish();
     guard(error, || {
         let handle = get(lock.cast_const())?;
         handle.data.store(data, Ordering::Release);

@@ -7,6 +7,7 @@ use super::error::pl_error;
 use super::handle::{get, with};
 use super::lock::{ours, pl_lock};
 use super::options::mode_of;
+use super::sanitizer;
 use super::shield::shield;
 use super::status::{PL_MODE_NONE, pl_mode, pl_status};
 use crate::api::Hold;
@@ -35,6 +36,7 @@ pub extern "C" fn pl_hold_acquire(
     hold: *mut pl_hold,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    let _order = sanitizer::exchange();
     guard(error, || {
         put("hold", hold, 0)?;
         let (handle, wait) = (get(lock.cast_const())?, wait(timeout_ms)?);
@@ -110,7 +112,21 @@ pub extern "C" fn pl_hold_release(
     hold: pl_hold,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    sanitizer::publish();
     guard(error, || ManuallyDrop::into_inner(Hold::from_raw(&ours(lock)?.lock, hold)).release())
+}
+
+/// Like `pl_lock_release_nowait`, for this hold only.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_hold_release_nowait(
+    lock: *mut pl_lock,
+    hold: pl_hold,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    sanitizer::publish();
+    guard(error, || {
+        ManuallyDrop::into_inner(Hold::from_raw(&ours(lock)?.lock, hold)).release_nowait()
+    })
 }
 
 /// Like `pl_lock_release_unused`, for this hold only. The period of a lost hold stays if the object was acquired again.
@@ -120,6 +136,7 @@ pub extern "C" fn pl_hold_release_unused(
     hold: pl_hold,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    sanitizer::publish();
     guard(error, || {
         ManuallyDrop::into_inner(Hold::from_raw(&ours(lock)?.lock, hold)).release_unused()
     })
@@ -133,6 +150,7 @@ pub extern "C" fn pl_hold_release_wait(
     timeout_ms: i64,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    sanitizer::publish();
     guard(error, || {
         let timeout = span("the timeout", timeout_ms)?;
         ManuallyDrop::into_inner(Hold::from_raw(&ours(lock)?.lock, hold)).release_wait(timeout)

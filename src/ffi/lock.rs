@@ -9,6 +9,7 @@ use super::client::pl_client;
 use super::error::{c_string, pl_error};
 use super::handle::{get, make, opaque, take, with};
 use super::options::{lock_options, mode_of, pl_lock_options};
+use super::sanitizer;
 use super::shield::{complete, invalid, shield};
 use super::status::{pl_loss_reason, pl_mode, pl_status};
 use crate::api::{Lock, Loss};
@@ -76,6 +77,7 @@ fn acquire(
     timeout_ms: i64,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    let _order = sanitizer::exchange();
     guard(error, || {
         let handle = get(lock.cast_const())?;
         let wait = wait(timeout_ms)?;
@@ -167,14 +169,12 @@ pub extern "C" fn pl_lock_acquire_mode(
 
 /// Releases the lock.
 ///
-/// Normally this only writes the release to the connection and does not block. The server tells the next
-/// waiter.
+/// This can block: for a round trip, or for seconds if the server stalls. An event loop uses
+/// `pl_lock_release_nowait`.
 ///
 /// The call waits for the confirmation of the server if the last one is older than half of the unavailable
 /// timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s. Without a
 /// confirmation by then, the lock counts as lost.
-///
-/// `pl_lock_free`, and `pl_lock_release_wait` with 0, never wait.
 ///
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`
@@ -186,7 +186,27 @@ pub extern "C" fn pl_lock_acquire_mode(
 /// @retval PL_FORKED    a parent of this process made the lock
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_release(lock: *mut pl_lock, error: *mut *mut pl_error) -> pl_status {
+    sanitizer::publish();
     guard(error, || get(lock.cast_const())?.lock.release())
+}
+
+/// Releases the lock, and never waits for the server. If the server stalls, the release goes on in the background. The
+/// object can be acquired again at once.
+///
+/// @param lock   the lock
+/// @param error  receives the error; may be `NULL`
+/// @retval PL_OK       the lock is released. `pl_lock_is_held` was true, and no loss is known. A loss whose news is
+///                     still on its way is not reported
+/// @retval PL_TIMEOUT  the lock is released, but may have been lost: the server had not confirmed it within the
+///                     session timeout, for example because this process stood still
+/// @return any other status is as in `pl_lock_release`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_release_nowait(
+    lock: *mut pl_lock,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    sanitizer::publish();
+    guard(error, || get(lock.cast_const())?.lock.release_nowait())
 }
 
 /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
@@ -201,6 +221,7 @@ pub extern "C" fn pl_lock_release_unused(
     lock: *mut pl_lock,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    sanitizer::publish();
     guard(error, || get(lock.cast_const())?.lock.release_unused())
 }
 
@@ -219,6 +240,7 @@ pub extern "C" fn pl_lock_release_wait(
     timeout_ms: i64,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    sanitizer::publish();
     guard(error, || {
         let handle = get(lock.cast_const())?;
         handle.lock.release_wait(span("the timeout", timeout_ms)?)
@@ -226,9 +248,12 @@ pub extern "C" fn pl_lock_release_wait(
 }
 
 /// Cancels an acquire of this lock that is running in another thread. The acquire returns `PL_CANCELLED`,
-/// unless it gets the lock first. Does nothing if no acquire is running. Does not block.
+/// unless it gets the lock first. Does nothing if no acquire is running. Does not wait for the server.
+///
+/// A signal handler must not call it: it locks a mutex that the interrupted thread may have.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_cancel(lock: *mut pl_lock) {
+    sanitizer::publish();
     complete(|| {
         if let Ok(handle) = get(lock.cast_const()) {
             handle.lock.cancel();
@@ -458,6 +483,7 @@ pub extern "C" fn pl_lock_on_lost(
     callback: pl_lost_callback,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    let _order = sanitizer::exchange();
     guard(error, || {
         let context = Context::new(callback.context, callback.drop);
         let handle = ours(lock)?;
@@ -468,7 +494,7 @@ pub extern "C" fn pl_lock_on_lost(
         handle.lock.on_lost(Some(Box::new(move |loss: &Loss| {
             let message = c_string(&loss.message);
             let told = pl_loss { reason: loss.reason as i32, message: message.as_ptr() };
-            call(context.pointer(), &raw const told);
+            context.enter(|context| call(context, &raw const told));
         })));
         Ok(())
     })
@@ -483,6 +509,7 @@ pub extern "C" fn pl_lock_on_lost(
 /// a callback. It waits for nothing else.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_free(lock: *mut pl_lock) {
+    let _order = sanitizer::exchange();
     complete(|| {
         if let Some(handle) = take(lock) {
             handle.lock.close();

@@ -10,6 +10,7 @@ use log::{LevelFilter, Log, Metadata, Record};
 use super::boundary::{Context, check_place, guard, put};
 use super::error::{c_string, pl_error};
 use super::event::{fetch, pl_event};
+use super::sanitizer;
 use super::shield::invalid;
 use super::status::pl_status;
 use crate::acquire::Events;
@@ -67,7 +68,7 @@ struct Handler {
 impl Handler {
     fn handle(self: Arc<Self>, record: &Record) {
         let message = c_string(&log_line(record));
-        (self.call)(self.context.pointer(), record.level() as i32, message.as_ptr());
+        self.context.enter(|context| (self.call)(context, record.level() as i32, message.as_ptr()));
         // The `drop` of a handler that was replaced meanwhile must not delay this thread: it may serve held locks.
         if let Some(replaced) = Arc::into_inner(self) {
             dispatch(Box::new(move || drop(replaced)));
@@ -158,6 +159,7 @@ pub extern "C" fn pl_set_log_handler(
     handler: pl_log_handler,
     error: *mut *mut pl_error,
 ) -> pl_status {
+    let _order = sanitizer::exchange();
     guard(error, || {
         let context = Context::new(handler.context, handler.drop);
         let level = level_of(level)?;

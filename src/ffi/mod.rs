@@ -21,6 +21,7 @@ mod log_event;
 mod operator;
 mod options;
 mod recipes;
+mod sanitizer;
 mod shield;
 mod stats;
 mod status;

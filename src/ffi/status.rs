@@ -3,6 +3,7 @@
 use std::ffi::{CStr, c_char};
 
 use super::shield::shield;
+use crate::base::error::Status;
 
 /// The result of a call: `PL_OK`, or one of the other statuses below. Numbers are never reused. Later
 /// versions may add some.
@@ -111,6 +112,13 @@ pub extern "C" fn pl_status_name(status: pl_status) -> *const c_char {
     shield(c"PL_UNKNOWN", || name_of(status)).as_ptr()
 }
 
+/// Returns whether a call that ended with this status can succeed later without any change by the caller, like
+/// `pl_error_retryable`. Use it for the status of an event or a callback. It is false for `PL_OK` and for an unknown number.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_status_retryable(status: pl_status) -> bool {
+    Status::RETRYABLE.iter().any(|&retryable| retryable as pl_status == status)
+}
+
 fn name_of(status: pl_status) -> &'static CStr {
     match status {
         PL_OK => c"PL_OK",
@@ -151,7 +159,6 @@ pub extern "C" fn pl_version() -> *const c_char {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::error::Status;
 
     #[test]
     fn statuses_have_the_same_numbers_in_c_and_rust() {

@@ -233,7 +233,7 @@ impl<C: Clone> Machine<C> {
         if !self.is_latest(only) {
             return Err(not_held_error());
         }
-        let has_run = matches!(how, Release::Plain | Release::Confirmed(_));
+        let has_run = matches!(how, Release::Plain | Release::Unconfirmed | Release::Confirmed(_));
         let (how, reason) = match (how, self.lingers_until(now)) {
             (Release::At(_), _) | (_, None) => (how, Stay::Grace),
             (_, Some(end)) => (Release::At(end), Stay::in_period(self.period_storage())),

@@ -14,6 +14,8 @@ use crate::session::{Ask, AttemptId, Stopped};
 pub enum Release {
     /// It does not need the result.
     Abandon,
+    /// Its job has run, but it cannot wait for the server.
+    Unconfirmed,
     /// It waits for the server only if the lock may be lost. Without an answer, it is.
     Plain,
     /// It waits until this time for the server's confirmation.
@@ -125,7 +127,7 @@ impl<C: Clone> Releasing<C> {
 
     fn ask(&self, settings: &Settings) -> Ask {
         match self.how {
-            Release::Abandon | Release::At(_) => Ask::Never,
+            Release::Abandon | Release::Unconfirmed | Release::At(_) => Ask::Never,
             // A reservation is certain until the deadline.
             Release::Plain if settings.reconnects() => Ask::After(Duration::MAX),
             Release::Plain => Ask::After(settings.doubtless_age()),

@@ -33,6 +33,7 @@ static void check_answer(const char *call, pl_status answer, pl_error *error, un
         abort();
     }
     CHECK(pl_error_status(error) == answer);
+    CHECK(pl_error_retryable(error) == pl_status_retryable(answer));
     CHECK((error == NULL) == (answer == PL_OK));
     pl_error_free(error);
 }
@@ -160,6 +161,15 @@ static void release_unused(uint64_t *dice)
         ONE_OF(RELEASE, pl_lock_release_unused(lock, &error));
     else
         ONE_OF(RELEASE, pl_hold_release_unused(lock, pl_lock_latest_hold(lock), &error));
+}
+
+static void release_nowait(uint64_t *dice)
+{
+    pl_lock *lock = any_lock(dice);
+    if (below(dice, 2))
+        ONE_OF(RELEASE | MAY(PL_TIMEOUT), pl_lock_release_nowait(lock, &error));
+    else
+        ONE_OF(RELEASE | MAY(PL_TIMEOUT), pl_hold_release_nowait(lock, pl_lock_latest_hold(lock), &error));
 }
 
 static void release_wait(uint64_t *dice)
@@ -493,6 +503,7 @@ static const struct action {
     {8, "cancel", cancel},
     {12, "release", release},
     {4, "release unused", release_unused},
+    {4, "release without waiting", release_nowait},
     {8, "release and wait", release_wait},
     {8, "set a callback", watch},
     {4, "take a callback back", unwatch},

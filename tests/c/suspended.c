@@ -53,6 +53,16 @@ int main(int argc, char **argv)
     CHECK(checked == PL_TIMEOUT || checked == PL_LOST);
     CHECK(kill(server, SIGCONT) == 0);
     pl_lock_free(lock);
+
+    lock = check_lock(client, "without a wait");
+    ANSWERS(PL_OK, pl_lock_acquire(lock, 5000, &error));
+    CHECK(kill(server, SIGSTOP) == 0);
+    suspended_s = 14400;
+    checked = pl_lock_release_nowait(lock, NULL);
+    CHECK(checked == PL_TIMEOUT || checked == PL_LOST);
+    CHECK(kill(server, SIGCONT) == 0);
+    ANSWERS(PL_OK, pl_lock_acquire(lock, 5000, &error));
+    pl_lock_free(lock);
     pl_client_free(client);
     return 0;
 }

@@ -1,0 +1,75 @@
+//! Tells a program's thread sanitizer about the order that grants and callbacks give.
+//!
+//! The sanitizer sees neither the server nor the mutexes of a library that was built without it. So it would report data
+//! that a lock guards, or that a callback gets, as a race. One address stands for all locks, because sets, semaphores and
+//! prefixes let objects with different names exclude each other.
+
+use std::ffi::{c_char, c_int};
+use std::sync::atomic::AtomicU64;
+
+type Annotation =
+    Option<extern "C" fn(file: *const c_char, line: c_int, address: *const AtomicU64)>;
+
+/// Only its address is used.
+static ORDER: AtomicU64 = AtomicU64::new(0);
+
+/// Puts all that this thread has done before every later [`observe`].
+pub(super) fn publish() {
+    let [happens_before, _] = annotations();
+    annotate(happens_before);
+}
+
+/// Puts all that this thread will do after every earlier [`publish`].
+pub(super) fn observe() {
+    let [_, happens_after] = annotations();
+    annotate(happens_after);
+}
+
+/// Publishes now, and observes when the result is dropped. It is for calls that wait for a grant or a callback.
+#[must_use]
+pub(super) fn exchange() -> impl Drop {
+    struct Exchange;
+    impl Drop for Exchange {
+        fn drop(&mut self) {
+            observe();
+        }
+    }
+    publish();
+    Exchange
+}
+
+fn annotate(annotation: Annotation) {
+    if let Some(annotation) = annotation {
+        annotation(c"portalock".as_ptr(), 0, &raw const ORDER);
+    }
+}
+
+// Weak references are null in a program without the sanitizer. Stable Rust has them only in assembly, and `dlsym` would
+// take the loader's mutex. `__tsan_acquire` is no choice: Go's race detector has a function of that name with other parameters.
+#[cfg(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64"), not(miri)))]
+std::arch::global_asm!(
+    ".weak AnnotateHappensBefore, AnnotateHappensAfter, portalock_annotations",
+    ".hidden portalock_annotations",
+    ".pushsection .data.rel.ro.portalock_annotations, \"aw\"",
+    ".balign 8",
+    "portalock_annotations: .dc.a AnnotateHappensBefore, AnnotateHappensAfter",
+    ".popsection",
+);
+
+/// Returns the sanitizer's functions for "happens before" and "happens after".
+#[allow(unreachable_code)]
+fn annotations() -> [Annotation; 2] {
+    #[cfg(all(
+        target_os = "linux",
+        any(target_arch = "x86_64", target_arch = "aarch64"),
+        not(miri)
+    ))]
+    {
+        // SAFETY: the assembly above defines it, and only the loader writes it.
+        unsafe extern "C" {
+            safe static portalock_annotations: [Annotation; 2];
+        }
+        return portalock_annotations;
+    }
+    [None, None]
+}
