@@ -29,7 +29,7 @@ choose_runner() {
 
 need_for_tests() {
     need openssl openssl g++ g++ clang clang pkg-config pkg-config faketime faketime ip iproute2 nft nftables \
-        go golang-go strace strace && need_redis && need_asio && need_ruby && need_prometheus && need_peers
+        go golang-go strace strace && need_redis && need_asio && need_valgrind && need_ruby && need_prometheus && need_peers
 }
 
 cmd_test() {

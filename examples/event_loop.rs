@@ -35,7 +35,8 @@ impl Shard {
 fn handle(event: &Event, shards: &mut [Shard]) -> portalock::Result<()> {
     match &event.kind {
         EventKind::Acquired(Ok(())) => shards[event.tag].owned = true,
-        EventKind::Acquired(Err(_)) => shards[event.tag].want()?,
+        EventKind::Acquired(Err(error)) if error.is_retryable() => shards[event.tag].want()?,
+        EventKind::Acquired(Err(error)) => return Err(error.clone()),
         EventKind::Lost(loss) => {
             println!("{} is lost: {}", event.name, loss.message);
             shards[event.tag].want()?;

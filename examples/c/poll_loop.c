@@ -62,6 +62,11 @@ static int handle(const pl_event *event)
     switch (pl_event_type_of(event)) {
     case PL_EVENT_ACQUIRED:
         if (pl_event_status(event) != PL_OK) {
+            /* A wrong password, for example, would fail again at once, and for ever. */
+            if (!pl_status_retryable(pl_event_status(event))) {
+                fprintf(stderr, "poll_loop[%d]: %s\n", (int)getpid(), pl_event_message(event));
+                exit(1);
+            }
             printf("shard %d: %s\n", shard->number, pl_event_message(event));
             want(lock);
             return 0;

@@ -22,7 +22,8 @@ static void say(const std::string &what)
 // What the thread of the election has told the program.
 class office {
 public:
-    // Start and stop the work of the leader here.
+    // Start and stop the work of the leader here. A worker inherits a signal mask that blocks SIGTERM: see
+    // examples/c/leader.c.
     void tell(const portalock::term &term)
     {
         const std::lock_guard guard(mutex_);

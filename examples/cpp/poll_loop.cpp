@@ -30,10 +30,12 @@ static void handle(const portalock::event &event)
     auto *one = static_cast<shard *>(event.data());
     switch (event.type()) {
     case portalock::event_type::acquired:
-        if (event.code())
-            want(*one);
-        else
+        if (!event.code())
             one->owned = true;
+        else if (portalock::retryable(event.code()))
+            want(*one);
+        else // A wrong password, for example, would fail again at once, and for ever.
+            throw std::system_error(event.code(), std::string(event.message()));
         break;
     case portalock::event_type::lost:
         std::cout << event.name() << " is lost: " << event.message() << std::endl;

@@ -23,4 +23,20 @@ fn coroutines_on_one_thread_take_turns_and_a_loss_cancels_their_work() {
     running.await_out("holds");
     assert!(server.kill_client(&server.member("turns").unwrap()));
     assert_eq!(running.wait().out, "job 1 holds\njob 1 LOST the lock\n");
+
+    // The waiters give up, and the holder releases, without an answer of the server.
+    let running = start(["3", "600000"]);
+    running.await_out("holds");
+    server.stop();
+    running.signal(libc::SIGTERM);
+    let ended = running.wait();
+    server.cont();
+    assert!(ended.code() == 0 && ended.out.ends_with("is cancelled\n"), "{ended:?}");
+
+    let url = format!("redis://nobody:wrong@127.0.0.1:{}", server.port());
+    let ended = Running::start(jobs.command().args([&url, "turns", "3", "5"])).wait();
+    assert!(
+        ended.code() == 1 && ended.out.is_empty() && ended.err.contains("password"),
+        "{ended:?}"
+    );
 }

@@ -7,6 +7,7 @@ mod asio;
 mod c_api;
 mod c_process;
 mod cpp_api;
+mod daemons;
 mod examples;
 mod go;
 mod ruby;

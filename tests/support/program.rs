@@ -149,8 +149,12 @@ impl Program {
         Self { dir }
     }
 
+    pub fn path(&self) -> PathBuf {
+        self.dir.path().join("program")
+    }
+
     pub fn command(&self) -> Command {
-        let path = self.dir.path().join("program");
+        let path = self.path();
         let mut command = match std::env::var_os("PORTALOCK_VALGRIND") {
             None => Command::new(path),
             Some(_) => {
