@@ -114,6 +114,19 @@ set(library_dir "${CMAKE_CURRENT_BINARY_DIR}/lib")
 set(shared "${library_dir}/${shared_name}")
 set(static "${library_dir}/libportalock.a")
 
+# The tools for cmake/static-library.cmake. Those of the C compiler may be for another processor than PORTALOCK_RUST_TARGET,
+# and only GNU's linker is sure to have the options.
+set(processor "${CMAKE_SYSTEM_PROCESSOR}")
+if(PORTALOCK_RUST_TARGET)
+  string(REGEX MATCH "^[^-]+" processor "${PORTALOCK_RUST_TARGET}")
+endif()
+set(tools "-DLINKER=${CMAKE_LINKER}" "-DOBJCOPY=${CMAKE_OBJCOPY}" "-DAR=${CMAKE_AR}")
+find_program(PORTALOCK_GNU_LD_${processor} ${processor}-linux-gnu-ld)
+mark_as_advanced(PORTALOCK_GNU_LD_${processor})
+if(CMAKE_SYSTEM_NAME STREQUAL "Linux" AND PORTALOCK_GNU_LD_${processor} MATCHES "^(.*)ld$")
+  set(tools "-DLINKER=${CMAKE_MATCH_1}ld" "-DOBJCOPY=${CMAKE_MATCH_1}objcopy" "-DAR=${CMAKE_MATCH_1}ar")
+endif()
+
 # This runs with every build, because only cargo knows whether its output is up to date.
 add_custom_target(portalock_build ALL
   COMMAND "${CMAKE_COMMAND}" -E env "CARGO_TARGET_DIR=${cargo_dir}" ${cargo_settings}
@@ -122,7 +135,8 @@ add_custom_target(portalock_build ALL
   COMMAND "${CMAKE_COMMAND}" -E copy_if_different "${built}/${link_name}" "${shared}"
   COMMAND "${CMAKE_COMMAND}" -E create_symlink "${shared_name}" "${library_dir}/${soname}"
   COMMAND "${CMAKE_COMMAND}" -E create_symlink "${soname}" "${library_dir}/${link_name}"
-  COMMAND "${CMAKE_COMMAND}" -E copy_if_different "${built}/libportalock.a" "${static}"
+  COMMAND "${CMAKE_COMMAND}" "-DFROM=${built}/libportalock.a" "-DTO=${static}" ${tools}
+          -P "${CMAKE_CURRENT_SOURCE_DIR}/cmake/static-library.cmake"
   BYPRODUCTS "${shared}" "${static}"
   COMMENT "Building portalock with cargo"
   VERBATIM)
@@ -159,6 +173,8 @@ if(PORTALOCK_INSTALL)
     install(PROGRAMS "${shared}" DESTINATION "${CMAKE_INSTALL_LIBDIR}")
     install(FILES "${library_dir}/${soname}" "${library_dir}/${link_name}"
             DESTINATION "${CMAKE_INSTALL_LIBDIR}")
+    install(FILES packaging/suppressions/portalock-tsan.supp packaging/suppressions/portalock-valgrind.supp
+            DESTINATION "${CMAKE_INSTALL_DATADIR}/portalock")
   endif()
   if(PORTALOCK_BUILD_STATIC)
     install(FILES "${static}" DESTINATION "${CMAKE_INSTALL_LIBDIR}")

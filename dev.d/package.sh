@@ -54,13 +54,14 @@ inside() { (cd "$PACKING/source" && "packaging/$1" "${2/-linux/-unknown-linux}")
 
 # installed NAME: installs the library and the command for one target in $PACKING/NAME/portalock-VERSION-NAME.
 installed() {
-    local dir=$PACKING/$1 settings tree
+    local dir=$PACKING/$1 processor=${1%%-*} settings tree
+    need "$processor-linux-gnu-ld" "binutils-${processor/_/-}-linux-gnu" || return
     tree=$dir/portalock-$(package_version)-$1
     need_std "${1/-linux/-unknown-linux}" && mapfile -t settings < <(cmake_for "$1") && rm -rf "$tree" || return
     cmake -S "$PACKING/source" -B "$dir/build" "${settings[@]}" -DCMAKE_INSTALL_LIBDIR=lib \
         "-DCMAKE_INSTALL_PREFIX=$tree" &&
         cmake --build "$dir/build" && cmake --install "$dir/build" &&
-        llvm-objcopy --strip-debug --remove-section .llvmbc --remove-section .llvmcmd "$tree/lib/libportalock.a" &&
+        llvm-objcopy --strip-debug "$tree/lib/libportalock.a" && packaging/check-exports "$tree/lib/libportalock.a" &&
         cp "$PACKING/source/packaging/archive.md" "$tree/README.md" &&
         inside notices "$1" >"$tree/share/doc/portalock/THIRD-PARTY" &&
         inside sbom "$1" >"$tree/share/doc/portalock/portalock.cdx.json"

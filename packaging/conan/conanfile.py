@@ -32,6 +32,7 @@ class PortalockConan(ConanFile):
     def export_sources(self):
         for pattern in (
             "Cargo.*", "build.rs", "CMakeLists.txt", "LICENSE", "README.md", "cmake/*", "include/*", "src/*",
+            "packaging/suppressions/*",
             # cargo needs every file that its manifest names.
             "tests/*/main.rs", "tests/*.rs", "examples/*.rs",
         ):

@@ -6,6 +6,7 @@
 
 mod as_in_the_readme;
 mod from_git;
+mod static_symbols;
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -172,6 +173,8 @@ fn expected_files() -> Vec<String> {
         "share/bash-completion/completions/portalock".to_owned(),
         "share/doc/portalock/LICENSE".to_owned(),
         "share/fish/vendor_completions.d/portalock.fish".to_owned(),
+        "share/portalock/portalock-tsan.supp".to_owned(),
+        "share/portalock/portalock-valgrind.supp".to_owned(),
         "share/zsh/site-functions/_portalock".to_owned(),
     ];
     let pages = ["", "-doctor", "-evict", "-holders", "-leader", "-list", "-reap", "-run", "-wait"];
