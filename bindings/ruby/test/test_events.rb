@@ -2,8 +2,32 @@
 
 require_relative "helper"
 
-# Events that come faster than the client fetches them.
+# The delivery of events under stress.
 class EventsTest < PortalockTest
+  def test_threads_build_permits_one_at_a_time_and_a_loss_is_told_meanwhile
+    own = client
+    exports = own.semaphore("#{lock_name}-exports", 100)
+    builders = Portalock::Maker.const_get(:BUILDING).synchronize do
+      threads = Array.new(20) { Thread.new { exports.permit.close } }
+      eventually { threads.all? { |thread| thread.status == "sleep" } }
+      assert_told_of_loss(own.lock(lock_name).acquire)
+      threads
+    end
+    builders.each(&:join)
+  end
+
+  def test_a_loss_is_told_while_the_period_of_an_unwanted_grant_is_given_back
+    own = client
+    leader = own.lock(lock_name).acquire
+    job = own.lock("#{lock_name}-job", hold_at_least: 60)
+    slow = Thread::Queue.new
+    start_unwanted_acquire(job.instance_variable_get(:@inbox)) { slow.pop }
+    eventually { slow.num_waiting == 1 }
+    assert_told_of_loss(leader)
+  ensure
+    slow&.close
+  end
+
   # More events than the library keeps.
   MANY = 4200
 
@@ -72,5 +96,20 @@ class EventsTest < PortalockTest
     lines = server.run("CLIENT", "LIST").lines.grep(/ name=#{lock_name}-\d+-lock-/)
     lines.each { |line| server.run("CLIENT", "KILL", "ID", line[/\bid=(\d+)/, 1]) }
     assert_equal locks.size, Array.new(locks.size) { told.pop }.uniq.size
+  end
+
+  private
+
+  def assert_told_of_loss(lock)
+    server.cut(lock.name)
+    eventually("the loss") { lock.loss }
+    refute_predicate lock, :held?
+  end
+
+  # The block stands for the wait of its release.
+  def start_unwanted_acquire(inbox, &wait)
+    inbox.define_singleton_method(:release_unused) { |*| wait.call }
+    inbox.expect(Portalock::Attempt.new(inbox.mutex).tap(&:orphan))
+    Portalock::Native.call(:pl_lock_acquire_start, inbox.handle.pointer, 2, -1, Portalock::Native::NO_CALLBACK)
   end
 end

@@ -114,6 +114,9 @@ module Portalock
       @gate.wake
     end
 
+    # @return [Boolean] whether {#acquired} would give a period back, which can wait for the server
+    def gives_period_back?(status) = status == Native::OK && @has_periods && @attempt&.orphaned?
+
     # Records a loss.
     # @return [Proc, nil] the callback to call now
     def lost(loss)

@@ -6,7 +6,8 @@ module Portalock
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
     MAX_NAME_BYTES = 1024
-    private_constant :MODES, :MAX_NAME_BYTES
+    BUILDING = Mutex.new
+    private_constant :MODES, :MAX_NAME_BYTES, :BUILDING
 
     class << self
       def plain(name)
@@ -81,7 +82,17 @@ module Portalock
 
     # @return [FFI::Pointer]
     def make(client, options)
-      Native.fetch(@function, :pointer, client, *@arguments, options)
+      in_turn { Native.fetch(@function, :pointer, client, *@arguments, options) }
+    end
+
+    private
+
+    # A permit or a set takes long to build. One thread at a time does it, without the GVL, and the others sleep.
+    # Otherwise the thread that reports losses would have to wait behind all of them.
+    def in_turn(&)
+      @function == :pl_lock_new ? yield : BUILDING.synchronize(&)
+    rescue ThreadError
+      yield # This is a signal handler.
     end
   end
 end

@@ -141,12 +141,12 @@ module Portalock
     attach_function :pl_holders_at, %i[pointer size_t], HolderRecord.by_ref
     attach_function :pl_holders_free, [:pointer], :void
 
-    fallible :pl_semaphore_new, %i[pointer string uint32 pointer pointer]
+    fallible :pl_semaphore_new, %i[pointer string uint32 pointer pointer], blocking: true
     fallible :pl_probe_permits, %i[pointer string int64 pointer pointer], blocking: true
-    fallible :pl_places_new, %i[pointer string uint32 pointer pointer]
+    fallible :pl_places_new, %i[pointer string uint32 pointer pointer], blocking: true
     fallible :pl_probe_places, %i[pointer string uint32 int64 pointer], blocking: true
     attach_function :pl_lock_slot_at, %i[pointer size_t], :int32
-    fallible :pl_lockset_new, %i[pointer pointer pointer size_t pointer pointer]
+    fallible :pl_lockset_new, %i[pointer pointer pointer size_t pointer pointer], blocking: true
     fallible :pl_lock_fencing_token_of, %i[pointer string pointer]
     fallible :pl_leader_watch_new, %i[pointer string pointer]
     fallible :pl_leader_watch_next, %i[pointer int64 pointer], blocking: true

@@ -123,10 +123,19 @@ module Portalock
       message = Native.text(Native.pl_event_message(event))
       case Native.pl_event_type_of(event)
       when Native::EVENT_ACQUIRED
-        inbox.acquired(Native.pl_event_status(event), message)
+        acquired(inbox, Native.pl_event_status(event), message)
       when Native::EVENT_LOST
         tell(inbox, Loss.for(Native.pl_event_loss_reason(event), message))
       end
+    end
+
+    # This thread must not wait for the server, because the next event may be a loss.
+    def acquired(inbox, status, message)
+      return inbox.acquired(status, message) unless inbox.gives_period_back?(status)
+
+      Thread.new { inbox.acquired(status, message) }
+    rescue ThreadError
+      inbox.acquired(status, message)
     end
 
     def tell(inbox, loss)
