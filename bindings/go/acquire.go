@@ -9,8 +9,19 @@ import (
 	"time"
 )
 
+// purpose says what a lock is acquired for.
+type purpose int
+
+const (
+	forCaller purpose = iota
+	// For a function, whose end releases it.
+	forFunction
+	// Likewise, in a campaign after a lost term.
+	forNextTerm
+)
+
 // acquire waits for the lock, without a thread of the operating system.
-func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, scoped bool) (*holding, error) {
+func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (*holding, error) {
 	begun := time.Now()
 	if err := c.enter(ctx); err != nil {
 		return nil, err
@@ -22,14 +33,14 @@ func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, scoped bool) (*
 			limit = 1
 		}
 	}
-	return c.run(ctx, mode, limit, scoped)
+	return c.run(ctx, mode, limit, why)
 }
 
 func (c *mutexCore) try(ctx context.Context, mode C.pl_mode) (bool, error) {
 	if entered, err := c.tryEnter(ctx); !entered {
 		return false, err
 	}
-	switch _, err := c.run(ctx, mode, 0, false); {
+	switch _, err := c.run(ctx, mode, 0, forCaller); {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, ErrLocked):
@@ -40,8 +51,14 @@ func (c *mutexCore) try(ctx context.Context, mode C.pl_mode) (bool, error) {
 }
 
 // run makes one attempt after the gate. It returns when the attempt or ctx ends.
-func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, scoped bool) (*holding, error) {
-	held, a, err := c.begin(mode, limit, scoped)
+func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, why purpose) (*holding, error) {
+	if !c.client.threads.brief.enterUnless(ctx.Done()) {
+		<-c.gate
+		c.tally.endsAtOnce(outcomeOf(ctx))
+		return nil, contextError(ctx, c.name, nil)
+	}
+	held, a, err := c.begin(mode, limit, why)
+	c.client.threads.brief.leave()
 	if a == nil {
 		return held, err
 	}
@@ -59,8 +76,24 @@ func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, sc
 
 func (c *mutexCore) troubleOf(a *attempt) *Error {
 	c.mu.Lock()
+	trouble := a.trouble
+	c.mu.Unlock()
+	if trouble == nil {
+		return c.outage()
+	}
+	return trouble
+}
+
+// outage returns why the acquires of this Mutex cannot use the server at present, or nil.
+func (c *mutexCore) outage() *Error {
+	c.mu.Lock()
 	defer c.mu.Unlock()
-	return a.trouble
+	if c.handle == nil {
+		return nil
+	}
+	var e *C.pl_error
+	outage, _ := failure(C.pl_lock_outage(c.handle, &e), e).(*Error)
+	return outage
 }
 
 // enter waits for the gate. Other goroutines that use the same Mutex may come first.
@@ -88,11 +121,15 @@ func (c *mutexCore) enter(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		c.tally.ends(outcomeOf(ctx), since)
-		return contextError(ctx, c.name, nil)
+		return contextError(ctx, c.name, c.outage())
 	case <-c.shut:
 		c.tally.ends(StatusCancelled, since)
 		return c.closedError()
 	case <-late:
+		if outage := c.outage(); outage != nil {
+			c.tally.ends(outage.Status, since)
+			return outage
+		}
 		c.tally.ends(StatusTimeout, since)
 		return newError(StatusTimeout, c.name+" is locked by another goroutine")
 	}
@@ -115,6 +152,10 @@ func (c *mutexCore) tryEnter(ctx context.Context) (bool, error) {
 		default:
 		}
 		if ending == nil {
+			if outage := c.outage(); outage != nil {
+				c.tally.endsAtOnce(outage.Status)
+				return false, outage
+			}
 			c.tally.endsAtOnce(StatusLocked)
 			return false, nil
 		}

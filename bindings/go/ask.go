@@ -6,6 +6,7 @@ import "C"
 
 import (
 	"context"
+	"errors"
 	"time"
 	"unsafe"
 )
@@ -20,20 +21,42 @@ type outcome[T any] struct {
 
 // ask runs a blocking call. If ctx can end, the call runs in a goroutine, and ask returns when ctx ends. The
 // call then ends by itself a short time later.
+//
+// Without a deadline the call has the time unless, from its turn on. But if it has waited that long behind calls that
+// got no answer, it shares their error. Otherwise a silent server would cost that time once for each turn.
 func ask[T any](
-	ctx context.Context, what string, unless time.Duration, closed func() error,
+	ctx context.Context, limit threadLimit, what string, unless time.Duration, closed func() error,
 	call func(patience time.Duration) (T, error),
 ) (T, error) {
 	var none T
 	if ctx.Err() != nil {
 		return none, contextError(ctx, what, nil)
 	}
+	begun := time.Now()
+	var silence error
+	select {
+	case silence = <-limit:
+	case <-ctx.Done():
+		return none, contextError(ctx, what, nil)
+	}
 	patience := unless
 	if deadline, some := ctx.Deadline(); some {
 		patience = time.Until(deadline) + slack
+	} else if silence != nil && time.Since(begun) >= unless {
+		limit <- silence
+		return none, silence
+	}
+	if patience < slack {
+		// The deadline has passed during the wait.
+		patience = slack
 	}
 	answered := func() (T, error) {
 		answer, err := call(patience)
+		if errors.Is(err, ErrTimeout) || errors.Is(err, ErrUnresponsive) || errors.Is(err, ErrUnreachable) {
+			limit <- err
+		} else {
+			limit.leave()
+		}
 		if err == nil {
 			return answer, nil
 		}
@@ -80,7 +103,7 @@ func (c *mutexCore) verify(ctx context.Context) error {
 		status := C.pl_hold_verify(handle, hold, milliseconds(patience), &e)
 		return struct{}{}, failure(status, e)
 	}
-	_, err = ask(ctx, c.name, 5*time.Second, closed, call)
+	_, err = ask(ctx, c.client.threads.checks, c.name, 5*time.Second, closed, call)
 	return err
 }
 
@@ -144,7 +167,7 @@ func askAbout[T any](
 	ctx context.Context, k *clientCore, name string, unless time.Duration,
 	call func(handle *C.pl_client, text *C.char, limit C.int64_t) (T, error),
 ) (T, error) {
-	return ask(ctx, name, unless, k.shut, func(patience time.Duration) (none T, err error) {
+	return ask(ctx, k.threads.queries, name, unless, k.shut, func(patience time.Duration) (none T, err error) {
 		handle, err := k.use()
 		if err != nil {
 			return none, err

@@ -11,6 +11,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -31,12 +32,15 @@ type clientCore struct {
 	// Closed when the goroutine has ended.
 	ended chan struct{}
 	// A duplicate of the library's descriptor. The client closes it.
-	ready *os.File
+	ready   *os.File
+	threads clientThreads
+	lastTag atomic.Uintptr
 
 	mu      sync.Mutex
 	handle  *C.pl_client
 	mutexes map[uintptr]*mutexCore
-	lastTag uintptr
+	// The context of Shutdown; nil before that.
+	shutdown context.Context
 }
 
 // NewClient makes a client. It does not connect yet; see [Client.Ping].
@@ -68,7 +72,7 @@ func newClient(url string, options []ClientOption) (*Client, error) {
 		return nil, err
 	}
 	defer C.free(unsafe.Pointer(text))
-	core := &clientCore{ended: make(chan struct{}), mutexes: map[uintptr]*mutexCore{}}
+	core := &clientCore{ended: make(chan struct{}), mutexes: map[uintptr]*mutexCore{}, threads: newClientThreads()}
 	var e *C.pl_error
 	if err := failure(C.pl_client_new(text, raw, &core.handle, &e), e); err != nil {
 		return nil, err
@@ -159,7 +163,7 @@ func (c *Client) Ping(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	return ask(ctx, "ping", 5*time.Second, c.core.shut, func(patience time.Duration) (time.Duration, error) {
+	return ask(ctx, c.core.threads.pings, "ping", 5*time.Second, c.core.shut, func(patience time.Duration) (time.Duration, error) {
 		var us C.int64_t
 		var e *C.pl_error
 		status := C.pl_client_ping(handle, milliseconds(patience), &us, &e)
@@ -189,6 +193,8 @@ func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
 		return nil, err
 	}
 	defer C.free(unsafe.Pointer(text))
+	c.core.threads.brief.enter()
+	defer c.core.threads.brief.leave()
 	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lock_new(k, text, o, l, e)
 	})
@@ -213,15 +219,16 @@ func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex,
 // Close closes every Mutex of the client, and then the client. This releases the held locks, and ends all
 // waits with [ErrClosed]. Further calls do nothing. The error is always nil.
 //
-// A function that runs under a lock keeps it until it returns: see [Mutex.Close].
+// A function that runs under a lock keeps it until it returns: see [Mutex.Close]. Before an exit, use
+// [Client.Shutdown].
 func (c *Client) Close() error {
 	runtime.SetFinalizer(c, nil)
-	c.core.close()
+	c.core.close(closePatience)
 	return nil
 }
 
 func (c *Client) forgotten() {
-	if c.core.close() {
+	if c.core.close(closePatience) {
 		leaked("a Client was not closed")
 	}
 }
@@ -241,18 +248,18 @@ func (k *clientCore) shut() error {
 	return err
 }
 
-// close returns whether this call closed the client.
-func (k *clientCore) close() bool {
+// close returns whether this call closed the client. It waits this long for functions under a lock.
+func (k *clientCore) close(patience time.Duration) bool {
 	k.mu.Lock()
 	handle := k.handle
 	k.handle = nil
 	mutexes := k.all()
 	k.mu.Unlock()
 	if handle != nil {
-		for _, mutex := range mutexes {
-			mutex.close()
+		for _, finish := range retireAll(mutexes) {
+			finish()
 		}
-		awaitFreed(mutexes...)
+		awaitFreed(patience, mutexes...)
 		k.ready.Close()
 	}
 	<-k.ended

@@ -9,20 +9,13 @@ package portalock
 //     return pl_lock_acquire_start(lock, mode, timeout_ms, none, error);
 // }
 //
-// /* The results of the two functions of each acquire and release. Go would have to allocate variables for them. */
+// /* The results of the function of each acquire. Go would have to allocate variables for them. */
 // typedef struct { pl_status status; bool held; pl_error *error; } outcome;
 //
 // static outcome begin_acquire(pl_lock *lock, pl_mode mode, int64_t timeout_ms)
 // {
 //     outcome result = {PL_OK, false, NULL};
 //     result.status = pl_lock_acquire_begin(lock, mode, timeout_ms, &result.held, &result.error);
-//     return result;
-// }
-//
-// static outcome release(pl_lock *lock, pl_hold hold, bool unused)
-// {
-//     outcome result = {PL_OK, false, NULL};
-//     result.status = (unused ? pl_hold_release_unused : pl_hold_release)(lock, hold, &result.error);
 //     return result;
 // }
 import "C"
@@ -43,10 +36,15 @@ type mutexCore struct {
 	name    string
 	timeout time.Duration
 	tally   tally
+	rules   releaseRules
 	// Full from the start of an attempt until the attempt has failed or its lock is released.
 	gate chan struct{}
 	// shut is closed by Close, and freed when the handle is gone.
 	shut, freed chan struct{}
+	// Why Shutdown has no confirmation of the release. Written before freed is closed.
+	unconfirmed error
+	// True while unlock releases the lock. It opens the gate next.
+	unlocking atomic.Bool
 
 	// Held for short calls only. Never lock it while the mu of the client is held.
 	mu      sync.Mutex
@@ -83,22 +81,27 @@ type holding struct {
 }
 
 func newMutexCore(
-	client *clientCore, handle *C.pl_lock, tag uintptr, name string, timeout time.Duration,
+	client *clientCore, handle *C.pl_lock, tag uintptr, name string, s *mutexSettings,
 ) *mutexCore {
 	return &mutexCore{
-		client: client, handle: handle, tag: tag, name: name, timeout: timeout, tally: tally{handle},
+		client: client, handle: handle, tag: tag, name: name, timeout: s.timeout, rules: s.rules, tally: tally{handle},
 		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}),
 	}
 }
 
 // begin starts an attempt, and waits up to 3 ms for its end. It returns the holding if the lock is held by then,
 // and otherwise the attempt. The caller has passed the gate. If begin fails, it opens the gate.
-func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, scoped bool) (*holding, *attempt, error) {
+func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holding, *attempt, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
+		<-c.gate
 		return nil, nil, c.closedError()
 	}
+	if why == forNextTerm {
+		C.pl_lock_note_lost_term(c.handle)
+	}
+	scoped := why != forCaller
 	held, err := c.beginOrStart(mode, limit)
 	if err != nil {
 		<-c.gate
@@ -181,13 +184,12 @@ func (c *mutexCore) wasLost(held *holding) bool {
 }
 
 func (c *mutexCore) grant(a *attempt) {
-	c.attempt = nil
 	if a.abandoned {
-		c.giveBack()
-		<-c.gate
-	} else {
-		a.holding = c.hold(a.scoped)
+		// That can wait for the server, and the next event may be a loss.
+		go c.giveBack(a, c.handle, C.pl_lock_latest_hold(c.handle))
+		return
 	}
+	c.attempt, a.holding = nil, c.hold(a.scoped)
 	close(a.done)
 }
 
@@ -197,10 +199,14 @@ func (c *mutexCore) hold(scoped bool) *holding {
 	return c.held
 }
 
-// giveBack releases the grant of the latest attempt, which no caller has seen, together with its period. It waits
-// only if that grant is already lost. The caller holds mu.
-func (c *mutexCore) giveBack() {
-	C.pl_hold_release_unused(c.handle, C.pl_lock_latest_hold(c.handle), nil)
+// giveBack releases the grant of an abandoned attempt, together with its period, and then ends the attempt.
+func (c *mutexCore) giveBack(a *attempt, handle *C.pl_lock, hold C.pl_hold) {
+	_ = c.releaseUnused(handle, hold)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.attempt == a {
+		c.fail(a, nil)
+	}
 }
 
 func (c *mutexCore) fail(a *attempt, err error) {
@@ -254,12 +260,20 @@ func (h *holding) ended() <-chan struct{} {
 func (c *mutexCore) unlock(own *holding, unused bool) error {
 	handle, held, err := c.letGo(own)
 	if err != nil {
+		if handle != nil {
+			c.free(handle, own)
+		}
 		return err
 	}
-	result := C.release(handle, held.id, C.bool(unused))
-	if err = failure(result.status, result.error); err != nil {
+	if unused {
+		err = c.releaseUnused(handle, held.id)
+	} else {
+		err = c.release(handle, held.id)
+	}
+	if err != nil {
 		err = c.notHeldUntilNow(held, err)
 	}
+	c.unlocking.Store(false)
 	<-c.gate
 	return err
 }
@@ -275,12 +289,13 @@ func (c *mutexCore) notHeldUntilNow(held *holding, err error) error {
 	return err
 }
 
+// letGo takes the holding to release. With an error it returns a handle only if Close has kept that for own.
 func (c *mutexCore) letGo(own *holding) (*C.pl_lock, *holding, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
 		if own != nil && own == c.keptFor {
-			c.free(c.kept)
+			return c.kept, nil, c.closedError()
 		}
 		return nil, nil, c.closedError()
 	}
@@ -295,49 +310,85 @@ func (c *mutexCore) letGo(own *holding) (*C.pl_lock, *holding, error) {
 	}
 	held := c.held
 	c.held = nil
+	c.unlocking.Store(true)
 	return c.handle, held, nil
 }
 
 // close returns whether this call closed the Mutex, and whether the lock was held.
 func (c *mutexCore) close() (first, held bool) {
+	finish, held := c.retire()
+	if finish != nil {
+		finish()
+	}
+	return finish != nil, held
+}
+
+// retire closes the Mutex for the program. finish does the part that can wait; it is nil if the Mutex was closed before.
+func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.handle == nil {
-		return false, false
-	}
-	if held = c.held != nil; held {
-		c.held.end(c.closedError())
-	}
-	if a := c.attempt; a != nil {
-		// The event of a grant may be on its way.
-		C.pl_lock_cancel(c.handle)
-		c.giveBack()
-		a.err = c.closedError()
-		close(a.done)
-	}
-	c.client.remove(c.tag)
-	if held && c.held.scoped {
-		// The next holder must not start while the function cleans up.
-		c.kept, c.keptFor = c.handle, c.held
-	} else {
-		c.free(c.handle)
+	handle, held, a := c.handle, c.held, c.attempt
+	if handle == nil {
+		return nil, false
 	}
 	c.handle, c.held, c.attempt = nil, nil, nil
 	close(c.shut)
-	return true, held
+	if held != nil {
+		held.end(c.closedError())
+		if held.scoped {
+			// The next holder must not start while the function cleans up.
+			c.kept, c.keptFor = handle, held
+			return func() {}, true
+		}
+	}
+	if a == nil {
+		return func() { c.free(handle, held) }, held != nil
+	}
+	C.pl_lock_cancel(handle)
+	return func() {
+		// The event of a grant may be on its way.
+		_ = c.releaseUnused(handle, C.pl_lock_latest_hold(handle))
+		c.free(handle, nil)
+		a.err = c.closedError()
+		close(a.done)
+	}, false
 }
 
-func (c *mutexCore) free(handle *C.pl_lock) {
+// retireAll retires all mutexes before one of them releases its lock, which another might get.
+func retireAll(mutexes []*mutexCore) (finishes []func()) {
+	for _, mutex := range mutexes {
+		if finish, _ := mutex.retire(); finish != nil {
+			finishes = append(finishes, finish)
+		}
+	}
+	return finishes
+}
+
+// free frees the handle of a closed Mutex, and ends its holding if there is one.
+func (c *mutexCore) free(handle *C.pl_lock, held *holding) {
+	switch ctx := c.client.shuttingDown(); {
+	case ctx == nil:
+	case held != nil:
+		c.unconfirmed = c.confirmRelease(ctx, handle, held)
+	case c.unlocking.Load():
+		select {
+		case c.gate <- struct{}{}:
+		case <-ctx.Done():
+		}
+	}
+	c.client.threads.brief.enter()
 	C.pl_lock_free(handle)
+	c.client.threads.brief.leave()
+	c.client.remove(c.tag)
 	close(c.freed)
 }
 
 // How long Close waits for the functions of WithLock. It needs a limit, because one of them may be its caller.
 const closePatience = 500 * time.Millisecond
 
-// awaitFreed waits until these closed mutexes have released their locks, or for closePatience.
-func awaitFreed(mutexes ...*mutexCore) {
-	late := time.NewTimer(closePatience)
+// awaitFreed waits until these closed mutexes have released their locks, or for this time.
+func awaitFreed(patience time.Duration, mutexes ...*mutexCore) {
+	late := time.NewTimer(patience)
 	defer late.Stop()
 	for _, mutex := range mutexes {
 		select {

@@ -1,6 +1,8 @@
 package portalock
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,4 +38,33 @@ func TestALockSurvivesAChangeOfUser(t *testing.T) {
 	}
 	must(t, mutex.Unlock())
 	eventually(t, "the idle connection closes", isGone("bob"))
+}
+
+func TestOnlyACampaignAfterALostTermWaitsForALatePassword(t *testing.T) {
+	s := start(t)
+	run := func(words string) {
+		_, err := s.command(words)
+		must(t, err)
+	}
+	run("ACL SETUSER ann on >old ~* &* +@all")
+	client, err := NewClient(s.url()+"?user=ann&pass=old", WithConnectTimeout(time.Minute))
+	must(t, err)
+	defer client.Close()
+	office, terms := named(t, client, "office"), 0
+	must(t, office.Campaign(background, func(term context.Context) error {
+		if terms++; terms == 1 {
+			run("ACL SETUSER ann resetpass >new")
+			run("CLIENT KILL USER ann")
+			closes(t, "the term", term.Done())
+			time.AfterFunc(500*time.Millisecond, func() { client.SetCredentials("", "new") })
+		}
+		return nil
+	}))
+	run("ACL SETUSER ann resetpass >newer")
+	run("CLIENT KILL USER ann")
+	ctx, stop := context.WithTimeout(background, 10*time.Second)
+	defer stop()
+	if err := office.Lock(ctx); terms != 2 || !errors.Is(err, ErrAuth) || ctx.Err() != nil {
+		t.Fatal(terms, err)
+	}
 }

@@ -17,8 +17,8 @@ import (
 // To resign, end ctx, or return from lead during the term. Campaign then returns what WithLock returns. Watchers see
 // the label of [WithLabel].
 func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) error) error {
-	for {
-		held, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, lead)
+	for why := forFunction; ; why = forNextTerm {
+		held, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, why, lead)
 		if held == nil || !m.core.wasLost(held) {
 			return err
 		}

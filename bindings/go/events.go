@@ -43,23 +43,39 @@ type event struct {
 // constructor calls a function of the library that makes a lock object.
 type constructor func(*C.pl_client, *C.pl_lock_options, **C.pl_lock, **C.pl_error) C.pl_status
 
-// add makes a lock. Its events carry the tag of the lock.
+// add makes a lock. Its events carry the tag of the lock. It does not hold mu meanwhile, because each event needs that.
 func (k *clientCore) add(s *mutexSettings, construct constructor) (*mutexCore, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.handle == nil {
-		return nil, closedError("the Client")
+	client, err := k.use()
+	if err != nil {
+		return nil, err
 	}
 	var handle *C.pl_lock
 	var e *C.pl_error
-	if err := failure(construct(k.handle, s.raw, &handle, &e), e); err != nil {
+	if err := failure(construct(client, s.raw, &handle, &e), e); err != nil {
+		if closed := k.shut(); closed != nil {
+			return nil, closed
+		}
 		return nil, err
 	}
-	k.lastTag++
-	C.set_tag(handle, C.uintptr_t(k.lastTag))
-	mutex := newMutexCore(k, handle, k.lastTag, C.GoString(C.pl_lock_name(handle)), s.timeout)
-	k.mutexes[k.lastTag] = mutex
+	tag := k.lastTag.Add(1)
+	C.set_tag(handle, C.uintptr_t(tag))
+	mutex := newMutexCore(k, handle, tag, C.GoString(C.pl_lock_name(handle)), s)
+	if !k.register(mutex) {
+		C.pl_lock_free(handle)
+		return nil, closedError("the Client")
+	}
 	return mutex, nil
+}
+
+// register returns false if the client was closed meanwhile, or shuts down.
+func (k *clientCore) register(mutex *mutexCore) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.handle == nil || k.shutdown != nil {
+		return false
+	}
+	k.mutexes[mutex.tag] = mutex
+	return true
 }
 
 // remove makes the client ignore the events of a lock.

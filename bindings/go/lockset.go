@@ -39,6 +39,8 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 			modes[i] = C.PL_MODE_EXCLUSIVE
 		}
 	}
+	c.core.threads.composites.enter()
+	defer c.core.threads.composites.leave()
 	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lockset_new(k, &names[0], &modes[0], C.size_t(len(entries)), o, l, e)
 	})

@@ -63,7 +63,7 @@ func (m *Mutex) TryRLock(ctx context.Context) (bool, error) {
 
 func (m *Mutex) acquire(ctx context.Context, mode C.pl_mode) (*holding, error) {
 	defer runtime.KeepAlive(m)
-	return m.core.acquire(ctx, mode, false)
+	return m.core.acquire(ctx, mode, forCaller)
 }
 
 func (m *Mutex) try(ctx context.Context, mode C.pl_mode) (bool, error) {
@@ -185,7 +185,7 @@ func (m *Mutex) Holders(ctx context.Context) ([]Holder, error) {
 func (m *Mutex) Close() error {
 	runtime.SetFinalizer(m, nil)
 	if first, _ := m.core.close(); first {
-		awaitFreed(m.core)
+		awaitFreed(closePatience, m.core)
 	}
 	return nil
 }

@@ -38,14 +38,19 @@ func (c *Client) NewSemaphore(name string, permits int, options ...MutexOption) 
 		return nil, newError(StatusInvalid, fmt.Sprintf("a semaphore has 1 to 256 permits, not %d", permits))
 	}
 	s := &Semaphore{c, name, permits, append([]MutexOption(nil), options...)}
-	mutex, err := s.newMutex()
+	mutex, err := s.newMutex(context.Background())
 	if err != nil {
 		return nil, err
 	}
 	return s, mutex.Close()
 }
 
-func (s *Semaphore) newMutex() (*Mutex, error) {
+func (s *Semaphore) newMutex(ctx context.Context) (*Mutex, error) {
+	limit := s.client.core.threads.composites
+	if !limit.enterUnless(ctx.Done()) {
+		return nil, contextError(ctx, s.name, nil)
+	}
+	defer limit.leave()
 	text, err := cString(s.name)
 	if err != nil {
 		return nil, err
@@ -60,16 +65,16 @@ func (s *Semaphore) newMutex() (*Mutex, error) {
 // Acquire waits for a permit. The errors are those of [Mutex.Lock], and [ErrInvalid] if holders have another number
 // of permits and [WithResizable] is not set.
 func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
-	return s.permit(func(m *Mutex) (bool, error) { return true, m.Lock(ctx) })
+	return s.permit(ctx, func(m *Mutex) (bool, error) { return true, m.Lock(ctx) })
 }
 
 // TryAcquire makes one attempt. It returns nil without an error if no permit is free.
 func (s *Semaphore) TryAcquire(ctx context.Context) (*Permit, error) {
-	return s.permit(func(m *Mutex) (bool, error) { return m.TryLock(ctx) })
+	return s.permit(ctx, func(m *Mutex) (bool, error) { return m.TryLock(ctx) })
 }
 
-func (s *Semaphore) permit(lock func(*Mutex) (bool, error)) (*Permit, error) {
-	mutex, err := s.newMutex()
+func (s *Semaphore) permit(ctx context.Context, lock func(*Mutex) (bool, error)) (*Permit, error) {
+	mutex, err := s.newMutex(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +97,7 @@ func (s *Semaphore) WithPermit(ctx context.Context, f func(ctx context.Context, 
 
 // WithPermits is like [Semaphore.WithPermit]. f gets all slots of [WithTake], in their order.
 func (s *Semaphore) WithPermits(ctx context.Context, f func(ctx context.Context, slots []int) error) error {
-	mutex, err := s.newMutex()
+	mutex, err := s.newMutex(ctx)
 	if err != nil {
 		return err
 	}

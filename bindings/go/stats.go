@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Stats are the statistics of a Client at one moment, counted from its making. All values except Held and
-// Waiting only rise. Later versions may add fields.
+// Stats are the statistics of a Client at one moment, counted from its making. All values except Held,
+// Waiting and Stalled only rise. Later versions may add fields.
 type Stats struct {
 	// These count each call that asks for a lock, a permit or a set, by its end. Acquires got it. Locked did not want
 	// to wait. Timeouts ended with [ErrTimeout], or at the deadline of their context. Cancelled were cancelled by their
@@ -33,6 +33,8 @@ type Stats struct {
 	// Waits has the times of the acquires that had to wait, because another holder or waiter came first or did
 	// not answer.
 	Waits WaitTimes
+	// Stalled is the number of running acquires that cannot use the server, and go on trying.
+	Stalled uint64
 }
 
 // WaitTimes has the times that acquires had to wait. A wait lasts from the call to its end, whether the
@@ -78,7 +80,7 @@ func (c *Client) Stats() (Stats, error) {
 		Losses: value(C.PL_STAT_LOSSES), Reaps: value(C.PL_STAT_REAPS),
 		HealthChecks: value(C.PL_STAT_HEALTH_CHECKS), Connections: value(C.PL_STAT_CONNECTIONS),
 		Held: value(C.PL_STAT_HELD), Waiting: value(C.PL_STAT_WAITING), Waits: waitTimes(raw),
-		Returns: value(C.PL_STAT_RETURNS),
+		Returns: value(C.PL_STAT_RETURNS), Stalled: value(C.PL_STAT_STALLED),
 	}, nil
 }
 

@@ -18,13 +18,13 @@ import (
 // WithLock returns the error of [Mutex.Lock] if that fails, and else the error of f. If the lock was lost,
 // errors.Is finds both ErrLost and the error of f in the result. A hold that began after the loss is left alone.
 func (m *Mutex) WithLock(ctx context.Context, f func(ctx context.Context) error) error {
-	_, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, f)
+	_, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, forFunction, f)
 	return err
 }
 
 // WithRLock does the same as [Mutex.WithLock], but holds the lock together with other readers.
 func (m *Mutex) WithRLock(ctx context.Context, f func(ctx context.Context) error) error {
-	_, err := m.with(ctx, C.PL_MODE_SHARED, f)
+	_, err := m.with(ctx, C.PL_MODE_SHARED, forFunction, f)
 	return err
 }
 
@@ -42,9 +42,11 @@ func (c *Client) WithLock(
 }
 
 // with also returns the holding under which f ran; nil if it did not run.
-func (m *Mutex) with(ctx context.Context, mode C.pl_mode, f func(context.Context) error) (held *holding, err error) {
+func (m *Mutex) with(
+	ctx context.Context, mode C.pl_mode, why purpose, f func(context.Context) error,
+) (held *holding, err error) {
 	defer runtime.KeepAlive(m)
-	if held, err = m.core.acquire(ctx, mode, true); err != nil {
+	if held, err = m.core.acquire(ctx, mode, why); err != nil {
 		return nil, err
 	}
 	m.core.mu.Lock()

@@ -81,4 +81,12 @@ func TestTheManualsAlertsFire(t *testing.T) {
 	defer stop()
 	client.WithLock(ctx, "job", nil)
 	expect(true, true)
+
+	go client.WithLock(context.Background(), "standby", nil)
+	for end := time.Now().Add(10 * time.Second); gather(t, registry)["portalock_stalled"] != 1; {
+		if time.Now().After(end) {
+			t.Fatal("a standby does not show the outage")
+		}
+		time.Sleep(2 * time.Millisecond)
+	}
 }

@@ -33,6 +33,8 @@ var numbers = []number{
 		func(s portalock.Stats) uint64 { return s.Held }},
 	{"waiting", "Acquires that are running now.", prometheus.GaugeValue,
 		func(s portalock.Stats) uint64 { return s.Waiting }},
+	{"stalled", "Running acquires that cannot use the server.", prometheus.GaugeValue,
+		func(s portalock.Stats) uint64 { return s.Stalled }},
 }
 
 type collector struct {

@@ -61,6 +61,7 @@ func write(w io.Writer, s portalock.Stats) {
 	single(w, "connections_total", "counter", "Connections that were made.", s.Connections)
 	single(w, "held", "gauge", "Locks that are held now.", s.Held)
 	single(w, "waiting", "gauge", "Acquires that are running now.", s.Waiting)
+	single(w, "stalled", "gauge", "Running acquires that cannot use the server.", s.Stalled)
 	waits(w, s.Waits)
 }
 

@@ -1,0 +1,51 @@
+package portalock
+
+import (
+	"context"
+	"os"
+	"testing"
+	"time"
+)
+
+func awaitStalled(t *testing.T, client *Client, count uint64) {
+	t.Helper()
+	eventually(t, "the number of stalled acquires", func() bool {
+		stats, err := client.Stats()
+		return err == nil && stats.Stalled == count
+	})
+}
+
+func TestAllCallersOfAMutexGetTheErrorOfAnOutage(t *testing.T) {
+	for want, disturb := range map[error]func(*server){ErrRefused: (*server).kill, ErrUnresponsive: (*server).pause} {
+		s := start(t)
+		mutex := named(t, s.client(t), "job", WithTimeout(time.Second))
+		disturb(s)
+		together(t, 20, func(int) error { return mutex.Lock(background) })(want)
+	}
+}
+
+func TestAStandbyShowsAnOutageUntilItIsOver(t *testing.T) {
+	s := start(t)
+	must(t, named(t, s.client(t), "office", WithSessionTimeout(time.Minute)).Lock(background))
+	client := s.client(t)
+	standby := named(t, client, "office")
+	// The server stays, with its holder, but takes no new connection.
+	hidden := s.socket() + "-hidden"
+	must(t, os.Rename(s.socket(), hidden))
+	exports, err := client.NewSemaphore("export", 4)
+	must(t, err)
+	go standby.Lock(background)
+	go exports.WithPermit(background, func(context.Context, int) error { return nil })
+	awaitStalled(t, client, 2)
+	if _, err := standby.TryLock(background); err == nil {
+		t.Fatal("an outage counts as busy")
+	}
+	must(t, os.Rename(hidden, s.socket()))
+	awaitStalled(t, client, 0)
+	if held, err := standby.TryLock(background); held || err != nil {
+		t.Fatal(held, err)
+	}
+	eventually(t, "the permit", func() bool { stats, _ := client.Stats(); return stats.Waiting == 1 })
+	s.kill()
+	awaitStalled(t, client, 1)
+}

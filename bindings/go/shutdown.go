@@ -1,0 +1,67 @@
+package portalock
+
+// #include <portalock.h>
+import "C"
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"time"
+)
+
+// Shutdown is [Client.Close] for a program that exits next. It ends all waits, and the contexts of the functions that
+// run under a lock, with [ErrClosed]. Then it waits until these functions have returned, and the server has confirmed
+// the release of their locks. So the next holder starts at once, also with [WithReconnect]. A lock of [Mutex.Lock] or
+// [Semaphore.Acquire] has no such function, and is released at once.
+//
+// If ctx ends first, Shutdown returns its error, and a function that still runs keeps its lock until it returns. It
+// also fails with [ErrLost], and with [ErrTimeout] if ctx has no deadline and a confirmation takes 5 s. In each case
+// the client is closed. Do not call it from a function under a lock: it would wait for itself.
+func (c *Client) Shutdown(ctx context.Context) error {
+	runtime.SetFinalizer(c, nil)
+	k := c.core
+	k.mu.Lock()
+	k.shutdown = ctx
+	mutexes := k.all()
+	k.mu.Unlock()
+	defer k.close(0)
+	var releases sync.WaitGroup
+	defer releases.Wait()
+	for _, finish := range retireAll(mutexes) {
+		releases.Add(1)
+		go func(finish func()) {
+			defer releases.Done()
+			finish()
+		}(finish)
+	}
+	var first error
+	for _, mutex := range mutexes {
+		select {
+		case <-mutex.freed:
+		case <-ctx.Done():
+			return contextError(ctx, mutex.name, nil)
+		}
+		if first == nil {
+			first = mutex.unconfirmed
+		}
+	}
+	return first
+}
+
+// shuttingDown returns the context of Shutdown; nil before that.
+func (k *clientCore) shuttingDown() context.Context {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.shutdown
+}
+
+// confirmRelease releases the lock of a closed Mutex, and waits for the server.
+func (c *mutexCore) confirmRelease(ctx context.Context, handle *C.pl_lock, held *holding) error {
+	call := func(patience time.Duration) (struct{}, error) {
+		var e *C.pl_error
+		return struct{}{}, failure(C.pl_hold_release_wait(handle, held.id, milliseconds(patience), &e), e)
+	}
+	_, err := ask(ctx, c.client.threads.releases, c.name, 5*time.Second, func() error { return nil }, call)
+	return err
+}
