@@ -136,7 +136,9 @@ fn valgrind_reports_only_the_leaks_of_the_program() {
         let mut command = Command::new("valgrind");
         command.args(["-q", "--leak-check=full", "--error-exitcode=99", "--fair-sched=yes"]);
         command.arg(format!("--{}", suppressions("valgrind"))).arg(program.path());
-        Running::start(command.args([&server.url(), fault])).wait()
+        let mut running = Running::start(command.args([&server.url(), fault]));
+        assert!(running.ends_within(Duration::from_secs(120)));
+        running.wait()
     };
     let correct = run("none");
     assert_eq!(correct.code(), 0, "{}", correct.err);
