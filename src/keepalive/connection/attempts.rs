@@ -15,6 +15,8 @@ use crate::transport::Stream;
 const REST: Duration = Duration::from_millis(250);
 /// How long they can stay unread if no other member counts on an answer.
 const LONG_REST: Duration = Duration::from_secs(1);
+/// How long a caller may serve a shared connection. One that runs stops by itself before that.
+const CALLERS_TURN: Duration = Duration::from_millis(40);
 /// The most calls whose commands one write carries.
 const CALLS_IN_A_WRITE: u8 = 16;
 
@@ -52,6 +54,7 @@ impl Connection {
         let now = core.now();
         let attempt = membership.attempt();
         let limit = membership.silence_limit();
+        let is_alone = core.session.has_no_locks();
         let added = core.session.add(membership, now, Instant::now);
         self.write_or_pass(&mut core, now);
         if added.is_err() || !core.session.is_open() {
@@ -60,8 +63,15 @@ impl Connection {
         }
         core.session.transports().for_each(|transport| transport.tune(limit));
         core.rest = Rest::No;
-        let ServedBy::KeepAlive(polled) = core.served_by else { return Ok(Reader::Other) };
+        let ServedBy::KeepAlive(polled) = core.served_by else {
+            core.watch_caller();
+            return Ok(Reader::Other);
+        };
         core.served_by = ServedBy::Caller(attempt);
+        core.take_over_at = core.session.is_shared().then(|| now + CALLERS_TURN);
+        if !is_alone {
+            core.watch_caller();
+        }
         if polled.is_some() {
             // After a failure, the keep-alive thread may look at the connection meanwhile, which does no harm.
             let _ = self.keep_alive.disarm(self.key, &self.sockets);

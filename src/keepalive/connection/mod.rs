@@ -60,6 +60,9 @@ struct Core {
     session: Session<Stream>,
     timer: Timer,
     served_by: ServedBy,
+    /// When the keep-alive thread replaces a caller that serves a shared connection. A signal handler or a debugger can
+    /// suspend that caller, and the other locks would be lost.
+    take_over_at: Option<Instant>,
     rest: Rest,
     /// Whether the login has succeeded and the connection was counted.
     counted: bool,
@@ -77,6 +80,11 @@ struct Core {
 }
 
 impl Core {
+    /// Makes sure that the keep-alive thread takes over if the caller that serves the connection stands still.
+    fn watch_caller(&mut self) {
+        self.timer.bring_forward(self.take_over_at);
+    }
+
     /// Returns the present time, and tells the session if the machine was suspended, and what the sentinels say. Called after
     /// each wait.
     fn now(&mut self) -> Instant {
@@ -183,6 +191,7 @@ impl Connection {
             session,
             timer: Timer::new(keep_alive, key),
             served_by: ServedBy::KeepAlive(None),
+            take_over_at: None,
             rest: Rest::No,
             counted: false,
             learned,

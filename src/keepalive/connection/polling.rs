@@ -42,7 +42,7 @@ impl Connection {
         }
         let ServedBy::KeepAlive(polled) = core.served_by else {
             // The calling thread calls this function again when it stops serving.
-            return;
+            return core.watch_caller();
         };
         let polls = !idle && core.rest == Rest::No;
         let wanted = polls.then_some(core.session.wants_write());
@@ -108,8 +108,12 @@ impl Task for Connection {
         let mut core = self.lock();
         core.rest = Rest::No;
         if let ServedBy::Caller(_) = core.served_by {
-            // The calling thread watches the timers too.
-            return core.timer.set(None);
+            let take_over_at = core.take_over_at;
+            if take_over_at.is_none_or(|at| Instant::now() < at) {
+                // The calling thread watches the timers too.
+                return core.timer.set(take_over_at);
+            }
+            core.served_by = ServedBy::KeepAlive(None);
         }
         let now = core.now();
         core.session.process(now, Instant::now);
