@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, TryLockError};
 use crate::base::error::Result;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
-use crate::keepalive::{await_dispatch, dispatch};
+use crate::keepalive::{await_dispatch, dispatch, prepare_dispatch};
 
 /// A function that is called on the dispatch thread.
 pub type Call<A> = Box<dyn FnMut(&A) + Send>;
@@ -81,6 +81,13 @@ impl<A: Send + 'static> CallbackSlot<A> {
     /// Removes an added callback.
     pub(crate) fn remove(&self, callback: &Arc<Callback<A>>) {
         lock(&self.current).retain(|other| !Arc::ptr_eq(other, callback));
+    }
+
+    /// Starts the dispatch thread if there is a callback, so that [`fire`](Self::fire) needs no new thread.
+    pub(crate) fn prepare(&self) {
+        if !lock(&self.current).is_empty() {
+            prepare_dispatch();
+        }
     }
 
     /// Calls the callback on the dispatch thread.

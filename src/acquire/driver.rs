@@ -8,7 +8,7 @@ use super::process_holds::describe_holder;
 use super::random::clock;
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
-use crate::keepalive::{Connection, Reader, Service, Task, Waiter, Waker};
+use crate::keepalive::{Connection, KeepAlive, Reader, Service, Task, Waiter, Waker};
 use crate::machine::{Action, Call, HoldId, Input, Job, Join, Remedy};
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
@@ -156,6 +156,10 @@ fn resolve(core: &LockCore) {
     let (slot, is_prepared) = (core.names.slot(), is_prepared(core));
     if is_prepared && let Some(found) = core.pool.target().ready_addresses(slot) {
         return resolved(core, found);
+    }
+    // Near a limit of threads, those of the look-up must not take the place of the one that every lock needs.
+    if let Err(error) = KeepAlive::get() {
+        return resolved(core, Err(error));
     }
     let Some(own) = core.own.upgrade() else { return };
     let target = core.pool.target().clone();

@@ -131,6 +131,9 @@ impl Handle {
         // Otherwise the last owner of a closed lock would drop it, and that can be the keep-alive thread.
         if self.is_closed() {
             self.on_lost.set(None);
+        } else if self.latest_hold() != HoldId(0) {
+            // The lock may be held already. Before its first acquire, a program may count on having no other thread.
+            self.on_lost.prepare();
         }
     }
 
@@ -176,6 +179,9 @@ impl Handle {
     pub(super) fn acquired(self: &Arc<Self>, outcome: Result<()>) {
         self.follows_term.store(false, Ordering::Relaxed);
         self.count(|tally| tally.ends(&outcome));
+        if outcome.is_ok() {
+            self.on_lost.prepare();
+        }
         let mut reports = lock(&self.reports);
         reports.troubles.clear();
         match reports.outlet.take() {

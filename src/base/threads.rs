@@ -1,9 +1,21 @@
 //! The threads of the library.
 
-use std::thread;
+use std::ffi::c_int;
+use std::{io, thread};
 
-/// Starts a thread of the library. All signals are blocked on it, because they belong to the application.
-pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+use super::error::{Error, Status};
+
+/// The signals that a thread causes itself. If one is blocked, a crash in a callback ends the process without the
+/// application's handler. `abort` unblocks its own signal.
+const SYNCHRONOUS: [c_int; 6] =
+    [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP, libc::SIGSYS];
+
+/// Starts a thread of the library. It takes only the synchronous signals, because all others belong to the application.
+pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let work = move || {
+        unblock_synchronous_signals();
+        work();
+    };
     // SAFETY: plain calls on local signal sets. The old mask is restored at once.
     unsafe {
         let mut all = std::mem::zeroed();
@@ -13,5 +25,29 @@ pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io
         let started = thread::Builder::new().name(name.to_owned()).spawn(work);
         libc::pthread_sigmask(libc::SIG_SETMASK, &old, std::ptr::null_mut());
         started.map(drop)
+    }
+}
+
+/// Starts a thread that the client needs to find its server. A limit of threads can pass like an outage. So the error is that
+/// of an outage, after which waiters and candidates try again.
+pub(crate) fn spawn_finder(
+    name: &str,
+    purpose: &str,
+    work: impl FnOnce() + Send + 'static,
+) -> Result<(), Error> {
+    spawn(name, work).map_err(|error| {
+        Error::new(Status::Unreachable, format!("no thread to {purpose}: {error}"))
+    })
+}
+
+fn unblock_synchronous_signals() {
+    // SAFETY: plain calls on a local signal set.
+    unsafe {
+        let mut signals = std::mem::zeroed();
+        libc::sigemptyset(&mut signals);
+        for signal in SYNCHRONOUS {
+            libc::sigaddset(&mut signals, signal);
+        }
+        libc::pthread_sigmask(libc::SIG_UNBLOCK, &signals, std::ptr::null_mut());
     }
 }

@@ -1,11 +1,11 @@
 //! The thread that runs the application's callbacks. A slow callback does not delay the checks of held locks.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, ThreadId};
 
 use super::awaiting::Awaiting;
-use super::thread::spawn;
+use super::late_threads::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 
@@ -22,30 +22,37 @@ pub(crate) fn await_dispatch() -> Option<Awaiting> {
     Awaiting::begin(*THREAD.get_or_make(|_| true, none).ok()?.0)
 }
 
-/// Runs a job on the dispatch thread. The first job starts the thread.
+/// Starts the thread before its first job. When a lock is lost, the process may be at its limit of threads.
+pub(crate) fn prepare_dispatch() {
+    let _ = jobs();
+}
+
+/// Runs a job on the dispatch thread. If that cannot start now, the jobs wait for it in their order.
 pub(crate) fn dispatch(job: Job) {
-    let unsent = match JOBS.get_or_make(|_| true, start) {
-        Ok((jobs, _)) => jobs.send(job).err().map(|_| "the thread is gone".to_owned()),
-        Err(error) => Some(error.to_string()),
-    };
-    if let Some(why) = unsent {
-        log::error!("a callback is not called: {why}");
+    if !jobs().is_ok_and(|jobs| jobs.send(job).is_ok()) {
+        log::error!("a callback is not called: its thread is gone");
     }
 }
 
-fn start() -> Result<Sender<Job>> {
-    let (sender, receiver) = channel::<Job>();
-    let work = move || {
-        // Ends when the sender is dropped. That happens at once if two threads have started one at the same time.
-        for job in receiver {
-            let _ = THREAD.get_or_make(|_| true, || Ok(thread::current().id()));
-            if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                log::error!("a callback panicked");
-            }
-        }
+fn jobs() -> Result<&'static Sender<Job>> {
+    let mut receiver = None;
+    let make = || {
+        let (sender, jobs) = channel();
+        receiver = Some(jobs);
+        Ok(sender)
     };
-    spawn("portalock-call", work).map_err(|error| {
-        Error::new(Status::Internal, format!("no thread for callbacks: {error}"))
-    })?;
+    let (sender, is_new) = JOBS.get_or_make(|_| true, make)?;
+    if is_new && let Some(jobs) = receiver {
+        spawn_when_possible("portalock-call", move || run(jobs));
+    }
     Ok(sender)
+}
+
+fn run(jobs: Receiver<Job>) {
+    let _ = THREAD.get_or_make(|_| true, || Ok(thread::current().id()));
+    for job in jobs {
+        if catch_unwind(AssertUnwindSafe(job)).is_err() {
+            log::error!("a callback panicked");
+        }
+    }
 }

@@ -7,10 +7,11 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
-use super::thread::{KeepAlive, Task, Timer, spawn};
+use super::thread::{KeepAlive, Task, Timer};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
+use crate::base::threads::spawn_finder;
 use crate::session::RequestObserver;
 use crate::topology::{LookupFailure, SentinelListener, Sentinels};
 use crate::transport::{Address, OwnSocket};
@@ -100,14 +101,15 @@ impl MasterMonitor {
         if !matches!(*listening, Listening::NotYet) {
             return Ok(());
         }
-        let keep_alive = KeepAlive::get()?;
-        let key = keep_alive.new_key();
-        keep_alive.register(key, self.clone())?;
-        *lock(&self.alarm) = Some(Timer::new(&keep_alive, key));
+        // An earlier call may have failed to start the thread.
+        if lock(&self.alarm).is_none() {
+            let keep_alive = KeepAlive::get()?;
+            let key = keep_alive.new_key();
+            keep_alive.register(key, self.clone())?;
+            *lock(&self.alarm) = Some(Timer::new(&keep_alive, key));
+        }
         let own = self.clone();
-        spawn("portalock-watch", move || own.sentinels.watch(&*own)).map_err(|error| {
-            Error::new(Status::Internal, format!("no thread to watch the sentinels: {error}"))
-        })?;
+        spawn_finder("portalock-watch", "watch the sentinels", move || own.sentinels.watch(&*own))?;
         *listening = Listening::To(None);
         Ok(())
     }

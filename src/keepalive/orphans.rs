@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::thread::spawn;
+use super::late_threads::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::protocol::{Entry, HolderId, Names};
@@ -28,7 +28,7 @@ const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
 /// The entries that a client has to remove. A thread does that as long as there are any.
 pub(crate) struct Orphans {
     target: Arc<Target>,
-    /// `None` while there is no thread.
+    /// `None` while no thread runs or is about to start.
     waiting: Mutex<Option<Vec<Orphan>>>,
     /// Each period that is not removed yet has a clone.
     periods: Arc<()>,
@@ -93,9 +93,7 @@ impl Orphans {
         let mut waiting = lock(&self.waiting);
         if waiting.is_none() {
             let own = self.clone();
-            if let Err(error) = spawn("portalock-free", move || own.run()) {
-                return orphan.stays(&format_args!("there is no thread: {error}"));
-            }
+            spawn_when_possible("portalock-free", move || own.run());
         }
         waiting.get_or_insert_default().push(orphan);
     }

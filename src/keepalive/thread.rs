@@ -39,7 +39,7 @@ pub(crate) struct KeepAlive {
     pub(super) spare_pairs: Arc<SparePairs>,
     pub(super) check_phases: CheckPhases,
     next_key: AtomicUsize,
-    begun: AtomicBool,
+    begun: Mutex<bool>,
     dead: AtomicBool,
 }
 
@@ -59,17 +59,24 @@ impl KeepAlive {
         KEEP_ALIVE.get_or_make(alive, Self::new).map(|(keep_alive, _)| keep_alive.clone())
     }
 
-    /// Starts the thread, unless it is running.
+    /// Starts the thread, unless it is running. A failure ends the present tasks, and the next call tries again.
     pub(crate) fn start(self: &Arc<Self>) -> Result<()> {
-        if self.begun.swap(true, Ordering::AcqRel) {
+        let mut begun = lock(&self.begun);
+        if *begun {
             return Ok(());
         }
         let own = self.clone();
-        spawn("portalock-keep", move || own.run()).map_err(|error| {
-            let error = no_thread(error);
-            self.die(error.message());
-            error
-        })
+        let Err(error) = spawn("portalock-keep", move || own.run()).map_err(no_thread) else {
+            *begun = true;
+            return Ok(());
+        };
+        // It does not count as dead: each replacement would leave the descriptors of a poller open.
+        let tasks: Vec<_> = lock(&self.tasks).values().cloned().collect();
+        drop(begun);
+        for task in tasks {
+            task.abandon(error.message());
+        }
+        Err(error)
     }
 
     fn new() -> Result<Arc<Self>> {
@@ -81,7 +88,7 @@ impl KeepAlive {
             spare_pairs: Arc::default(),
             check_phases: CheckPhases::new(),
             next_key: AtomicUsize::new(0),
-            begun: AtomicBool::new(false),
+            begun: Mutex::new(false),
             dead: AtomicBool::new(false),
         }))
     }

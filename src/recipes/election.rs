@@ -11,7 +11,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
 use crate::base::options::{LockOptions, Wait};
-use crate::keepalive::{Awaiting, spawn};
+use crate::keepalive::{Awaiting, KeepAlive, spawn};
 use crate::protocol::Mode;
 
 /// How long the server has to confirm a resignation.
@@ -69,6 +69,8 @@ impl Client {
         let client = self.without_events();
         let lock = Arc::new(client.lock(name, options)?);
         client.event_descriptor()?;
+        // A campaign that this call has accepted must not end for lack of a thread.
+        KeepAlive::get()?;
         let ((end, ended), (start, started)) = (channel(), channel());
         let candidate = Candidate { lock: lock.clone(), client: client.clone(), wait };
         let work = move || {

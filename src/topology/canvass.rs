@@ -8,7 +8,7 @@ use super::master_report::{self, MasterReport};
 use super::sentinels::{PATIENCE, Sentinels};
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
-use crate::base::threads::spawn;
+use crate::base::threads::spawn_finder;
 use crate::reservations::VOTE_EVERY;
 use crate::resp::{Commands, Dialogue, Server};
 use crate::transport::Location;
@@ -66,9 +66,7 @@ impl Sentinels {
         for (at, is_asked) in canvassed.iter_mut().enumerate().filter(|(_, is_asked)| !**is_asked) {
             let canvasser =
                 Canvasser { of: Arc::downgrade(self), at, server: self.sentinels()[at].clone() };
-            spawn("portalock-vote", move || canvasser.run()).map_err(|error| {
-                Error::new(Status::Internal, format!("no thread to ask a sentinel: {error}"))
-            })?;
+            spawn_finder("portalock-vote", "ask a sentinel", move || canvasser.run())?;
             *is_asked = true;
         }
         Ok(())

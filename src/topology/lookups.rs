@@ -1,12 +1,15 @@
 //! Finds the server for callers that must not block. Their callbacks may run at once, or on a thread that serves others too.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use super::shared_questions::start_thread;
+use super::shared_questions::SharedQuestions;
 use super::target::{Target, Topology};
 use crate::base::error::Result;
-use crate::base::mutex::lock;
-use crate::transport::Address;
+use crate::base::fork::PerProcess;
+use crate::transport::{Address, Found, Location};
+
+/// By host and port. They need no login, so all clients share them.
+static LOOKUPS: PerProcess<SharedQuestions<String, Found<Address>>> = PerProcess::new();
 
 impl Target {
     /// Passes the result of [`addresses`](Self::addresses) to `then`.
@@ -17,15 +20,15 @@ impl Target {
     ) {
         let (target, login) = (self.clone(), self.login().revision());
         match &self.topology {
-            Topology::Single(_) => on_own_thread(move || target.addresses(slot), then),
+            Topology::Single(location) => {
+                find(location.clone(), move |found| then(found.map(|found| target.remember(found))))
+            }
             Topology::Sentinel(sentinels) => {
                 sentinels.surveys.share((), move || target.addresses(None), then)
             }
             Topology::Cluster(cluster) => cluster.find_master(slot, login, |master| match master {
-                Ok(master) if master.needs_lookup() => {
-                    on_own_thread(move || master.addresses(), then)
-                }
-                master => then(master.and_then(|master| master.addresses())),
+                Ok(master) => find(master, |found| then(found.map(|found| found.addresses))),
+                Err(error) => then(Err(error)),
             }),
         }
     }
@@ -45,19 +48,13 @@ impl Target {
     }
 }
 
-fn on_own_thread(
-    find: impl FnOnce() -> Result<Vec<Address>> + Send + 'static,
-    then: impl FnOnce(Result<Vec<Address>>) + Send + 'static,
-) {
-    // If the thread does not start, this one needs the callback back.
-    let then = Arc::new(Mutex::new(Some(then)));
-    let answer = move |found| {
-        if let Some(then) = lock(&then).take() {
-            then(found);
-        }
-    };
-    let fail = answer.clone();
-    if let Err(error) = start_thread(move || answer(find())) {
-        fail(Err(error));
+fn find(location: Location, then: impl FnOnce(Result<Found<Address>>) + Send + 'static) {
+    if !location.needs_lookup() {
+        return then(location.find());
+    }
+    // Each new connection needs a look-up. A pause between two would slow down a program that takes many locks in a row.
+    match LOOKUPS.get_or_make(|_| true, || Ok(SharedQuestions::without_spacing())) {
+        Ok((lookups, _)) => lookups.share(location.to_string(), move || location.find(), then),
+        Err(error) => then(Err(error)),
     }
 }

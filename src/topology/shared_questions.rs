@@ -4,9 +4,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::Result;
 use crate::base::mutex::lock;
-use crate::base::threads::spawn;
+use crate::base::threads::spawn_finder;
 
 /// The least time from one asking of a question to the next.
 const SPACING: Duration = Duration::from_millis(25);
@@ -18,7 +18,10 @@ const THREADS: usize = 4;
 type Caller<A> = Box<dyn FnOnce(Result<A>) + Send>;
 
 /// The questions `Q` that threads are asking, and the callers that wait for their answers `A`.
-pub(super) struct SharedQuestions<Q, A>(Arc<Mutex<Vec<Asking<Q, A>>>>);
+pub(super) struct SharedQuestions<Q, A> {
+    all: Arc<Mutex<Vec<Asking<Q, A>>>>,
+    spacing: Duration,
+}
 
 /// The work of one thread.
 struct Asking<Q, A> {
@@ -30,11 +33,16 @@ struct Asking<Q, A> {
 
 impl<Q, A> Default for SharedQuestions<Q, A> {
     fn default() -> Self {
-        Self(Arc::default())
+        Self { all: Arc::default(), spacing: SPACING }
     }
 }
 
 impl<Q: PartialEq + Send + Sync + 'static, A: Clone + 'static> SharedQuestions<Q, A> {
+    /// Asks again as soon as there is a new caller.
+    pub(super) fn without_spacing() -> Self {
+        Self { spacing: Duration::ZERO, ..Self::default() }
+    }
+
     /// Passes the next answer to `then`, which must not block. `ask` is used only if no thread has this question yet.
     pub(super) fn share(
         &self,
@@ -42,7 +50,7 @@ impl<Q: PartialEq + Send + Sync + 'static, A: Clone + 'static> SharedQuestions<Q
         ask: impl Fn() -> Result<A> + Send + 'static,
         then: impl FnOnce(Result<A>) + Send + 'static,
     ) {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.all);
         let threads = all.iter().filter(|asking| *asking.question == question).count();
         if let Some(asking) = all
             .iter_mut()
@@ -53,8 +61,9 @@ impl<Q: PartialEq + Send + Sync + 'static, A: Clone + 'static> SharedQuestions<Q
             return asking.callers.push(Box::new(then));
         }
         let question = Arc::new(question);
-        let (own, served) = (Self(self.0.clone()), question.clone());
-        match start_thread(move || own.serve(&served, ask)) {
+        let (own, served) =
+            (Self { all: self.all.clone(), spacing: self.spacing }, question.clone());
+        match spawn_finder("portalock-look", "look the host up", move || own.serve(&served, ask)) {
             Ok(()) => {
                 all.push(Asking { question, since: Instant::now(), callers: vec![Box::new(then)] })
             }
@@ -70,15 +79,15 @@ impl<Q: PartialEq + Send + Sync + 'static, A: Clone + 'static> SharedQuestions<Q
         let is_own = |asking: &Asking<Q, A>| Arc::ptr_eq(&asking.question, question);
         loop {
             let (asked, answer) = (Instant::now(), ask());
-            let callers = lock(&self.0).iter_mut().find(|asking| is_own(asking)).map(|asking| {
+            let callers = lock(&self.all).iter_mut().find(|asking| is_own(asking)).map(|asking| {
                 asking.since = Instant::now();
                 std::mem::take(&mut asking.callers)
             });
             for caller in callers.unwrap_or_default() {
                 caller(answer.clone());
             }
-            std::thread::sleep(SPACING.saturating_sub(asked.elapsed()));
-            let mut all = lock(&self.0);
+            std::thread::sleep(self.spacing.saturating_sub(asked.elapsed()));
+            let mut all = lock(&self.all);
             if let Some(at) =
                 all.iter().position(|asking| is_own(asking) && asking.callers.is_empty())
             {
@@ -87,12 +96,6 @@ impl<Q: PartialEq + Send + Sync + 'static, A: Clone + 'static> SharedQuestions<Q
             }
         }
     }
-}
-
-pub(super) fn start_thread(work: impl FnOnce() + Send + 'static) -> Result<()> {
-    spawn("portalock-look", work).map_err(|error| {
-        Error::new(Status::Internal, format!("no thread to look the host up: {error}"))
-    })
 }
 
 #[cfg(test)]
@@ -112,7 +115,7 @@ mod tests {
     }
 
     fn set_since(questions: &SharedQuestions<char, u8>, since: Instant) {
-        lock(&questions.0).iter_mut().for_each(|asking| asking.since = since);
+        lock(&questions.all).iter_mut().for_each(|asking| asking.since = since);
     }
 
     #[test]

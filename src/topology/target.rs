@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::addresses::Addresses;
 use super::cluster::Cluster;
@@ -12,7 +12,7 @@ use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::reservations::ReservationTimes;
 use crate::resp::{Access, CurrentLogin, Dialogue, Kind, Login, Server};
-use crate::transport::{Address, Location, Tls, Validity};
+use crate::transport::{Address, Found, Location, Tls, Validity};
 
 /// The topology of the servers, and the login. Its text form does not contain the login.
 pub(crate) struct Target {
@@ -120,15 +120,16 @@ impl Target {
     /// [`ready_addresses`](Self::ready_addresses) does not block.
     pub(crate) fn addresses(&self, slot: Option<u16>) -> Result<Vec<Address>> {
         match &self.topology {
-            Topology::Single(location) => {
-                let asked = Instant::now();
-                let addresses = location.addresses()?;
-                self.addresses.found(asked, &addresses);
-                Ok(addresses)
-            }
+            Topology::Single(location) => location.find().map(|found| self.remember(found)),
             Topology::Sentinel(sentinels) => sentinels.addresses(),
             Topology::Cluster(cluster) => cluster.addresses(slot),
         }
+    }
+
+    /// Notes where the name of a single server leads.
+    pub(super) fn remember(&self, found: Found<Address>) -> Vec<Address> {
+        self.addresses.found(found.asked, &found.addresses);
+        found.addresses
     }
 
     /// The addresses, if they are known without blocking.

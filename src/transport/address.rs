@@ -1,13 +1,14 @@
 //! The location of a server: as the URL names it, and as a socket can connect to it.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::local::LocalServer;
-use crate::base::descriptors;
-use crate::base::error::{Error, Result, Status};
+use super::resolver::{Found, resolve};
+use crate::base::error::Result;
 
 /// The location of a server, as it was named.
 #[derive(Clone)]
@@ -80,21 +81,26 @@ impl Location {
     /// All addresses of this location. Can block if [`needs_lookup`](Self::needs_lookup) is true. Fails if the host is
     /// unknown or has no address.
     pub(crate) fn addresses(&self) -> Result<Vec<Address>> {
+        self.find().map(|found| found.addresses)
+    }
+
+    /// Like [`addresses`](Self::addresses), and also tells how old they are.
+    pub(crate) fn find(&self) -> Result<Found<Address>> {
+        let known = |address| Ok(Found { asked: Instant::now(), addresses: vec![address] });
         let (host, port) = match self {
-            Self::Unix(path) => return Ok(vec![Address::Unix(path.clone())]),
-            Self::Local(server) => return Ok(vec![Address::Local(server.clone())]),
+            Self::Unix(path) => return known(Address::Unix(path.clone())),
+            Self::Local(server) => return known(Address::Local(server.clone())),
             Self::Tcp(host, port) => (host.as_str(), *port),
         };
-        let unknown = |why: String| Error::new(Status::Unreachable, why);
-        let found = (host, port).to_socket_addrs().map_err(|error| {
-            let text = format!("host {host:?} cannot be found: {error}");
-            descriptors::lacking_now().unwrap_or_else(|| unknown(text))
-        })?;
-        let addresses: Vec<_> = found.map(|at| Address::Tcp { at, host: host.into() }).collect();
-        if addresses.is_empty() {
-            return Err(unknown(format!("host {host:?} has no address")));
+        let with_port = |mut at: SocketAddr| {
+            at.set_port(port);
+            Address::Tcp { at, host: host.into() }
+        };
+        if let Ok(ip) = host.parse() {
+            return known(with_port(SocketAddr::new(ip, 0)));
         }
-        Ok(addresses)
+        let Found { asked, addresses } = resolve(host)?;
+        Ok(Found { asked, addresses: addresses.into_iter().map(with_port).collect() })
     }
 
     /// The host, if the location has one.

@@ -11,6 +11,7 @@ mod local;
 #[cfg(feature = "tls")]
 mod pem;
 mod poll;
+mod resolver;
 mod socket;
 mod stream;
 #[cfg(feature = "tls")]
@@ -29,6 +30,7 @@ use std::io;
 pub(crate) use address::{Address, Location};
 pub(crate) use local::{LocalServer, LocalSession};
 pub(crate) use poll::{Sockets, await_any, await_descriptor};
+pub(crate) use resolver::Found;
 pub(crate) use socket::OwnSocket;
 pub(crate) use stream::{Stream, StreamOptions};
 pub(crate) use tls::{Tls, tls_error_text};

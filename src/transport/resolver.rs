@@ -1,0 +1,125 @@
+//! Asks the system's resolver for all threads of the process. A look-up cannot be cancelled, and takes seconds if one packet is
+//! lost. So callers share it, and repeat a slow one on another thread. No answer is kept for later callers: the name may lead
+//! to another server by then.
+
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use crate::base::descriptors;
+use crate::base::error::{Error, Result, Status};
+use crate::base::fork::PerProcess;
+use crate::base::mutex::lock;
+use crate::base::threads::spawn;
+
+/// A look-up without an answer is repeated after this time.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
+/// The most look-ups of one name at a time. By default glibc gives a silent name server 10 s.
+const AT_ONCE: usize = 10;
+
+static HOSTS: PerProcess<Mutex<BTreeMap<String, Weak<Host>>>> = PerProcess::new();
+
+/// The result of a look-up.
+#[derive(Clone)]
+pub(crate) struct Found<A> {
+    /// When the look-up began.
+    pub(crate) asked: Instant,
+    pub(crate) addresses: Vec<A>,
+}
+
+/// A name for which a caller waits, or a look-up runs.
+#[derive(Default)]
+struct Host {
+    name: String,
+    lookups: Mutex<Lookups>,
+    ended: Condvar,
+}
+
+/// The look-ups of one name. They have numbers from 1, in the order of their beginning.
+#[derive(Default)]
+struct Lookups {
+    begun: u64,
+    running: usize,
+    /// When the latest one counts as slow. `None` after its end.
+    slow_at: Option<Instant>,
+    /// The highest number that has an answer, and that answer.
+    answer: Option<(u64, Result<Found<SocketAddr>>)>,
+}
+
+impl Lookups {
+    /// For how long callers still count on the latest look-up.
+    fn time_left(&self) -> Option<Duration> {
+        self.slow_at?.checked_duration_since(Instant::now())
+    }
+}
+
+/// Blocks until the resolver has answered. The addresses have the port 0.
+pub(super) fn resolve(name: &str) -> Result<Found<SocketAddr>> {
+    let host = Host::named(name)?;
+    let mut lookups = lock(&host.lookups);
+    let first_valid = lookups.begun + u64::from(lookups.time_left().is_none());
+    loop {
+        if let Some((number, answer)) = &lookups.answer
+            && *number >= first_valid
+        {
+            return answer.clone();
+        }
+        let time_left = lookups.time_left();
+        if time_left.is_some() || lookups.running == AT_ONCE {
+            let woken = host.ended.wait_timeout(lookups, time_left.unwrap_or(REPEAT_AFTER));
+            lookups = woken.unwrap_or_else(PoisonError::into_inner).0;
+            continue;
+        }
+        lookups.begun += 1;
+        lookups.running += 1;
+        lookups.slow_at = Some(Instant::now() + REPEAT_AFTER);
+        let (shared, number) = (host.clone(), lookups.begun);
+        drop(lookups);
+        if spawn("portalock-dns", move || shared.look_up(number)).is_err() {
+            host.look_up(number);
+        }
+        lookups = lock(&host.lookups);
+    }
+}
+
+impl Host {
+    fn named(name: &str) -> Result<Arc<Self>> {
+        let mut hosts = lock(HOSTS.get_or_make(|_| true, || Ok(Mutex::default()))?.0);
+        if let Some(host) = hosts.get(name).and_then(Weak::upgrade) {
+            return Ok(host);
+        }
+        hosts.retain(|_, host| host.strong_count() > 0);
+        let host = Arc::new(Self { name: name.to_owned(), ..Self::default() });
+        hosts.insert(name.to_owned(), Arc::downgrade(&host));
+        Ok(host)
+    }
+
+    fn look_up(&self, number: u64) {
+        let answer = ask_system(&self.name);
+        let mut lookups = lock(&self.lookups);
+        lookups.running -= 1;
+        if number == lookups.begun {
+            lookups.slow_at = None;
+        }
+        if lookups.answer.as_ref().is_none_or(|(other, _)| *other < number) {
+            lookups.answer = Some((number, answer));
+        }
+        drop(lookups);
+        self.ended.notify_all();
+    }
+}
+
+fn ask_system(host: &str) -> Result<Found<SocketAddr>> {
+    let asked = Instant::now();
+    let unknown = |why: String| Error::new(Status::Unreachable, why);
+    let found = (host, 0).to_socket_addrs().map_err(|error| {
+        let text = format!("host {host:?} cannot be found: {error}");
+        descriptors::lacking_now().unwrap_or_else(|| unknown(text))
+    })?;
+    let addresses: Vec<_> = found.collect();
+    if addresses.is_empty() {
+        return Err(unknown(format!("host {host:?} has no address")));
+    }
+    Ok(Found { asked, addresses })
+}
