@@ -11,7 +11,10 @@ use serde_json::{Value, json};
 
 use crate::support::process::LONG;
 use crate::support::worker::{ENTRY, MARK, Worker};
-use crate::system_calls::{self, CONNECTS, MOST_DESCRIPTORS, MOST_THREADS, THREAD_STARTS};
+use crate::system_calls::{
+    self, CONNECTS, LOOKUP_MS, MOST_DESCRIPTORS, MOST_LOOKUPS, MOST_THREADS, THREAD_STARTS,
+    USUAL_LOOKUP_MS,
+};
 
 const JOB: &str = "PORTALOCK_LOAD_JOB";
 
@@ -94,6 +97,9 @@ pub fn serve() {
                 locks.iter().for_each(|lock| lock.close());
                 locks.len() as u64
             }
+            "silence DNS" => LOOKUP_MS.swap(3_000, Relaxed),
+            "mend DNS" => LOOKUP_MS.swap(USUAL_LOOKUP_MS, Relaxed),
+            "most look-ups" => MOST_LOOKUPS.load(Relaxed),
             "connects" => CONNECTS.load(Relaxed),
             "thread starts" => THREAD_STARTS.load(Relaxed),
             "threads" => system_calls::threads(),

@@ -44,6 +44,7 @@ pub struct Outcome {
     pub losses: u64,
     /// The most that one program has had at any time.
     pub threads: u64,
+    pub lookups: u64,
     pub descriptors: u64,
     /// The keys that are left at the end. Only those of a master's age may be without an expiry.
     pub keys: u64,
@@ -53,7 +54,7 @@ pub struct Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { locks, cost, losses, threads, descriptors, keys, .. } = self;
+        let Self { locks, cost, losses, threads, lookups, descriptors, keys, .. } = self;
         let Cost {
             seconds,
             work: Work { commands, bytes, client_lists, .. },
@@ -63,7 +64,7 @@ impl fmt::Display for Outcome {
         write!(
             f,
             "{locks:4} locks, {seconds:4.1} s: {commands} commands, {client_lists} lists, {} kB, {connects} connects, \
-             {thread_starts} thread starts, {threads} threads, {descriptors} descriptors, {losses} losses, {keys} keys",
+             {thread_starts} thread starts, {threads} threads, {lookups} look-ups, {descriptors} descriptors, {losses} losses, {keys} keys",
             bytes / 1_000
         )
     }
@@ -114,6 +115,7 @@ impl Scene {
             recovery,
             losses,
             threads: scene.most("most threads"),
+            lookups: scene.most("most look-ups"),
             descriptors: scene.most("most descriptors"),
             keys: scene.keys_left(),
             list_bytes: list.len() as u64,
@@ -129,7 +131,8 @@ impl Scene {
             subscribers =
                 neighbours::subscribe(servers.master(), neighbours::subscribers_beside(size.locks));
         }
-        let start = || Program::start(&servers.url(), kind, size.locks, row.session);
+        let url = servers.url().replace("127.0.0.1", row.host);
+        let start = || Program::start(&url, kind, size.locks, row.session);
         let mut holder = start();
         await_at_most("free locks", 0, || size.locks - holder.count("held"));
         let standby = start();
@@ -142,6 +145,10 @@ impl Scene {
             past_work: Work::default(),
             begun: Instant::now(),
         }
+    }
+
+    pub fn tell_programs(&mut self, order: &str) {
+        self.sum(order);
     }
 
     pub fn kill_master(&mut self) {

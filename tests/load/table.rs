@@ -7,10 +7,13 @@ use crate::program::Kind;
 use crate::scene::Scene;
 use crate::servers::Servers;
 use crate::support::Server;
+use crate::system_calls::HOST;
 
 pub struct Row {
     pub name: &'static str,
     pub servers: fn() -> Servers,
+    /// What the URL calls the servers.
+    pub host: &'static str,
     pub kinds: &'static [Kind],
     pub session: Duration,
     /// Returns when the cause is over.
@@ -45,6 +48,7 @@ const OUTAGE: Duration = Duration::from_secs(2);
 const USUAL: Row = Row {
     name: "",
     servers: Servers::single,
+    host: "127.0.0.1",
     kinds: &Kind::ALL,
     // Also a busy machine ends no such session.
     session: Duration::from_secs(20),
@@ -91,6 +95,14 @@ pub const ROWS: &[Row] = &[
         ..NEW_MASTER
     },
     Row { name: "full server", disturb: refuse_new_clients, ..NEW_MASTER },
+    Row {
+        name: "slow DNS",
+        host: HOST,
+        disturb: disconnect_while_dns_is_silent,
+        thread_starts_per_second: 20,
+        threads: 18,
+        ..NEW_MASTER
+    },
     Row { name: "sentinel failover", servers: Servers::sentinels, ..FAILOVER },
     Row { name: "cluster failover", servers: Servers::cluster, ..FAILOVER },
     Row {
@@ -167,6 +179,14 @@ fn refuse_new_clients(scene: &mut Scene) {
         .unwrap();
     sleep(OUTAGE);
     redis::cmd("CONFIG").arg(&["SET", "maxclients", "10000"]).exec(&mut connection).unwrap();
+}
+
+fn disconnect_while_dns_is_silent(scene: &mut Scene) {
+    scene.tell_programs("silence DNS");
+    let server = scene.servers.master();
+    disconnect_programs(server).exec(&mut server.connection()).unwrap();
+    sleep(OUTAGE);
+    scene.tell_programs("mend DNS");
 }
 
 /// The test and the neighbours keep their connections, because they use the Unix socket.

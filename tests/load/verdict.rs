@@ -66,6 +66,7 @@ fn budget(row: &Row, kind: Kind, outcome: &Outcome) -> Vec<Limit> {
         limit("connects", cost.connects, connects + joins * own_connections),
         limit("thread starts", cost.thread_starts, row.thread_starts_per_second as f64 * seconds),
         limit("threads", outcome.threads, row.threads as f64),
+        limit("look-ups at a time", outcome.lookups, 10.0),
         // A lock may have its new socket, the one that has failed, and that of a lost hold, which stays for the grace.
         limit("descriptors", outcome.descriptors, 3.0 * own_connections + SPARE_DESCRIPTORS as f64),
         limit("losses", outcome.losses, if is_kept { 0.0 } else { PROGRAMS * locks }),

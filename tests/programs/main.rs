@@ -6,6 +6,7 @@ mod support;
 mod asio;
 mod c_api;
 mod c_process;
+mod c_stress;
 mod cpp_api;
 mod daemons;
 mod examples;

@@ -1,0 +1,102 @@
+/* Stands in for a resolver that is silent, loses a question, or forgets a name. */
+#include "stress.h"
+#include <dlfcn.h>
+#include <netdb.h>
+
+static atomic_bool is_silent, loses_next, is_gone;
+static atomic_int running, answered;
+
+/* The library calls this function instead of that of the C library. */
+int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
+                struct addrinfo **found)
+{
+    int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
+    void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
+    memcpy(&real, &symbol, sizeof real);
+    CHECK(strcmp(host, "localhost") == 0);
+    CHECK(++running <= 10);
+    if (atomic_exchange(&loses_next, false))
+        check_sleep(10L * LONG_MS);
+    while (is_silent)
+        check_sleep(5);
+    running--;
+    answered++;
+    return is_gone ? EAI_NONAME : real("127.0.0.1", service, hints, found);
+}
+
+static long threads(void)
+{
+    char line[256];
+    FILE *status = fopen("/proc/self/status", "r");
+    CHECK(status != NULL);
+    do
+        CHECK(fgets(line, sizeof line, status) != NULL);
+    while (strncmp(line, "Threads:", 8) != 0);
+    fclose(status);
+    return strtol(line + 8, NULL, 10);
+}
+
+static void crowd(const char *url)
+{
+    static atomic_int grants;
+    pl_client *client = NULL;
+    is_silent = true;
+    for (int i = 0; i < 200; i++) {
+        char name[32];
+        snprintf(name, sizeof name, "job%d", i);
+        if (i % 5 == 0)
+            client = shared_client(url);
+        start_acquire(check_lock(client, name), &grants);
+    }
+    /* Long enough to pass the limit, with one new look-up each second. */
+    for (long long end = check_ms() + 11500; check_ms() < end;) {
+        int64_t rtt_us;
+        ANSWERS(PL_UNREACHABLE, pl_client_ping(client, 50, &rtt_us, &error));
+        CHECK(threads() <= 16);
+    }
+    is_silent = false;
+    AWAIT(grants == 200);
+    AWAIT(threads() <= 3);
+}
+
+static void lost_question(const char *url)
+{
+    pl_lock *lock = NULL;
+    pl_lock_options *options = NULL;
+    ANSWERS(PL_OK, pl_lock_options_new(&options, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_reconnect(options, true, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_session_timeout(options, 10000, &error));
+    ANSWERS(PL_OK, pl_lock_new(check_client(url), "job", options, &lock, &error));
+    loses_next = true;
+    ANSWERS(PL_OK, pl_lock_acquire(lock, LONG_MS, &error));
+
+    answered = 0;
+    loses_next = true;
+    check_ask("kill subscribers");
+    AWAIT(answered > 0);
+    ANSWERS(PL_OK, pl_lock_verify(lock, LONG_MS, &error));
+    CHECK(running >= 2);
+}
+
+static void forgotten_name(const char *url)
+{
+    pl_client *client = check_client(url);
+    /* The look-up that hangs keeps the library's record of the name alive. */
+    loses_next = true;
+    ANSWERS(PL_OK, pl_lock_acquire(check_lock(client, "first"), LONG_MS, &error));
+    is_gone = true;
+    ANSWERS(PL_UNREACHABLE, pl_lock_acquire(check_lock(client, "second"), 300, &error));
+}
+
+int main(int argc, char **argv)
+{
+    CHECK(argc == 4);
+    alarm(90);
+    if (strcmp(argv[1], "crowd") == 0)
+        crowd(argv[2]);
+    else if (strcmp(argv[1], "lost") == 0)
+        lost_question(argv[2]);
+    else
+        forgotten_name(argv[2]);
+    return 0;
+}
