@@ -221,7 +221,7 @@ impl World {
             return Way::Plain;
         }
         let timed = Way::After(self.dice.skewed(MS, SECOND));
-        self.dice.pick(&[Way::Abandon, Way::Confirmed, Way::Confirmed, timed, Way::FreedClient])
+        self.dice.pick(&[Way::Nowait, Way::Confirmed, Way::Confirmed, timed, Way::FreedClient])
     }
 
     fn release(&mut self, actor: usize, way: Way) {
@@ -230,6 +230,7 @@ impl World {
         let how = match way {
             Way::Plain => Release::Plain,
             Way::Abandon | Way::FreedClient => Release::Abandon,
+            Way::Nowait => Release::Unconfirmed,
             Way::Confirmed => Release::Confirmed(clock + span(TIMEOUT)),
             Way::After(time) => Release::At(clock + span(time)),
         };
@@ -371,6 +372,7 @@ impl World {
 enum Way {
     Plain,
     Abandon,
+    Nowait,
     Confirmed,
     /// The lock is free after this time.
     After(Moment),
