@@ -7,7 +7,7 @@ use super::pauses::Pauses;
 use super::permits::{InUse, in_use};
 use super::question::{accepted, connections, send};
 use super::semaphore_names::SemaphoreNames;
-use super::survey::{Answers, Survey, ping_all};
+use super::survey::{Answers, Survey, count_all, ping_all};
 use crate::api::holders::LONGEST_REAP;
 use crate::api::{Client, Holder, Pause, Reaped};
 use crate::base::error::{Error, Result, Status};
@@ -87,7 +87,40 @@ impl Client {
             evicted.holders.extend(holders.into_iter().filter(is_new));
             evicted.reaped += reaped;
         }
+        self.end_twin_period(&semaphore, &known, timeout)?;
         Ok(evicted)
+    }
+
+    /// A job's first place is both the plain lock and slot 0, and each has a period. After the eviction of one of them,
+    /// this ends the period that the same holder has at the other.
+    fn end_twin_period(
+        &self,
+        semaphore: &SemaphoreNames,
+        evicted: &[Holder],
+        timeout: Duration,
+    ) -> Result<()> {
+        let twin = match SemaphoreNames::of_first_slot(self, semaphore.gate.channel()) {
+            _ if evicted.is_empty() => None,
+            Some(whole) => Some(whole.gate),
+            None => semaphore.slots(1).ok().and_then(|mut slots| slots.pop()),
+        };
+        let Some(twin) = twin else { return Ok(()) };
+        self.converse(twin.slot(), timeout, |dialogue| {
+            dialogue.observe(&twin);
+            let answers = match count_all(dialogue, std::slice::from_ref(&twin)) {
+                // This user could not have made the other lock.
+                Err(error) if error.status() == Status::Denied => return Ok(()),
+                answers => answers?,
+            };
+            let has_period = answers.iter().flat_map(Answers::reserved).any(|(pong, _, holder)| {
+                wire::is_period(pong) && evicted.iter().any(|one| may_be_same(one, &holder))
+            });
+            if has_period {
+                let reap = || self.reap_silent(self.pool.name_in(twin.channel()), timeout);
+                Eviction::begin(dialogue, &twin, timeout).run(reap)?;
+            }
+            Ok(())
+        })
     }
 
     /// The error for the bare name of a semaphore. Its lock is only the queue.

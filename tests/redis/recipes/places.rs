@@ -135,3 +135,29 @@ fn questions_for_places_share_a_connection_and_replace_it_after_a_restart() {
         server.restart();
     }
 }
+
+#[test]
+fn an_eviction_ends_the_whole_period_of_a_first_place() {
+    for (places, names) in [(1, &["job"][..]), (2, &["job-permit-0", "job-permit-1"])] {
+        let server = Server::start();
+        let client = client(&server.url());
+        let mut hourly = options("hourly");
+        hourly.linger(false).hold_at_least(ms(3_600_000)).unwrap();
+        for _ in 0..2 {
+            for _ in 0..places {
+                let lock = client.places("job", places, hourly.clone()).unwrap();
+                lock.acquire(Wait::For(LONG)).unwrap();
+                lock.release_wait(LONG).unwrap();
+            }
+            let is_left = |name| server.members(name) == 0;
+            assert!(wait_until(LONG, || ["job", "job-permit-0", "job-permit-1"]
+                .into_iter()
+                .all(is_left)));
+            assert_eq!(holders(&client, places).len(), names.len());
+            for name in names {
+                assert_eq!(client.evict(name, LONG).unwrap().holders.len(), 1);
+            }
+            assert!(holders(&client, places).is_empty());
+        }
+    }
+}
