@@ -35,6 +35,7 @@ type clientCore struct {
 	ready   *os.File
 	threads clientThreads
 	lastTag atomic.Uintptr
+	recent  recentReleases
 
 	mu      sync.Mutex
 	handle  *C.pl_client
@@ -195,9 +196,13 @@ func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
 	defer C.free(unsafe.Pointer(text))
 	c.core.threads.brief.enter()
 	defer c.core.threads.brief.leave()
-	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+	mutex, err := c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lock_new(k, text, o, l, e)
 	})
+	if err == nil {
+		mutex.core.observe = (*Client).Holders
+	}
+	return mutex, err
 }
 
 func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex, error) {

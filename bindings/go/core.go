@@ -37,21 +37,24 @@ type mutexCore struct {
 	timeout time.Duration
 	tally   tally
 	rules   releaseRules
+	// nil for a set.
+	observe observer
 	// Full from the start of an attempt until the attempt has failed or its lock is released.
 	gate chan struct{}
 	// shut is closed by Close, and freed when the handle is gone.
 	shut, freed chan struct{}
 	// Why Shutdown has no confirmation of the release. Written before freed is closed.
 	unconfirmed error
-	// True while unlock releases the lock. It opens the gate next.
-	unlocking atomic.Bool
 
 	// Held for short calls only. Never lock it while the mu of the client is held.
 	mu      sync.Mutex
 	handle  *C.pl_lock
 	attempt *attempt
 	held    *holding
-	// The handle of a Mutex that was closed while the function of WithLock runs. The end of that function frees it.
+	// The holding that unlock releases at present. It opens the gate next.
+	releasing *holding
+	// The handle of a Mutex that was closed during the function of WithLock, or during a release. The end of that
+	// function, or else of the release, frees it. keptFor is the holding of the function.
 	kept    *C.pl_lock
 	keptFor *holding
 }
@@ -74,10 +77,14 @@ type holding struct {
 	over chan struct{}
 	err  error
 	id   C.pl_hold
+	// The holder id of its reservation, if Shutdown can look for that.
+	reservedBy string
 	// True if the end of WithLock releases it.
 	scoped bool
 	// True if the program was told that the lock is not held. After a pause of the process the hold may still go on.
 	denied bool
+	// True if UnlockUnused came after Close. The end of WithLock then gives the period back.
+	unused atomic.Bool
 }
 
 func newMutexCore(
@@ -195,7 +202,7 @@ func (c *mutexCore) grant(a *attempt) {
 
 // hold records that the lock is held from now on.
 func (c *mutexCore) hold(scoped bool) *holding {
-	c.held = &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped}
+	c.held = &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped, reservedBy: c.reservedBy()}
 	return c.held
 }
 
@@ -258,7 +265,7 @@ func (h *holding) ended() <-chan struct{} {
 // unlock does not hold mu during the release, because the release may wait for the server. own is the
 // holding of a WithLock that ends, or nil. With unused, the period is given back.
 func (c *mutexCore) unlock(own *holding, unused bool) error {
-	handle, held, err := c.letGo(own)
+	handle, held, err := c.letGo(own, unused)
 	if err != nil {
 		if handle != nil {
 			c.free(handle, own)
@@ -270,30 +277,39 @@ func (c *mutexCore) unlock(own *holding, unused bool) error {
 	} else {
 		err = c.release(handle, held.id)
 	}
-	if err != nil {
-		err = c.notHeldUntilNow(held, err)
+	c.noteRelease(held.reservedBy)
+	mustFree, err := c.endRelease(held, err)
+	if mustFree {
+		c.unconfirmed = err
+		c.free(handle, nil)
 	}
-	c.unlocking.Store(false)
 	<-c.gate
 	return err
 }
 
-// notHeldUntilNow ends the holding, whose release has failed, and returns the error for the caller of unlock.
-func (c *mutexCore) notHeldUntilNow(held *holding, err error) error {
+// endRelease takes the result of a release. It returns whether Close has left the handle to unlock, and the error for
+// the caller of unlock.
+func (c *mutexCore) endRelease(held *holding, err error) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.handle == nil {
-		err = c.closedError()
+	c.releasing = nil
+	if err != nil {
+		if c.handle == nil && c.kept == nil {
+			err = c.closedError()
+		}
+		held.end(err)
 	}
-	held.end(err)
-	return err
+	return c.kept != nil, err
 }
 
 // letGo takes the holding to release. With an error it returns a handle only if Close has kept that for own.
-func (c *mutexCore) letGo(own *holding) (*C.pl_lock, *holding, error) {
+func (c *mutexCore) letGo(own *holding, unused bool) (*C.pl_lock, *holding, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
+		if unused && c.keptFor != nil {
+			c.keptFor.unused.Store(true)
+		}
 		if own != nil && own == c.keptFor {
 			return c.kept, nil, c.closedError()
 		}
@@ -309,8 +325,7 @@ func (c *mutexCore) letGo(own *holding) (*C.pl_lock, *holding, error) {
 		return nil, nil, newError(StatusNotHeld, c.name+" is not held")
 	}
 	held := c.held
-	c.held = nil
-	c.unlocking.Store(true)
+	c.held, c.releasing = nil, held
 	return c.handle, held, nil
 }
 
@@ -333,6 +348,14 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	}
 	c.handle, c.held, c.attempt = nil, nil, nil
 	close(c.shut)
+	if c.releasing != nil {
+		// The release may still wait for a thread. A free would release too, but give no period back, and have no result.
+		if c.rules.hasPeriod || c.client.shuttingDown() != nil {
+			c.kept = handle
+			return func() {}, false
+		}
+		c.noteRelease(c.releasing.reservedBy)
+	}
 	if held != nil {
 		held.end(c.closedError())
 		if held.scoped {
@@ -367,14 +390,13 @@ func retireAll(mutexes []*mutexCore) (finishes []func()) {
 // free frees the handle of a closed Mutex, and ends its holding if there is one.
 func (c *mutexCore) free(handle *C.pl_lock, held *holding) {
 	switch ctx := c.client.shuttingDown(); {
+	case held == nil:
+	case held.unused.Load():
+		c.unconfirmed = c.releaseUnused(handle, held.id)
 	case ctx == nil:
-	case held != nil:
+		c.noteRelease(held.reservedBy)
+	default:
 		c.unconfirmed = c.confirmRelease(ctx, handle, held)
-	case c.unlocking.Load():
-		select {
-		case c.gate <- struct{}{}:
-		case <-ctx.Done():
-		}
 	}
 	c.client.threads.brief.enter()
 	C.pl_lock_free(handle)

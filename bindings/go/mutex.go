@@ -181,7 +181,7 @@ func (m *Mutex) Holders(ctx context.Context) ([]Holder, error) {
 // The error is always nil.
 //
 // If a function of [Mutex.WithLock] or [Mutex.Campaign] runs, Close ends its context, and the lock stays held until
-// the function returns. Close waits up to 500 ms for that.
+// the function returns. Close waits up to 500 ms for that, and for a release with [WithHoldAtLeast] that has begun.
 func (m *Mutex) Close() error {
 	runtime.SetFinalizer(m, nil)
 	if first, _ := m.core.close(); first {

@@ -1,6 +1,7 @@
 package portalock
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -78,6 +79,46 @@ func TestAGrantThatCrossesACloseGivesItsPeriodBack(t *testing.T) {
 	})
 	must(t, job.Close())
 	if err := <-ended; !errors.Is(err, ErrClosed) {
+		t.Fatal(err)
+	}
+	must(t, named(t, s.client(t), "job", hourly...).Lock(background))
+}
+
+// queueRelease begins a release that finds no free thread. finish lets it go on, and checks its result.
+func queueRelease(t *testing.T, mutex *Mutex, limit threadLimit, release func() error) (finish func(want error)) {
+	for i := 0; i < cap(limit); i++ {
+		limit.enter()
+	}
+	expect := together(t, 1, func(int) error { return release() })
+	eventually(t, "the release begins", func() bool {
+		mutex.core.mu.Lock()
+		defer mutex.core.mu.Unlock()
+		return mutex.core.held == nil
+	})
+	return func(want error) {
+		for i := 0; i < cap(limit); i++ {
+			limit.leave()
+		}
+		expect(want)
+	}
+}
+
+func TestAnUnusedReleaseThatCloseOvertakesGivesItsPeriodBack(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	job := lockMany(t, client, 1, hourly...)[0]
+	finish := queueRelease(t, job, client.core.threads.unused, job.UnlockUnused)
+	must(t, client.Close())
+	finish(nil)
+	closes(t, "the handle", job.core.freed)
+	lockMany(t, s.client(t), 1, hourly...)
+}
+
+func TestAFunctionCanGiveItsPeriodBackAfterClose(t *testing.T) {
+	s := start(t)
+	job := named(t, s.client(t), "job", hourly...)
+	err := job.WithLock(background, func(context.Context) error { job.Close(); return job.UnlockUnused() })
+	if !errors.Is(err, ErrClosed) {
 		t.Fatal(err)
 	}
 	must(t, named(t, s.client(t), "job", hourly...).Lock(background))

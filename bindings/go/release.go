@@ -108,5 +108,9 @@ func (c *mutexCore) releaseUnused(handle *C.pl_lock, hold C.pl_hold) error {
 	limit.enter()
 	defer limit.leave()
 	var e *C.pl_error
-	return failure(C.pl_hold_release_unused(handle, hold, &e), e)
+	err := failure(C.pl_hold_release_unused(handle, hold, &e), e)
+	if err == nil {
+		c.noteRelease("")
+	}
+	return err
 }

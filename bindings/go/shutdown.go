@@ -15,9 +15,13 @@ import (
 // the release of their locks. So the next holder starts at once, also with [WithReconnect]. A lock of [Mutex.Lock] or
 // [Semaphore.Acquire] has no such function, and is released at once.
 //
+// Shutdown also waits for releases that have begun. After those of the last session timeout, the server has to answer a
+// ping. With [WithReconnect], it also has to show that the latest 16 are done, except for lock sets and periods. That
+// covers the earlier ones on the same connections.
+//
 // If ctx ends first, Shutdown returns its error, and a function that still runs keeps its lock until it returns. It
-// also fails with [ErrLost], and with [ErrTimeout] if ctx has no deadline and a confirmation takes 5 s. In each case
-// the client is closed. Do not call it from a function under a lock: it would wait for itself.
+// also fails with [ErrLost], as [Client.Holders] does, and with [ErrTimeout] if ctx has no deadline and a confirmation takes
+// 5 s. In each case the client is closed. Do not call it from a function under a lock: it would wait for itself.
 func (c *Client) Shutdown(ctx context.Context) error {
 	runtime.SetFinalizer(c, nil)
 	k := c.core
@@ -46,7 +50,10 @@ func (c *Client) Shutdown(ctx context.Context) error {
 			first = mutex.unconfirmed
 		}
 	}
-	return first
+	if first != nil {
+		return first
+	}
+	return c.confirmEarlierReleases(ctx)
 }
 
 // shuttingDown returns the context of Shutdown; nil before that.

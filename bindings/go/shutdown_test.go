@@ -55,7 +55,8 @@ func TestShutdownWaitsForTheWorkAndLeavesAllLocksFree(t *testing.T) {
 func shutdownTimesOut(t *testing.T, client *Client) {
 	ctx, stop := context.WithTimeout(background, 100*time.Millisecond)
 	defer stop()
-	if err := client.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrTimeout) {
+	err := client.Shutdown(ctx)
+	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrTimeout) && !errors.Is(err, ErrUnresponsive) {
 		t.Fatal(err)
 	}
 }
@@ -81,4 +82,57 @@ func TestShutdownFailsWithoutAConfirmation(t *testing.T) {
 	s.pause()
 	time.Sleep(100 * time.Millisecond)
 	shutdownTimesOut(t, client)
+}
+
+func TestShutdownWaitsForTheServerAfterEarlierReleases(t *testing.T) {
+	for _, release := range []func(*Mutex) error{(*Mutex).Unlock, (*Mutex).UnlockUnused, (*Mutex).Close} {
+		s := start(t)
+		options := []MutexOption{WithReconnect(), WithSessionTimeout(2 * time.Second), WithUnavailableTimeout(time.Minute)}
+		hasty, patient := s.client(t), s.client(t)
+		mutexes := []*Mutex{named(t, hasty, "other", options...), named(t, patient, "office", options...)}
+		for _, mutex := range mutexes {
+			must(t, mutex.Lock(background))
+		}
+		s.pause()
+		time.Sleep(50 * time.Millisecond)
+		for _, mutex := range mutexes {
+			must(t, release(mutex))
+			mutex.Close()
+		}
+		shutdown := together(t, 1, func(int) error { return patient.Shutdown(background) })
+		shutdownTimesOut(t, hasty)
+		s.resume()
+		shutdown(nil)
+		if held, err := named(t, s.client(t), "office").TryLock(background); !held {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestShutdownReportsTheFailureOfAReleaseThatHasBegun(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	mutex := lockMany(t, client, 1)[0]
+	s.sever(t, mutex.Name())
+	closes(t, "the loss", mutex.Lost())
+	finish := queueRelease(t, mutex, client.core.threads.brief, mutex.Unlock)
+	shutdown := together(t, 1, func(int) error { return client.Shutdown(background) })
+	closes(t, "the Mutex", mutex.core.shut)
+	finish(ErrLost)
+	shutdown(ErrLost)
+}
+
+func TestShutdownWaitsForABacklogOfReleases(t *testing.T) {
+	s := start(t)
+	client := s.client(t, WithSharedConnection(), WithConnectTimeout(time.Minute))
+	mutexes := lockMany(t, client, 500, WithReconnect(), WithSessionTimeout(10*time.Second))
+	ctx, stop := context.WithTimeout(background, time.Minute)
+	defer stop()
+	s.pause()
+	together(t, len(mutexes), func(i int) error { return mutexes[i].Unlock() })(nil)
+	time.AfterFunc(300*time.Millisecond, s.resume)
+	must(t, client.Shutdown(ctx))
+	if left, err := s.command("KEYS *-lock-hold"); left != "" || err != nil {
+		t.Fatal(left, err)
+	}
 }
