@@ -945,7 +945,7 @@ private:
         if (!is_cancelled(mine) && first_ == nullptr && may_enter(mine, mine.timeout_ms == 0))
             return {};
         if (mine.timeout_ms == 0 || impatient_ || is_cancelled(mine))
-            return outcome(is_cancelled(mine) ? PL_CANCELLED : PL_LOCKED);
+            return is_cancelled(mine) ? outcome(PL_CANCELLED) : outage_or(PL_LOCKED);
         const auto begun = steady::now();
         const auto deadline = begun + std::chrono::milliseconds(mine.timeout_ms);
         const auto over = [&] {
@@ -964,7 +964,14 @@ private:
             mine.timeout_ms = 1;
         if (is_cancelled(mine))
             return outcome(PL_CANCELLED);
-        return outcome(in_time ? PL_OK : PL_TIMEOUT);
+        return in_time ? outcome() : outage_or(PL_TIMEOUT);
+    }
+
+    /// If the thread that comes first cannot use the server, the lock may well be free.
+    outcome outage_or(pl_status busy) const noexcept
+    {
+        outcome outage = ask(pl_lock_outage, handle());
+        return outage.ok() ? outcome(busy) : std::move(outage);
     }
 
     outcome enter(want &mine, std::unique_lock<std::mutex> &guard) noexcept

@@ -69,6 +69,25 @@ static void if_one_lock_fails_none_is_held(const pl::client &client)
     other.unlock();
 }
 
+static void threads_that_take_turns_are_told_of_an_outage()
+{
+    // No socket can have this path.
+    const pl::client nobody("unix:///dev/null/redis");
+    pl::lock one(nobody, "outage");
+    std::error_code alone, queued;
+    CHECK(!one.try_lock(alone) && alone);
+    std::thread first([&] {
+        std::error_code ended;
+        one.lock(ended);
+        CHECK(ended == pl::errc::cancelled);
+    });
+    AWAIT(nobody.stats()[pl::stat::waiting] == 1);
+    CHECK(!one.try_lock_for(600ms, queued) && queued == alone);
+    CHECK(!one.try_lock(queued) && queued == alone);
+    one.cancel();
+    first.join();
+}
+
 static void an_exception_releases_the_lock(const pl::client &client)
 {
     pl::lock one(client, "thrown");
@@ -247,6 +266,7 @@ int main(int argc, char **argv)
     const pl::client client(argv[1]);
     several_locks_can_be_taken_in_any_order(client);
     if_one_lock_fails_none_is_held(client);
+    threads_that_take_turns_are_told_of_an_outage();
     an_exception_releases_the_lock(client);
     a_condition_variable_works_with_a_lock(client);
     locks_and_events_outlive_their_client(argv[1]);
