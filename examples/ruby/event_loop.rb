@@ -29,7 +29,10 @@ def look_after(shard, lock, events)
     end
   rescue Portalock::Lost => e
     events << [:lost, shard, e.message]
-  rescue Portalock::ConnectionError => e
+  rescue Portalock::Error => e
+    # A wrong password, for example, would fail again for ever.
+    break events << [:failed, shard, e.message] unless e.retryable?
+
     events << [:trouble, shard, e.message]
     sleep 1
   end
@@ -48,6 +51,7 @@ loop do
   what, shard, message = events.pop
   break if what == :ended
 
+  abort "event_loop[#{Process.pid}]: #{message}" if what == :failed
   owned += { owned: 1, lost: -1 }.fetch(what, 0)
   puts "shard #{shard} is lost: #{message}" if what == :lost
   puts "shard #{shard}: #{message}; still trying" if what == :trouble
