@@ -30,6 +30,7 @@ pub mod ffi;
 mod keepalive;
 mod machine;
 mod memory;
+mod observe;
 #[doc(hidden)]
 pub mod protocol;
 mod recipes;
@@ -44,9 +45,15 @@ mod transport;
 
 pub use api::*;
 pub use doctor::{Finding, Severity};
-pub use recipes::{
-    Election, Evicted, LeaderWatch, LockInUse, MAX_PERMITS, MAX_SET_NAMES, Permits, Term,
+pub use observe::{
+    Candidate, Evicted, Holder, LeaderWatch, LockInUse, Member, Pause, Period, Permits, Reaped,
+    Silence, UnknownSubscribers, View,
 };
+#[doc(inline)]
+pub use protocol::shape::MAX_PERMITS;
+#[doc(hidden)]
+pub use protocol::shape::Shape;
+pub use recipes::{Election, MAX_SET_NAMES, Term};
 // For the command, which removes the password from a URL.
 #[doc(hidden)]
 pub use topology::normalize_url;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use arbitrary::{Result, Unstructured};
+use portalock::protocol::client_list::ClientList;
 use portalock::protocol::wire::*;
 use portalock::protocol::*;
 use serde_json::Value;
@@ -249,9 +250,10 @@ fn write_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
 
 /// Reads the list as if every presence channel had a subscriber.
 fn all_members(names: &Names, list: &str) -> Vec<Suspect> {
-    let roll = MemberList::read(names, list, None);
-    let marks = roll.marks(names).map_or(0, |marks| marks.len());
-    roll.present(&vec![true; marks])
+    let mut members: Vec<_> =
+        ClientList::read(list).candidates(names).iter().map(|one| one.suspect).collect();
+    members.sort_by_key(|member| (member.is_shared(), member.client));
+    members
 }
 
 /// Checks that each member on the result has its name and its id on one line of the list.

@@ -348,6 +348,10 @@ impl RequestObserver for LockCore {
         holder_info::of(&self.handle.options)
     }
 
+    fn is_gate(&self) -> bool {
+        self.handle.options.is_gate
+    }
+
     fn unix_ms(&self) -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         since.map_or(0, |span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX))

@@ -5,14 +5,13 @@ use std::os::fd::RawFd;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use super::holders::{self, Holder, Member, Reaped, UnknownSubscribers};
 use super::lock::Lock;
 use crate::acquire::{Event, EventQueue, Events, Handle, Lingering, LockCore};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
 use crate::keepalive::{KeptDialogues, Pool};
-use crate::machine::worth_another;
+use crate::machine::{pause_hint, worth_another};
 use crate::protocol::Names;
 use crate::resp::{Dialogue, Login};
 use crate::topology::Target;
@@ -103,48 +102,10 @@ impl Client {
         self.converse(None, timeout, |dialogue| dialogue.round_trip())
     }
 
-    /// Returns the holders and the waiters of a lock: holders first, then waiters in their order. Changes
-    /// nothing.
-    ///
-    /// # Errors
-    /// * `Unclear`: some members do not answer within `timeout`, so the lock may be held.
-    /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as while it loads its data.
-    /// * Any other status says why the server cannot be used.
-    pub fn holders(&self, name: &str, timeout: Duration) -> Result<Vec<Holder>> {
-        Ok(self.members(name, timeout)?.into_iter().map(|member| member.holder).collect())
-    }
-
-    /// Like [`holders`](Self::holders), with the database and the period of each.
-    ///
-    /// # Errors
-    /// As [`holders`](Self::holders).
-    pub fn members(&self, name: &str, timeout: Duration) -> Result<Vec<Member>> {
-        self.observe(name, timeout, holders::members)
-    }
-
-    /// Ends the connections of all members of a lock that do not answer a ping in time. They have four fifths
-    /// of `timeout` to answer. Ends only connections that have exactly the name of a member of this lock.
-    ///
-    /// A silent member that announces a longer time gets that time, and the call takes so much longer.
-    ///
-    /// # Errors
-    /// * `Unclear`: a silent member announces more than a minute. No connection was ended.
-    /// * `Denied`: the user has no permission to list or to end connections.
-    /// * Any other status says why the server cannot be used.
-    pub fn reap_silent(&self, name: &str, timeout: Duration) -> Result<Reaped> {
-        let done = self.observe(name, timeout, holders::reap_silent)?;
-        self.pool.counters().reaped(done.killed as u64);
-        Ok(done)
-    }
-
-    /// Finds subscribers of a lock channel that answer no ping and do not have the name of a member, for
-    /// example `redis-cli subscribe`. Changes nothing. Takes a round trip if all members answer, and else
-    /// about four fifths of `timeout`.
-    ///
-    /// # Errors
-    /// The status says why the server cannot be used.
-    pub fn unknown_subscribers(&self, name: &str, timeout: Duration) -> Result<UnknownSubscribers> {
-        self.observe(name, timeout, holders::unknown_subscribers)
+    /// For the command: the end of a message about a pause, which names `fixed_server` if the URL could have it.
+    #[doc(hidden)]
+    pub fn pause_hint(&self) -> &'static str {
+        pause_hint(self.target().may_be_fixed())
     }
 
     /// Returns the statistics of this client, its clones and its locks, from the making of the client until
@@ -232,21 +193,7 @@ impl Client {
             Some(_) => Names::in_one_slot(name),
             None => Names::new(name),
         };
-        names.map_err(|error| Error::new(Status::Invalid, error.to_string()))
-    }
-
-    /// Asks the master of a lock about its members.
-    fn observe<T>(
-        &self,
-        name: &str,
-        timeout: Duration,
-        ask: impl Fn(&mut Dialogue, &Names) -> Result<T>,
-    ) -> Result<T> {
-        let names = self.names_of(name)?;
-        self.converse(names.slot(), timeout, |dialogue| {
-            dialogue.observe(&names);
-            ask(dialogue, &names)
-        })
+        names.map_err(Error::invalid)
     }
 
     /// Runs `talk` over a new connection, to the first address that works. Tries again elsewhere if a cluster
@@ -322,11 +269,17 @@ impl Client {
                 }
                 outcome
             };
-            if let Some(idle) = kept.and_then(|kept| kept.take(address, login)) {
-                match talk_on(idle.resume(&server, until)) {
+            if let Some(kept) = kept
+                && let Some(idle) = kept.take(address, login)
+            {
+                let mut dialogue = idle.resume(&server, until);
+                // The network may have dropped it in silence. A new connection then needs time too.
+                dialogue.has_to_connect_by(Instant::now() + share / 2);
+                match talk_on(dialogue) {
                     // The server may have closed the connection, or may be a master no more.
                     Err(error) if error.status() != Status::Unclear && !left().is_zero() => {
-                        is_reached.set(false)
+                        kept.clear();
+                        is_reached.set(false);
                     }
                     outcome => return outcome,
                 }

@@ -2,24 +2,18 @@
 //!
 //! A [`Client`] has the settings for one server, and makes [`Lock`]s. Both pass the work to the layers below,
 //! and hold no state of their own. This layer starts no thread. It reads no socket, except for single
-//! queries such as [`holders`] and `Client::ping`. Start with `lock`.
+//! queries such as `Client::ping`. Start with `lock`.
 
 pub(crate) mod client;
 mod entries;
 mod hold;
-pub(crate) mod holders;
 pub(crate) mod lock;
 pub(crate) mod log_line;
-mod pause;
-mod period;
 
 pub use client::Client;
 pub use hold::Hold;
-pub use holders::{Candidate, Holder, Member, Reaped, UnknownSubscribers};
 pub use lock::Lock;
 pub use log_line::log_line;
-pub use pause::Pause;
-pub use period::Period;
 
 pub use crate::acquire::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
 pub use crate::base::error::{Error, Result, Status};

@@ -83,6 +83,11 @@ pub struct Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    /// The error for an argument that is not valid.
+    pub(crate) fn invalid(why: impl fmt::Display) -> Self {
+        Self::new(Status::Invalid, why.to_string())
+    }
+
     pub(crate) fn new(status: Status, message: impl Into<String>) -> Self {
         Self { status, message: message.into() }
     }

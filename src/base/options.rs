@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::{Error, Result, Status};
+use crate::protocol::shape::MAX_PERMITS;
 use crate::protocol::{Mode, Terms};
 
 /// The longest time that an option or a timeout can have: a year.
@@ -23,6 +24,14 @@ const GRACE: Duration = Duration::from_millis(500);
 pub(crate) fn check_length(what: &str, text: &str) -> Result<()> {
     if text.len() > MAX_TEXT_BYTES {
         return Err(invalid(format!("{what} is longer than {MAX_TEXT_BYTES} bytes")));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_permits(permits: u32) -> Result<()> {
+    if !(1..=MAX_PERMITS).contains(&permits) {
+        let text = format!("a semaphore has 1 to {MAX_PERMITS} permits, not {permits}");
+        return Err(Error::new(Status::Invalid, text));
     }
     Ok(())
 }
@@ -225,6 +234,8 @@ pub struct LockOptions {
     pub(crate) linger: bool,
     /// Whether its holds get periods by other means than `hold_at_least`.
     pub(crate) expects_periods: bool,
+    /// Whether it is the gate of a semaphore, whose holder still waits for a permit.
+    pub(crate) is_gate: bool,
     pub(crate) fencing: bool,
     pub(crate) fencing_clock: bool,
     /// Zero for never.
@@ -252,6 +263,7 @@ impl Default for LockOptions {
             hold_at_least: Duration::ZERO,
             linger: true,
             expects_periods: false,
+            is_gate: false,
             fencing: false,
             fencing_clock: false,
             fencing_expiry: Duration::ZERO,

@@ -7,10 +7,11 @@ use super::finding::{Finding, Severity};
 use super::{
     ask, certificate, cluster, failover, fixed_server, judge, reservations, rights, sentinels,
 };
-use crate::api::{Client, Member, UnknownSubscribers};
+use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::base::random::unique_id;
+use crate::observe::{Member, UnknownSubscribers};
 use crate::protocol::Names;
 use crate::resp::Dialogue;
 

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use super::finding::Finding;
 use super::seen::span;
-use crate::api::Pause;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
+use crate::observe::Pause;
 use crate::protocol::Names;
 use crate::resp::Dialogue;
 use crate::topology::Target;

@@ -13,7 +13,8 @@ use super::sanitizer;
 use super::shield::{complete, invalid, shield};
 use super::status::{PL_LOST, PL_OK, PL_WAIT_FOREVER, pl_loss_reason, pl_status};
 use crate::base::mutex::lock;
-use crate::recipes::{Election, LeaderWatch, Term};
+use crate::observe::LeaderWatch;
+use crate::recipes::{Election, Term};
 
 /// What a candidate is told: one of the `PL_TERM_…` numbers.
 pub type pl_term_type = i32;
@@ -184,7 +185,7 @@ pub extern "C" fn pl_leader_watch_next(
         check_place("leader", leader)?;
         let limit = (timeout_ms != PL_WAIT_FOREVER).then(|| span("the timeout", timeout_ms));
         let found = get(watch.cast_const())?.next_member(limit.transpose()?)?;
-        put("leader", leader, make(HolderList::new(found)))
+        put("leader", leader, make(HolderList::of_one(found)))
     })
 }
 

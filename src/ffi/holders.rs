@@ -8,7 +8,7 @@ use super::error::{c_string, pl_error};
 use super::handle::{get, make, opaque, take, with};
 use super::shield::{complete, invalid, shield};
 use super::status::*;
-use crate::api::holders::Member;
+use crate::observe::Member;
 use crate::protocol::{Mode, State};
 
 /// The holders and waiters of a lock at one moment: holders first, then waiters in their order. A list does
@@ -81,6 +81,14 @@ impl HolderList {
             holders.into_iter().map(|holder| entry(holder.into(), &mut strings)).collect();
         Self { entries, _strings: strings }
     }
+
+    /// The holder that the list of locks or a watch shows. There, `away` is not set for a period alone.
+    pub(super) fn of_one(mut holder: Option<Member>) -> Self {
+        if let Some(Member { away, period: Some(period), .. }) = &mut holder {
+            *away &= !period.is_alone;
+        }
+        Self::new(holder)
+    }
 }
 
 fn entry(
@@ -130,8 +138,8 @@ fn mode_number(mode: Option<Mode>) -> pl_mode {
     }
 }
 
-/// Asks who holds a lock and who waits for it. Uses a connection of its own, and changes nothing. Blocks.
-/// For a semaphore, use `pl_probe_permits`.
+/// Asks who holds a lock and who waits for it. Changes nothing. Blocks. It uses a connection of its own, which the
+/// client keeps for the next question, up to `pool_size` of them. For a semaphore, use `pl_probe_permits`.
 ///
 /// @param client      the client
 /// @param channel     the name of the lock
@@ -168,8 +176,8 @@ pub extern "C" fn pl_probe_holders(
 /// @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
 /// @param permits     receives how many permits the semaphore has; may be `NULL`. Only its holders know that, so it
 ///                    is 0 without one
-/// @param members     receives the holders in the order of their slots, and then the waiters in theirs; free the list
-///                    with `pl_holders_free`
+/// @param members     receives the holders in the order of their slots, those of a plain lock with the same name, and
+///                    then the waiters in their order; free the list with `pl_holders_free`
 /// @param error       receives the error; may be `NULL`
 /// @return as `pl_probe_holders`
 #[unsafe(no_mangle)]
@@ -191,7 +199,7 @@ pub extern "C" fn pl_probe_permits(
 }
 
 /// Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
-/// Changes nothing. Blocks. The client keeps the connection for the next call, up to `pool_size` of them.
+/// Changes nothing. Blocks.
 ///
 /// @param client      the client
 /// @param name        the name of the places
@@ -240,8 +248,8 @@ pub extern "C" fn pl_holders_free(holders: *mut pl_holders) {
     complete(|| drop(take(holders)));
 }
 
-/// Ends the connections of all members of a lock that do not answer a ping in time. Ends only connections
-/// that have exactly the name of a member of this lock. Every acquire does this when it has to; this function
+/// Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. Ends only
+/// connections that have exactly the name of such a member. Every acquire does this when it has to; this function
 /// is for people. Blocks.
 ///
 /// @param client      the client

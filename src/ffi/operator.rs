@@ -10,8 +10,7 @@ use super::handle::{get, make, opaque, take, with};
 use super::holders::{HolderList, pl_holder};
 use super::shield::{complete, shield};
 use super::status::pl_status;
-use crate::api::Member;
-use crate::recipes::LockInUse;
+use crate::observe::LockInUse;
 
 /// The locks in use at one moment, in the order of their names. A list does not change, so several threads may read
 /// one at the same time.
@@ -55,9 +54,7 @@ opaque!(pl_locks, LockList, 11);
 fn entry(lock: LockInUse) -> (pl_lock_in_use, Targets) {
     let LockInUse { waiters, silent, .. } = lock;
     let holders = lock.holders.len() as u64;
-    let first = lock.holders.into_iter().zip(lock.periods).next();
-    let first = first.map(|(holder, period)| Member { period, ..holder.into() });
-    let (name, first) = (c_string(&lock.name), HolderList::new(first));
+    let (name, first) = (c_string(&lock.name), HolderList::of_one(lock.members().next()));
     let holder = first.entries.first().map_or(ptr::null(), ptr::from_ref);
     let (permits, whole) = (lock.permits.unwrap_or(0), lock.part_of.as_deref().map(c_string));
     let part_of = whole.as_ref().map_or(ptr::null(), |whole| whole.as_ptr());

@@ -36,6 +36,10 @@ impl KeptDialogues {
         Some(all.remove(at).dialogue)
     }
 
+    pub(crate) fn clear(&self) {
+        lock(&self.all).clear();
+    }
+
     pub(crate) fn keep(&self, dialogue: IdleDialogue, login: u32) {
         let mut all = lock(&self.all);
         all.insert(0, Kept { dialogue, login, since: Instant::now() });

@@ -1,4 +1,4 @@
-//! The part of a reply to `CLIENT LIST` that waiters need: the subscribed connections that have a member's name.
+//! Reads a reply to `CLIENT LIST`, above all the subscribed connections that have a member's name.
 
 use super::contender::{KnownBy, Suspect};
 use super::names::{LINK_PREFIX, Names};
@@ -64,8 +64,8 @@ impl Connection {
     fn read(line: &str) -> Option<Self> {
         let field = |key| field_of(line, key);
         let name = field("name").filter(|name| Names::may_be_member(name))?;
-        // A list by id also has connections without subscriptions. Some servers show no such counts.
-        if field("sub") == Some("0") && field("ssub").is_none_or(|count| count == "0") {
+        // A list by id also has connections without subscriptions.
+        if !is_subscribed(line) {
             return None;
         }
         let database = field("db").and_then(|number| number.parse().ok());
@@ -80,7 +80,7 @@ impl Connection {
 }
 
 /// Reads the name of a connection. Only the exact names for this lock count, so members of other locks are safe.
-pub(super) fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
+fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
     match (names.member_of(name), Names::link_of(name)) {
         (Some(member), _) => Some(KnownBy::Member(member)),
         (_, Some(shared_id)) => Some(KnownBy::SharedConnection(shared_id)),
@@ -88,7 +88,33 @@ pub(super) fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
     }
 }
 
-pub(super) fn field_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+/// Any connection in a reply.
+pub struct Line<'a> {
+    /// The server's id of the connection.
+    pub client: u64,
+    /// Its address, as the server shows it.
+    pub address: &'a str,
+    /// Its name, which is empty if it has none.
+    pub name: &'a str,
+    /// Whether it is subscribed to channels. The reply does not say to which.
+    pub is_subscribed: bool,
+}
+
+/// Reads all connections of a reply.
+pub fn lines(reply: &str) -> impl Iterator<Item = Line<'_>> {
+    reply.lines().filter_map(|line| {
+        let text = |key| field_of(line, key).unwrap_or_default();
+        let (client, is_subscribed) = (text("id").parse().ok()?, is_subscribed(line));
+        Some(Line { client, address: text("addr"), name: text("name"), is_subscribed })
+    })
+}
+
+/// Some servers show no counts of subscriptions. Their connections count as subscribed.
+fn is_subscribed(line: &str) -> bool {
+    field_of(line, "sub") != Some("0") || field_of(line, "ssub").is_some_and(|count| count != "0")
+}
+
+fn field_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     line.split(' ').find_map(|field| field.strip_prefix(key)?.strip_prefix('='))
 }
 

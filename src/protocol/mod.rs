@@ -19,6 +19,7 @@ mod name;
 mod names;
 mod probe;
 mod roster;
+pub mod shape;
 mod terms;
 mod tokens;
 pub mod wire;

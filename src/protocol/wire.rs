@@ -6,14 +6,11 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::client_list::{field_of, known_by};
-use super::contender::{KnownBy, Suspect};
 use super::id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
 use super::message::{
     Answer, Asker, Audience, Come, Counter, Event, ForeignStanding, Mode, Passed, Ping, Record,
     Standing, State,
 };
-use super::name::Name;
 use super::names::Names;
 
 const PROTOCOL: u64 = 1;
@@ -234,6 +231,19 @@ pub fn is_withheld(payload: &[u8]) -> bool {
     object(payload).is_some_and(|fields| fields.get("withheld") == Some(&Value::Bool(true)))
 }
 
+/// Marks the answer of a member of a semaphore's gate.
+pub fn as_gate(mut pong: Vec<u8>) -> Vec<u8> {
+    pong.pop();
+    [&pong, &br#","gate":true}"#[..]].concat()
+}
+
+/// Tells whether the sender of an answer still waits, although it holds as far as other members are concerned. It is
+/// [withheld](write_pong_withheld), or it only holds a [gate](as_gate).
+pub fn is_still_waiting(payload: &[u8]) -> bool {
+    let fields = object(payload).unwrap_or_default();
+    ["withheld", "gate"].iter().any(|key| fields.get(*key) == Some(&Value::Bool(true)))
+}
+
 /// Reads an answer to a ping. An answer that is not a record comes from a member of portalocker 3.2
 /// or older. It counts as an exclusive holder. `legacy` is a number that tells such answers apart.
 pub fn read_pong(payload: &[u8], legacy: u32) -> Pong {
@@ -416,85 +426,6 @@ fn read_state(name: &str) -> Option<State> {
         "leaving" => Some(State::Leaving),
         _ => None,
     }
-}
-
-/// The members of a lock channel, by the server's list of connections. The name of a shared
-/// connection does not say on which lock channels it is. Its [presence channel](Names::presence_channel) says
-/// that.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberList {
-    members: Vec<Suspect>,
-    shared_ids: Vec<(Suspect, SharedConnectionId)>,
-}
-
-impl MemberList {
-    /// Reads the reply of `CLIENT LIST`. Only connections with the exact names for this lock count,
-    /// so members of other locks are safe. The shared connection `own` is left out.
-    pub fn read(names: &Names, list: &str, own: Option<SharedConnectionId>) -> Self {
-        let mut roll = Self::default();
-        for suspect in list.lines().filter_map(|line| read_suspect(names, line)) {
-            match suspect.known_by {
-                KnownBy::SharedConnection(shared_id) if Some(shared_id) == own => {}
-                KnownBy::SharedConnection(shared_id) => roll.shared_ids.push((suspect, shared_id)),
-                _ => roll.members.push(suspect),
-            }
-        }
-        roll
-    }
-
-    /// Returns the presence channels of the shared connections on the list, or `None` if there is
-    /// none.
-    pub fn marks<'a>(&self, names: &'a Names) -> Option<Vec<Name<'a>>> {
-        let marks = self.shared_ids.iter().map(|(_, shared_id)| names.presence_channel(*shared_id));
-        (!self.shared_ids.is_empty()).then(|| marks.collect())
-    }
-
-    /// Returns the members, if the list has no shared connections.
-    pub fn all(self) -> Vec<Suspect> {
-        self.present(&[])
-    }
-
-    /// Returns the members. A shared connection is one of them if its presence channel has a
-    /// subscriber. `followed` says that for each channel, in the order of [`marks`](Self::marks).
-    pub fn present(self, followed: &[bool]) -> Vec<Suspect> {
-        let shared_ids =
-            self.shared_ids.into_iter().zip(followed).filter(|(_, followed)| **followed);
-        self.members.into_iter().chain(shared_ids.map(|((suspect, _), _)| suspect)).collect()
-    }
-}
-
-/// A connection that is subscribed to channels, but does not have the name of a lock's member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bystander {
-    /// The server's id of the connection.
-    pub client: u64,
-    /// The address, as the server shows it.
-    pub address: String,
-    /// The name. It is empty if the connection has none.
-    pub name: String,
-}
-
-/// Reads the connections that are subscribed but are not members of a lock from the reply of
-/// `CLIENT LIST`. The reply does not say to which channels they are subscribed.
-pub fn bystanders(list: &str) -> Vec<Bystander> {
-    list.lines().filter_map(read_bystander).collect()
-}
-
-fn read_bystander(line: &str) -> Option<Bystander> {
-    let field = |key| field_of(line, key);
-    let follows = |key| field(key).and_then(|count| count.parse().ok()).is_some_and(|n: u64| n > 0);
-    let name = field("name").unwrap_or_default();
-    if Names::may_be_member(name) || !(follows("sub") || follows("ssub")) {
-        return None;
-    }
-    let address = field("addr").unwrap_or_default().to_owned();
-    Some(Bystander { client: field("id")?.parse().ok()?, address, name: name.to_owned() })
-}
-
-fn read_suspect(names: &Names, line: &str) -> Option<Suspect> {
-    let field = |key| field_of(line, key);
-    let client = field("id")?.parse().ok()?;
-    Some(Suspect { client, known_by: known_by(names, field("name")?)? })
 }
 
 #[cfg(test)]

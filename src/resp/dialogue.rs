@@ -21,8 +21,10 @@ pub(crate) struct Dialogue<'a> {
     stream: RespStream<Stream>,
     sockets: Sockets,
     until: Instant,
-    /// The connection has to be established by this time.
+    /// The connection has to be established by this time. One that was idle has to answer by then.
     connected_by: Instant,
+    /// Whether the connection was idle, and has not answered since.
+    is_unproven: bool,
     /// The lock that the questions are about.
     owner: Option<Owner>,
 }
@@ -42,7 +44,17 @@ impl IdleDialogue {
     /// Begins another dialogue. The server may have closed the connection meanwhile.
     pub(crate) fn resume(self, server: &Server, until: Instant) -> Dialogue<'_> {
         let Self { address, stream, sockets } = self;
-        Dialogue { server, address, stream, sockets, until, connected_by: until, owner: None }
+        let is_unproven = stream.is_logged_in();
+        Dialogue {
+            server,
+            address,
+            stream,
+            sockets,
+            until,
+            connected_by: until,
+            is_unproven,
+            owner: None,
+        }
     }
 }
 
@@ -55,8 +67,11 @@ impl<'a> Dialogue<'a> {
         Ok(IdleDialogue { address: address.clone(), stream, sockets }.resume(server, until))
     }
 
-    /// Sends the last commands, and returns the connection if it still works.
+    /// Sends the last commands, and returns the connection if it still works. After the deadline, replies may be missing.
     pub(crate) fn into_idle(mut self) -> Option<IdleDialogue> {
+        if self.is_over() {
+            return None;
+        }
         self.stream.flush(Instant::now()).ok()?;
         Some(IdleDialogue { address: self.address, stream: self.stream, sockets: self.sockets })
     }
@@ -136,10 +151,15 @@ impl<'a> Dialogue<'a> {
     }
 
     fn deadline(&self) -> Instant {
-        match self.stream.is_connected() {
-            true => self.until,
-            false => self.until.min(self.connected_by),
+        if self.stream.is_connected() && !self.is_unproven {
+            return self.until;
         }
+        self.until.min(self.connected_by)
+    }
+
+    /// The deadline of the whole dialogue.
+    pub(crate) fn ends_at(&self) -> Instant {
+        self.until
     }
 
     /// The time that is left.
@@ -174,6 +194,9 @@ impl<'a> Dialogue<'a> {
             let now = Instant::now();
             self.attempt(|stream| stream.flush(now))?;
             if let Some(frame) = self.attempt(|stream| stream.next_frame(now))? {
+                // These can be left from the dialogue before.
+                self.is_unproven &=
+                    matches!(frame, Frame::Answer(Answer::Nothing) | Frame::Message { .. });
                 return Ok(Some(frame));
             }
             let left = until.min(self.deadline()).saturating_duration_since(now);

@@ -2,7 +2,7 @@
 
 use redis::Value;
 
-use super::answer::{Expect, ListedEntry, text_of};
+use super::answer::{Expect, ListedEntry, Said};
 use super::commands::Commands;
 use crate::protocol::{Mode, Names};
 
@@ -15,17 +15,18 @@ impl Commands {
     }
 }
 
-/// Reads a list. An entry is `<term> <expiry> <pong>`. A pause has no pong.
 pub(super) fn entries(reply: &Value) -> Vec<ListedEntry> {
-    let entry = |text: String| {
-        let mut parts = text.splitn(3, ' ').skip(1);
-        let expiry_ms = parts.next()?.parse().unwrap_or(0);
-        Some(ListedEntry { pong: parts.next().unwrap_or_default().to_owned(), expiry_ms })
-    };
-    reply
-        .as_map_iter()
-        .into_iter()
-        .flatten()
-        .filter_map(|(_, text)| entry(text_of(text)?))
-        .collect()
+    Said::of(reply).entries().collect()
+}
+
+impl Said {
+    /// Reads a list of entries. An entry is `<term> <expiry> <pong>`. A pause has no pong.
+    pub(crate) fn entries(self) -> impl Iterator<Item = ListedEntry> {
+        self.pairs().into_iter().filter_map(|(_, value)| {
+            let text = value.text()?;
+            let mut parts = text.splitn(3, ' ').skip(1);
+            let expiry_ms = parts.next()?.parse().unwrap_or(0);
+            Some(ListedEntry { pong: parts.next().unwrap_or_default().to_owned(), expiry_ms })
+        })
+    }
 }

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use super::answer::{Expect, Said};
 use super::commands::Commands;
-use super::dialogue::Dialogue;
-use crate::base::error::Result;
 use crate::protocol::{Mode, Names};
 use crate::reservations::PAUSE_FIELD;
 
@@ -40,13 +38,6 @@ impl PauseLeft {
     /// The time until all members can have the lock.
     pub(crate) fn longest(self) -> Duration {
         self.own.max(self.stored)
-    }
-}
-
-impl Dialogue<'_> {
-    /// Waits for the answers to [`Commands::ask_pause`].
-    pub(crate) fn pause_left(&mut self) -> Result<PauseLeft> {
-        Ok(PauseLeft::read([self.answer()?, self.answer()?, self.answer()?]))
     }
 }
 

@@ -100,6 +100,10 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn confirm(&self, at: Time);
     /// What other clients can learn about the acquire, except the time. `None` if they learn nothing.
     fn holder_info(&self) -> Option<HolderInfo>;
+    /// Whether the request is for the gate of a semaphore.
+    fn is_gate(&self) -> bool {
+        false
+    }
     /// The time of day, in milliseconds since 1970.
     fn unix_ms(&self) -> u64;
     /// Reports the time that another member announces, to the member with this id.

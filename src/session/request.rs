@@ -311,7 +311,11 @@ impl Request {
     /// What observers learn of the holder from its entries.
     fn pong(&self, member: &Member<'_>, now: Instant, database: i64) -> Vec<u8> {
         let (id, mode) = (member.contender.id(), member.contender.wants());
-        let info = HolderInfo { db: Some(database), ..self.holder_info(now) };
+        let mut info = HolderInfo { db: Some(database), ..self.holder_info(now) };
+        if self.hold.is_withheld() {
+            // It may have waited for long. The hold begins only if this claim succeeds.
+            info.since_ms = info.since_ms.map(|_| self.observer.unix_ms());
+        }
         let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
         wire::write_pong((id, mode, None, None), answer, &info)
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use sources::{Arrow, arrows};
 
 /// Each layer, by its modules at the top of `src`, and those that it may use. What is not in here may use everything.
-const LAYERS: [(&str, &str); 14] = [
+const LAYERS: [(&str, &str); 15] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
@@ -22,8 +22,9 @@ const LAYERS: [(&str, &str); 14] = [
     ("machine", "session protocol base"),
     ("acquire", "machine keepalive session transport protocol base"),
     ("api", "acquire machine keepalive topology resp protocol base"),
-    ("recipes", "api acquire machine keepalive topology resp protocol base"),
-    ("doctor", "api topology resp transport protocol base"),
+    ("recipes", "api acquire machine keepalive protocol base"),
+    ("observe", "api keepalive topology resp protocol base"),
+    ("doctor", "observe api topology resp transport protocol base"),
 ];
 
 fn of_src(root: &str) -> Vec<Arrow> {

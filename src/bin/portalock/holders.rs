@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use portalock::{Candidate, Client, Error, Member, Pause, Permits, Status, UnknownSubscribers};
+use portalock::{
+    Candidate, Client, Error, Member, Permits, Silence, Status, UnknownSubscribers, View,
+};
 use serde_json::{Value, json};
 
 use crate::arguments::Holders;
@@ -18,23 +20,26 @@ use crate::{pause, table};
 const EVERY: Duration = Duration::from_secs(1);
 
 /// A lock, and the result of one check.
-pub struct Look<'a> {
-    pub name: &'a str,
-    pub members: Result<Vec<Member>, Error>,
-    /// If it is a semaphore: how many permits are in use, and of how many.
-    pub permits: Option<(usize, Option<u32>)>,
-    pub pause: Option<Pause>,
-    /// The subscribers that are no members. They are looked up only if some members do not answer.
-    pub unknown_subscribers: Option<UnknownSubscribers>,
+struct Look<'a> {
+    name: &'a str,
+    /// Those that have answered, also if others have not.
+    known: Permits,
+    error: Option<Error>,
+    /// It is looked up only if some clients do not answer.
+    silence: Silence,
 }
 
 impl Look<'_> {
+    fn is_semaphore(&self) -> bool {
+        self.known.total.is_some() || self.known.in_use() > 0
+    }
+
     /// The error, if it ends the subcommand. With `--watch`, an error that may pass does not.
     fn failure(&self, arguments: &Holders) -> Option<&Error> {
         let may_pass = |error: &Error| {
             error.status() == Status::Unclear || (arguments.watch && error.is_retryable())
         };
-        self.members.as_ref().err().filter(|error| !may_pass(error))
+        self.error.as_ref().filter(|error| !may_pass(error))
     }
 }
 
@@ -44,12 +49,12 @@ pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
     loop {
         let begun = Instant::now();
         let looks = look(client, arguments)?;
-        let mut errors = looks.iter().filter_map(|look| look.members.as_ref().err());
+        let mut errors = looks.iter().filter_map(|look| look.error.as_ref());
         if errors.any(|error| awaits_password(error, reached_at)) {
             std::thread::sleep(EVERY);
             continue;
         }
-        if looks.iter().any(|look| look.members.is_ok()) {
+        if looks.iter().any(|look| look.error.is_none()) {
             reached_at = Some(Instant::now());
         }
         let shown = show(&looks, arguments)?;
@@ -70,30 +75,22 @@ pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
 
 /// Checks all locks. An invalid name ends this with an error.
 fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Failure> {
-    let one = |name: &'a String| match client.permits(name, arguments.timeout) {
+    let one = |name: &'a String| match client.view(name, None, arguments.timeout) {
         Err(error) if error.status() == Status::Invalid => Err(Failure::from(error)),
-        found => {
-            let is_semaphore = |found: &&Permits| found.total.is_some() || found.in_use() > 0;
-            let permits =
-                found.as_ref().ok().filter(is_semaphore).map(|it| (it.in_use(), it.total));
-            let pause = found.as_ref().ok().and_then(|found| found.pause);
-            let members = found.map(|found| found.members);
-            let unknown_subscribers = unknown_subscribers(client, name, &members, arguments);
-            Ok(Look { name, members, permits, pause, unknown_subscribers })
+        Err(error) => Ok(Look {
+            name,
+            known: Permits::default(),
+            error: Some(error),
+            silence: Silence::default(),
+        }),
+        Ok(View { shape, known, unclear }) => {
+            let silence = unclear
+                .as_ref()
+                .and_then(|_| client.silence(name, Some(shape), arguments.timeout).ok());
+            Ok(Look { name, known, error: unclear, silence: silence.unwrap_or_default() })
         }
     };
     arguments.names.iter().map(one).collect()
-}
-
-fn unknown_subscribers(
-    client: &Client,
-    name: &str,
-    members: &Result<Vec<Member>, Error>,
-    arguments: &Holders,
-) -> Option<UnknownSubscribers> {
-    members.as_ref().err().filter(|error| error.status() == Status::Unclear)?;
-    let found = client.unknown_subscribers(name, arguments.timeout).ok()?;
-    (found.count > 0).then_some(found)
 }
 
 /// Prints the checks. JSON also has those that failed; the text leaves them to standard error.
@@ -108,41 +105,35 @@ fn show(looks: &[Look], arguments: &Holders) -> Result<bool, Failure> {
 
 /// The highest exit status of all locks.
 fn status(looks: &[Look]) -> u8 {
-    let of = |look: &Look| match &look.members {
-        Ok(members) if members.is_empty() => exit::OK,
-        Ok(_) => exit::CONFLICT,
-        Err(error) => code_of(error.status()),
+    let of = |look: &Look| match &look.error {
+        None if look.known.members.is_empty() => exit::OK,
+        None => exit::CONFLICT,
+        Some(error) => code_of(error.status()),
     };
     looks.iter().map(of).max().unwrap_or(exit::OK)
 }
 
 fn as_text(look: &Look) -> String {
-    let name = quote(look.name);
-    let paused = look.pause.map(pause::describe);
-    match &look.members {
-        Ok(members) if members.is_empty() => {
-            format!("{name}: {}\n", paused.as_deref().unwrap_or("free"))
+    let (name, Permits { members, total, pause, .. }) = (quote(look.name), &look.known);
+    let paused = pause.map(pause::describe);
+    let summary = match (&look.error, total) {
+        (Some(error), _) => format!(" {}", error.message()),
+        _ if members.is_empty() => {
+            return format!("{name}: {}\n", paused.as_deref().unwrap_or("free"));
         }
-        Ok(members) => {
-            let permits = look.permits.map(|permits| match permits {
-                (in_use, Some(total)) => format!(" {in_use} of {total} permits in use"),
-                (in_use, None) => format!(" {in_use} of its permits in use"),
-            });
-            let (permits, table) = (permits.unwrap_or_default(), table::of(members, now_ms()));
-            let paused = paused.map(|paused| format!("  {paused}\n")).unwrap_or_default();
-            format!("{name}:{permits}\n{table}{paused}{}", of_databases(members))
+        (None, Some(total)) => format!(" {} of {total} permits in use", look.known.in_use()),
+        (None, None) if look.is_semaphore() => {
+            format!(" {} of its permits in use", look.known.in_use())
         }
-        Err(error) => match &look.unknown_subscribers {
-            Some(unknown_subscribers) => {
-                format!(
-                    "{name}: {}\n  {}\n",
-                    error.message(),
-                    plain(&unknown_subscribers.to_string())
-                )
-            }
-            None => format!("{name}: {}\n", error.message()),
-        },
-    }
+        (None, None) => String::new(),
+    };
+    let table = if members.is_empty() { String::new() } else { table::of(members, now_ms()) };
+    let Silence { members: silent, unknown } = &look.silence;
+    let silent =
+        silent.iter().map(|one| format!("no answer from {} (id {})", one.address, one.client));
+    let remarks = silent.chain((unknown.count > 0).then(|| unknown.to_string())).chain(paused);
+    let remarks: String = remarks.map(|remark| format!("  {}\n", plain(&remark))).collect();
+    format!("{name}:{summary}\n{table}{remarks}{}", of_databases(members))
 }
 
 /// A line that warns of different databases, or nothing.
@@ -157,40 +148,41 @@ fn of_databases(members: &[Member]) -> &'static str {
 }
 
 fn as_json(look: &Look) -> Value {
-    let state = match &look.members {
-        Ok(members) if members.is_empty() => "free",
-        Ok(_) => "held",
-        Err(error) if error.status() == Status::Unclear => "unclear",
-        Err(_) => "unavailable",
+    let state = match &look.error {
+        None if look.known.members.is_empty() => "free",
+        None => "held",
+        Some(error) if error.status() == Status::Unclear => "unclear",
+        Some(_) => "unavailable",
     };
-    let members: Vec<_> = look.members.iter().flatten().map(member_as_json).collect();
-    let error = look.members.as_ref().err().map(Error::message);
-    let unknown_subscribers = look.unknown_subscribers.as_ref().map(unknown_as_json);
+    let UnknownSubscribers { count, candidates, .. } = &look.silence.unknown;
+    let unknown = json!({"count": count, "candidates": connections_as_json(candidates)});
     let mut fields = json!({
         "name": look.name,
         "state": state,
-        "members": members,
-        "error": error,
-        "unknown_subscribers": unknown_subscribers,
+        "members": Value::from_iter(look.known.members.iter().map(member_as_json)),
+        "error": look.error.as_ref().map(Error::message),
+        "unknown_subscribers": (*count > 0).then_some(unknown),
     });
-    pause::add_to(&mut fields, look.pause);
-    if let Some((in_use, total)) = look.permits {
-        (fields["permits"], fields["permits_in_use"]) = (json!(total), json!(in_use));
+    pause::add_to(&mut fields, look.known.pause);
+    if state == "unclear" {
+        fields["silent_connections"] = connections_as_json(&look.silence.members);
+    }
+    if look.is_semaphore() {
+        fields["permits"] = json!(look.known.total);
+        fields["permits_in_use"] = json!(look.known.in_use());
     }
     fields
 }
 
-fn unknown_as_json(unknown_subscribers: &UnknownSubscribers) -> Value {
+fn connections_as_json(all: &[Candidate]) -> Value {
     let one =
         |one: &Candidate| json!({"client": one.client, "address": one.address, "name": one.name});
-    let candidates: Vec<_> = unknown_subscribers.candidates.iter().map(one).collect();
-    json!({"count": unknown_subscribers.count, "candidates": candidates})
+    all.iter().map(one).collect()
 }
 
-fn member_as_json(Member { holder, database, away, slot, period, .. }: &Member) -> Value {
-    let mut fields = member::as_json(holder, *period);
-    fields["database"] = json!(database);
-    fields["away"] = json!(away);
-    fields["slot"] = json!(slot);
+fn member_as_json(member: &Member) -> Value {
+    let mut fields = member::as_json(member);
+    fields["database"] = json!(member.database);
+    fields["slot"] = json!(member.slot);
     fields
 }

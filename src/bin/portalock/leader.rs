@@ -23,7 +23,7 @@ pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
             Err(error) => return Err(error.into()),
         };
         let line = if arguments.json {
-            let leader = leader.as_ref().map(|it| member::as_json(&it.holder, it.period));
+            let leader = leader.as_ref().map(member::as_json);
             json!({"name": arguments.name, "state": state, "leader": leader}).to_string()
         } else {
             leader.as_ref().map_or_else(|| state.to_owned(), as_text)
@@ -34,7 +34,7 @@ pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
     }
 }
 
-fn as_text(Member { holder, period, .. }: &Member) -> String {
-    let end = period.map(|period| format!("; period ends {}", member::end_of(period)));
-    member::who_or_period(holder, *period) + &end.unwrap_or_default()
+fn as_text(leader: &Member) -> String {
+    let end = leader.period.map(|period| format!("; period ends {}", member::end_of(period)));
+    member::who_or_period(leader) + &end.unwrap_or_default()
 }

@@ -53,28 +53,32 @@ fn row(lock: &LockInUse, paused: Option<String>, now_ms: u64) -> [String; 5] {
     let mode = lock.permits.map(|all| format!("{}/{all} permits", lock.holders.len())).or(mode);
     let age = first.and_then(|first| member::age(first, now_ms));
     let age = age.map(|age| span(Duration::from_secs(age.as_secs())));
-    let mut who = Vec::from_iter(
-        first
-            .zip(lock.periods.first())
-            .map(|(first, period)| member::who_or_period(first, *period)),
-    );
+    let mut who = Vec::from_iter(lock.members().next().as_ref().map(member::who_or_period));
     who.extend((lock.holders.len() > 1).then(|| format!("{} more", lock.holders.len() - 1)));
     who.extend((lock.silent > 0).then(|| format!("{} silent", lock.silent)));
     // Of a semaphore, the permit that is free first.
     let period = lock.periods.iter().flatten().min_by_key(|period| period.ends_ms);
     let end = period.map(|period| format!("; period ends {}", member::end_of(*period)));
     let who = (!who.is_empty()).then(|| who.join(" and ") + &end.unwrap_or_default());
-    let who = who.into_iter().chain(paused).reduce(|who, paused| format!("{who}; {paused}"));
+    let plain_lock = lock
+        .lock_holders
+        .first()
+        .map(|first| format!("plain lock: {}", member::who_or_period(first)));
+    let who = who
+        .into_iter()
+        .chain(plain_lock)
+        .chain(paused)
+        .reduce(|who, more| format!("{who}; {more}"));
     let [mode, age, who] = [mode, age, who].map(table::or_none);
     [plain(&lock.name), mode, age, lock.waiters.to_string(), who]
 }
 
 fn as_json(lock: &LockInUse, pause: Option<Pause>, now_ms: u64) -> Value {
     let age = lock.holders.first().and_then(|first| member::age(first, now_ms));
-    let holders = lock.holders.iter().zip(&lock.periods);
     let mut fields = json!({
         "name": lock.name,
-        "holders": Value::from_iter(holders.map(|(holder, period)| member::as_json(holder, *period))),
+        "holders": Value::from_iter(lock.members().map(|holder| member::as_json(&holder))),
+        "lock_holders": Value::from_iter(lock.lock_holders.iter().map(member::as_json)),
         "age_ms": age.map(|age| age.as_millis()),
         "waiters": lock.waiters,
         "silent": lock.silent,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use portalock::{Holder, Mode, Period, State};
+use portalock::{Holder, Member, Mode, Period, State};
 use serde_json::{Value, json};
 
 use crate::output::{plain, span};
@@ -35,10 +35,11 @@ pub fn who(member: &Holder) -> String {
     }
 }
 
-/// Names a holder, or the period that is left of it.
-pub fn who_or_period(holder: &Holder, period: Option<Period>) -> String {
+/// Names a holder and says if it is away, or names the period that is left of it.
+pub fn who_or_period(Member { holder, period, away, .. }: &Member) -> String {
     match period {
         Some(Period { is_alone: true, .. }) => format!("the period of {}", who(holder)),
+        _ if *away => format!("{}, away", who(holder)),
         _ => who(holder),
     }
 }
@@ -75,7 +76,7 @@ pub fn mode(mode: Mode) -> &'static str {
 }
 
 /// The fields of a member.
-pub fn as_json(one: &Holder, period: Option<Period>) -> Value {
+pub fn as_json(Member { holder: one, period, away, .. }: &Member) -> Value {
     json!({
         "id": one.id,
         "state": state(one.state),
@@ -85,6 +86,7 @@ pub fn as_json(one: &Holder, period: Option<Period>) -> Value {
         "pid": one.pid,
         "label": one.label,
         "since_ms": one.since_ms,
+        "away": away,
         "foreign": one.foreign,
         "legacy": one.legacy,
         "elected": one.elected,

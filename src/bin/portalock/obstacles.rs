@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Holder, Member, Mode, Pause, Period, Status};
+use portalock::{Client, Error, Holder, Member, Mode, Pause, Period, Shape, Status};
 
 use crate::arguments::Run;
 use crate::member;
@@ -11,8 +11,16 @@ use crate::output::quote;
 /// The locks that a run wants.
 pub struct Wanted {
     locks: Vec<(String, Mode)>,
-    /// The size, if it is a semaphore.
-    permits: Option<u32>,
+    shape: Shape,
+}
+
+/// Closes the connection of a look at its end. A thousand standbys must not keep a thousand idle connections.
+struct Questions<'a>(&'a Client);
+
+impl Drop for Questions<'_> {
+    fn drop(&mut self) {
+        self.0.end_questions();
+    }
 }
 
 /// The result of one look.
@@ -39,7 +47,7 @@ impl Wanted {
             (name.clone(), if writes { Mode::Exclusive } else { Mode::Shared })
         };
         let locks = arguments.names().map(with_mode).collect();
-        Self { locks, permits: arguments.permits }
+        Self { locks, shape: arguments.permits.map_or(Shape::Lock, Shape::Semaphore) }
     }
 
     /// How many locks a look asks about.
@@ -53,49 +61,42 @@ impl Wanted {
         client: &Client,
         patience: Duration,
     ) -> Result<Option<(&str, Pause)>, Error> {
+        let _questions = Questions(client);
         let until = Instant::now() + patience;
         let mut pauses = Vec::new();
         for (name, _) in &self.locks {
-            let found = client.pause(name, until.saturating_duration_since(Instant::now()))?;
+            let found = client.pause_of(
+                name,
+                Some(self.shape),
+                until.saturating_duration_since(Instant::now()),
+            )?;
             pauses.extend(found.map(|pause| (name.as_str(), pause)));
         }
         Ok(pauses.into_iter().max_by_key(|(_, pause)| pause.ends_ms))
     }
 
-    fn members(
-        &self,
-        client: &Client,
-        name: &str,
-        patience: Duration,
-    ) -> Result<Vec<Member>, Error> {
-        match self.permits {
-            Some(_) => client.permits(name, patience).map(|permits| permits.members),
-            None => client.members(name, patience),
-        }
-    }
-
     /// Returns the first lock whose members do not all answer within `patience`. No question begins after that time.
     pub fn silence(&self, client: &Client, patience: Duration) -> Option<(&str, Error)> {
+        let _questions = Questions(client);
         let until = Instant::now() + patience;
         self.locks.iter().take_while(|_| Instant::now() < until).find_map(|(name, _)| {
-            let error = self.members(client, name, patience).err()?;
+            let error = client.members_of(name, self.shape, patience).err()?;
             (error.status() == Status::Unclear).then_some((name.as_str(), error))
         })
     }
 
     /// Asks as an observer, within `patience`. A lock of a set that cannot be examined is left out.
     pub fn look(&self, client: &Client, patience: Duration) -> Result<Obstacles, Error> {
+        let _questions = Questions(client);
         let until = Instant::now() + patience;
         let (mut members, mut periods) = (Vec::new(), Vec::new());
         for (name, wants) in &self.locks {
             let Some(left) = until.checked_duration_since(Instant::now()) else { break };
-            let found = self.members(client, name, left);
+            let found = client.members_of(name, self.shape, left);
             let found = if self.count() > 1 { found.unwrap_or_default() } else { found? };
             let excludes =
                 |one: &&Member| *wants == Mode::Exclusive || one.holder.mode != Some(Mode::Shared);
-            // Other holders may have more slots.
-            let is_wanted = |one: &&Member| one.slot.is_none() || one.slot < self.permits;
-            periods.extend(found.iter().filter(excludes).filter(is_wanted).filter_map(|one| {
+            periods.extend(found.iter().filter(excludes).filter_map(|one| {
                 Some(Blocking {
                     name: name.clone(),
                     period: one.period?,
@@ -106,7 +107,7 @@ impl Wanted {
         }
         periods.sort_by_key(|one| one.period.ends_ms);
         let period =
-            if self.permits.is_some() { periods.into_iter().next() } else { periods.pop() };
+            if self.shape != Shape::Lock { periods.into_iter().next() } else { periods.pop() };
         Ok(Obstacles { members, period })
     }
 }

@@ -12,7 +12,7 @@ pub fn reap(client: &Client, arguments: &Reap) -> Outcome {
     let reaped = client.reap_silent(&arguments.name, arguments.timeout)?;
     print(&format!("{} ended, {} alive\n", reaped.killed, reaped.alive))?;
     // A connection without the name of a member may serve another purpose. It is reported, and not ended.
-    let unknown_subscribers = client.unknown_subscribers(&arguments.name, arguments.timeout)?;
+    let unknown_subscribers = client.silence(&arguments.name, None, arguments.timeout)?.unknown;
     if unknown_subscribers.count == 0 {
         return Ok(exit::OK);
     }

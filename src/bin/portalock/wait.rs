@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Member, Status};
+use portalock::{Client, Error, Member, Permits, Shape, Status};
 
 use crate::arguments::Wait;
 use crate::failure::Outcome;
@@ -28,9 +28,10 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     // Unknown subscribers are reported once for each silence, not with each check.
     let mut is_silent = false;
     let mut is_paused = false;
+    let mut shape = None;
     loop {
         let patience = answer_limit(limit, left());
-        let seen = client.permits(&arguments.name, patience).map(|found| {
+        let seen = check(client, &arguments.name, &mut shape, patience).map(|found| {
             // A pause delays this wait only by the members that wait for its end.
             let delay = found.pause.filter(|_| is_paused || !found.members.is_empty());
             if let (false, Some(delay)) =
@@ -42,7 +43,7 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
         });
         let was_silent = std::mem::replace(&mut is_silent, is_unclear(&seen));
         if is_silent && !was_silent {
-            report_unknown(client, &arguments.name, answer_limit(limit, left()));
+            report_unknown(client, &arguments.name, shape, answer_limit(limit, left()));
         }
         let was_reached = reached_at.is_some();
         let is_over = left() == Some(Duration::ZERO);
@@ -63,6 +64,21 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     }
 }
 
+/// Asks only the locks of the `shape` that the last check has found. If those are free, it looks for all other shapes too.
+fn check(
+    client: &Client,
+    name: &str,
+    shape: &mut Option<Shape>,
+    patience: Duration,
+) -> Result<Permits, Error> {
+    let mut view = client.view(name, *shape, patience)?;
+    if shape.is_some() && view.unclear.is_none() && view.known.members.is_empty() {
+        view = client.view(name, None, patience)?;
+    }
+    *shape = Some(view.shape);
+    view.complete()
+}
+
 /// How long members have to answer. A single check gives them the full time, because its answer has to be right.
 fn answer_limit(limit: Option<Duration>, left: Option<Duration>) -> Duration {
     match (limit, left) {
@@ -77,9 +93,12 @@ fn is_unclear(seen: &Result<Vec<Member>, Error>) -> bool {
 
 /// Reports subscribers of the lock channel that are no members. The lock is not free while they stay, and waiters do
 /// not end their connections.
-fn report_unknown(client: &Client, name: &str, patience: Duration) {
-    let found = client.unknown_subscribers(name, patience).ok().filter(|found| found.count > 0);
-    found.iter().for_each(|found| say(&format!("{}: {found}", quote(name))));
+fn report_unknown(client: &Client, name: &str, shape: Option<Shape>, patience: Duration) {
+    if let Ok(silence) = client.silence(name, shape, patience)
+        && silence.unknown.count > 0
+    {
+        say(&format!("{}: {}", quote(name), silence.unknown));
+    }
 }
 
 fn is_silence(error: &Error) -> bool {

@@ -10,11 +10,11 @@ use super::gathering::{Gathering, Slots, of_whole};
 use super::recipe::check_permits;
 use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::options::LockOptions;
 use crate::base::random::unique_id;
 use crate::protocol::Mode;
-use crate::recipes::semaphore_names::SemaphoreNames;
+use crate::protocol::shape::{Shape, slots_under};
 
 /// The parts. One place needs no size.
 const LOCK: usize = 0;
@@ -33,15 +33,20 @@ impl Client {
         self.check_process()?;
         check_permits(places, &options)?;
         options.check()?;
-        let names = SemaphoreNames::new(self, name)?;
+        let plain = self.names_of(name)?;
         let unfenced = options.clone().fencing(false).fencing_clock(false).clone();
         let (of_lock, of_slots) =
             if places == 1 { (&options, &unfenced) } else { (&unfenced, &options) };
-        let mut parts = vec![(names.gate.clone(), of_lock.clone())];
-        parts.extend(names.slots(places)?.into_iter().map(|slot| (slot, of_slots.clone())));
+        let mut parts = vec![(plain.clone(), of_lock.clone())];
+        parts.extend(
+            slots_under(&plain, places)
+                .map_err(Error::invalid)?
+                .into_iter()
+                .map(|slot| (slot, of_slots.clone())),
+        );
         let counted = parts.iter().map(|(names, _)| names.channel().to_owned()).collect();
-        if places > 1 {
-            let size = Arc::new(names.size_of_places(places)?);
+        if let Some(size) = Shape::Places(places).size() {
+            let size = Arc::new(size.under(&plain).map_err(Error::invalid)?);
             parts.push(((*size).clone(), unfenced.clone().mode(Mode::Shared).clone()));
             if options.reconnect {
                 parts =

@@ -15,10 +15,10 @@ use super::turn::{Turn, no_answer};
 use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
-use crate::base::options::{LockOptions, Wait};
+use crate::base::options::{self, LockOptions, Wait};
 use crate::base::random::unique_id;
+use crate::protocol::shape::{MAX_PERMITS, Role, Shape, slots_under};
 use crate::protocol::{Mode, Names};
-use crate::recipes::semaphore_names::{self, SemaphoreNames, check_number};
 
 /// The parts. The gate comes twice: with the program's options, and for an acquire that does not wait for a permit.
 const GATE: usize = 0;
@@ -46,18 +46,25 @@ impl Client {
     pub fn semaphore(&self, name: &str, permits: u32, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
         check_permits(permits, &options)?;
-        let names = SemaphoreNames::new(self, name)?;
-        let (sizes, slots) = (names.sizes()?, names.slots(permits)?);
+        let gate = self.names_of(name)?;
+        let size =
+            |permits| Role::Size(Shape::Semaphore(permits)).under(&gate).map_err(Error::invalid);
+        let sizes = (1..=MAX_PERMITS).map(size).collect::<Result<Vec<_>>>()?;
+        let slots = slots_under(&gate, permits).map_err(Error::invalid)?;
 
         options.check_fencing()?;
         let mut unfenced = options.clone();
         unfenced.fencing(false).fencing_clock(false);
         // The gate excludes nobody from a slot. Its reservation would stop the queue after a waiter's crash.
-        let at_gate = unfenced.clone().reconnect(false).clone();
+        let mut at_gate = unfenced.clone();
+        at_gate.reconnect(false).is_gate = true;
         let mut parts = vec![
-            (names.gate.clone(), at_gate.clone()),
-            (names.gate.clone(), at_gate.clone().fail_when_locked(false).clone()),
-            (names.size(semaphore_names::LOBBY)?, at_gate.clone().mode(Mode::Shared).clone()),
+            (gate.clone(), at_gate.clone()),
+            (gate.clone(), at_gate.clone().fail_when_locked(false).clone()),
+            (
+                Role::Lobby.under(&gate).map_err(Error::invalid)?,
+                at_gate.clone().mode(Mode::Shared).clone(),
+            ),
             (sizes[permits as usize - 1].clone(), unfenced.clone().mode(Mode::Shared).clone()),
         ];
         parts.extend(slots.iter().map(|slot| (slot.clone(), options.clone())));
@@ -66,7 +73,7 @@ impl Client {
             parts = parts.into_iter().map(|(names, its)| (names.with_size(&size), its)).collect();
         }
         let channel = |names: &Names| names.channel().to_owned();
-        let beside = [channel(&names.gate), names.gate.line().to_string(), channel(&parts[SIZE].0)];
+        let beside = [channel(&gate), gate.line().to_string(), channel(&parts[SIZE].0)];
         let mut recipe = Semaphore {
             name: name.to_owned(),
             permits: permits as usize,
@@ -90,7 +97,7 @@ impl Client {
 }
 
 pub(super) fn check_permits(permits: u32, options: &LockOptions) -> Result<()> {
-    check_number(permits)?;
+    options::check_permits(permits)?;
     if options.mode == Mode::Shared {
         return Err(Error::new(Status::Invalid, "a semaphore has no shared mode"));
     }

@@ -339,6 +339,9 @@ impl Membership {
             _ if self.request.hold.is_withheld() => {
                 wire::write_pong_withheld(sender, answer, &holder_info)
             }
+            _ if self.request.observer.is_gate() => {
+                wire::as_gate(wire::write_pong(sender, answer, &holder_info))
+            }
             _ => wire::write_pong(sender, answer, &holder_info),
         };
         wire::with_client(pong, self.client_id)

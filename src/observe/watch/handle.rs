@@ -4,14 +4,15 @@ use std::cell::RefCell;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::leader_report::{Leader, Report};
+use super::report::{Leader, Report};
 use super::watcher::{EVERY, News, SERVER_LIMIT, Watcher, WatcherId};
-use crate::api::{Client, Holder, Member};
+use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::keepalive::spawn;
+use crate::observe::member::{Holder, Member};
 use crate::protocol::Names;
 use crate::resp::Dialogue;
 
@@ -52,13 +53,13 @@ impl Client {
     pub fn watch_leader(&self, name: &str) -> Result<LeaderWatch> {
         self.check_process()?;
         let shared = Arc::<Shared>::default();
-        let observer = Observer {
+        let thread = WatchThread {
             client: self.clone(),
             names: self.names_of(name)?,
             shared: shared.clone(),
             belief: RefCell::default(),
         };
-        spawn("portalock-watch", move || observer.run()).map_err(|error| {
+        spawn("portalock-watch", move || thread.run()).map_err(|error| {
             Error::new(Status::Internal, format!("no thread for the watch: {error}"))
         })?;
         Ok(LeaderWatch { shared, generation: Generation::now() })
@@ -81,8 +82,8 @@ impl LeaderWatch {
         Ok(self.next_member(timeout)?.map(|leader| leader.holder))
     }
 
-    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) as it is known at the time of the return. A
-    /// period that begins or changes during a term is no change of the leader. The other fields of [`Member`] are not set.
+    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) and [`away`](Member::away) as they are known at the
+    /// time of the return. If they change during a term, that is no change of the leader. The other fields of [`Member`] are not set.
     ///
     /// # Errors
     /// As [`next`](Self::next).
@@ -118,7 +119,7 @@ impl Drop for LeaderWatch {
 }
 
 /// The thread of a watch.
-struct Observer {
+struct WatchThread {
     client: Client,
     names: Names,
     shared: Arc<Shared>,
@@ -136,7 +137,7 @@ struct Belief {
     heard_at: Option<Instant>,
 }
 
-impl Observer {
+impl WatchThread {
     fn run(&self) {
         let (id, credentials) = (WatcherId::draw(), self.client.pool.credentials());
         let mut login = credentials.begin();
@@ -169,11 +170,12 @@ impl Observer {
     fn watch(&self, dialogue: &mut Dialogue, id: WatcherId) -> Result<()> {
         let pool = &self.client.pool;
         pool.follow_master()?;
+        let address = dialogue.address().clone();
         let mut watcher = Watcher::begin(dialogue, &self.names, id)?;
         while !self.is_closed() {
             let news = watcher.step()?;
             // A former master goes on answering, and has no members.
-            if pool.is_outdated(watcher.dialogue.address()) {
+            if pool.is_outdated(&address) {
                 let text = "the server may not be the master any more";
                 return Err(Error::new(Status::Disconnected, text));
             }
@@ -192,14 +194,14 @@ impl Observer {
         belief.heard_at = Some(now);
         match report {
             Report::Leader(leader) => {
-                belief.until = Some(now + leader.holder.reap_after().unwrap_or(PATIENCE));
+                belief.until = Some(now + leader.member.holder.reap_after().unwrap_or(PATIENCE));
+                if leader.may_answer {
+                    return;
+                }
                 if !belief.leader.as_ref().is_some_and(|shown| shown.is_same_term(&leader)) {
-                    self.show(Ok(Some(Member {
-                        period: leader.period,
-                        ..leader.holder.clone().into()
-                    })));
+                    self.show(Ok(Some(leader.member.clone())));
                 } else if let Some(Ok(Some(shown))) = &mut lock(&self.shared.view).latest {
-                    shown.period = leader.period;
+                    (shown.period, shown.away) = (leader.member.period, leader.member.away);
                 }
                 belief.leader = Some(*leader);
             }

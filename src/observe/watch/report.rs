@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::api::{Holder, Period};
+use crate::observe::member::{Holder, Member};
+use crate::observe::period::Period;
 use crate::protocol::{HolderId, MemberId, wire};
 
 const NOBODY: &str = "nobody";
@@ -11,6 +12,8 @@ const SILENCE: &str = "silence";
 const RESERVATION: &str = "reservation";
 const PERIOD_ENDS: &str = "period_ends_ms";
 const PERIOD_ONLY: &str = "period_only";
+const AWAY: &str = "away";
+const MAY_ANSWER: &str = "may_answer";
 
 pub(super) enum Report {
     /// This member holds the lock, or has its reservation.
@@ -22,8 +25,9 @@ pub(super) enum Report {
 }
 
 pub(super) struct Leader {
-    pub(super) holder: Holder,
-    pub(super) period: Option<Period>,
+    pub(super) member: Member,
+    /// Whether it is too early to tell a leader that is away from a distant one.
+    pub(super) may_answer: bool,
     /// The id in the name of its connection. `None` for a foreign member, which has no presence channel.
     pub(super) connection: Option<u128>,
     /// The id of its reservation. Unlike its own id, this stays when it returns.
@@ -40,16 +44,25 @@ impl Report {
     }
 
     /// The report of the leader with this pong.
-    pub(super) fn of(pong: &[u8], reservation: Option<HolderId>, period: Option<Period>) -> String {
-        if (reservation.is_some() || period.is_some())
+    pub(super) fn of(
+        pong: &[u8],
+        reservation: Option<HolderId>,
+        leader: &Member,
+        may_answer: bool,
+    ) -> String {
+        if (reservation.is_some() || leader.period.is_some() || leader.away)
             && let Ok(Value::Object(mut fields)) = serde_json::from_slice(pong)
         {
             if let Some(id) = reservation {
                 fields.insert(RESERVATION.to_owned(), id.to_string().into());
             }
-            if let Some(Period { ends_ms, is_alone }) = period {
+            if let Some(Period { ends_ms, is_alone }) = leader.period {
                 fields.insert(PERIOD_ENDS.to_owned(), ends_ms.into());
                 fields.insert(PERIOD_ONLY.to_owned(), is_alone.into());
+            }
+            if leader.away {
+                fields.insert(AWAY.to_owned(), true.into());
+                fields.insert(MAY_ANSWER.to_owned(), may_answer.into());
             }
             return Value::Object(fields).to_string();
         }
@@ -78,15 +91,18 @@ impl Leader {
         let is_alone = fields[PERIOD_ONLY] == true;
         let period = fields[PERIOD_ENDS].as_u64().map(|ends_ms| Period { ends_ms, is_alone });
         let holder = Holder::from(pong);
-        Self { connection: connection.filter(|_| !holder.foreign), holder, period, reservation }
+        let connection = if holder.foreign { None } else { connection };
+        let member = Member { period, away: is_alone || fields[AWAY] == true, ..holder.into() };
+        Self { member, may_answer: fields[MAY_ANSWER] == true, connection, reservation }
     }
 
     /// Whether both are reports of one term. Locks on a shared connection pass their id on to each other.
     pub(super) fn is_same_term(&self, other: &Self) -> bool {
-        let (one, two) = (&self.holder, &other.holder);
+        let (one, two) = (&self.member.holder, &other.member.holder);
         let is_reserved = self.reservation.is_some() || other.reservation.is_some();
-        let grant = |it: &Self| it.reservation.clone().unwrap_or_else(|| it.holder.id.clone());
-        (&one.host, one.pid, &one.label) == (&two.host, two.pid, &two.label)
+        let grant =
+            |one: &Self| one.reservation.clone().unwrap_or_else(|| one.member.holder.id.clone());
+        one.may_be(two)
             && ((&one.id, one.since_ms) == (&two.id, two.since_ms)
                 || is_reserved && grant(self) == grant(other))
     }

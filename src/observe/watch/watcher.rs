@@ -3,10 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::leader_report::Report;
-use super::survey::{Answers, Survey};
+use super::report::Report;
 use crate::base::error::Result;
 use crate::base::random::unique_id;
+use crate::observe::answers::Answers;
+use crate::observe::ask::Observer;
+use crate::observe::ping::{Heard, Reach};
 use crate::protocol::{HolderId, Mode, Names};
 use crate::resp::{Answer, Commands, Dialogue, Frame, Said};
 
@@ -16,6 +18,8 @@ const WATCHERS: u128 = u128::MAX;
 pub(super) const EVERY: Duration = Duration::from_millis(250);
 /// How many pings stay open for late answers.
 const OPEN_PINGS: usize = 16;
+/// After how many unanswered pings a leader with a reservation counts as away.
+const AWAY_AFTER: usize = 3;
 /// The others take over after this silence, and a part of [`SPREAD`] that their ids decide.
 const TAKE_OVER: Duration = Duration::from_millis(500);
 const SPREAD: Duration = Duration::from_millis(300);
@@ -48,13 +52,12 @@ pub(super) enum News {
     Unsubscribed,
 }
 
-pub(super) struct Watcher<'a, 'b> {
-    pub(super) dialogue: &'a mut Dialogue<'b>,
+pub(super) struct Watcher<'a> {
+    observer: Observer<'a>,
     names: &'a Names,
     id: WatcherId,
     /// The channel of the reports.
     channel: String,
-    survey: Survey<'a>,
     /// When it pings, unless another watcher reports before.
     asks_at: Instant,
     /// Whether the latest report is its own.
@@ -67,27 +70,26 @@ pub(super) struct Watcher<'a, 'b> {
     sought: Option<u128>,
 }
 
-impl<'a, 'b> Watcher<'a, 'b> {
+impl<'a> Watcher<'a> {
     /// Joins the other watchers.
     pub(super) fn begin(
-        dialogue: &'a mut Dialogue<'b>,
+        dialogue: &'a mut Dialogue<'_>,
         names: &'a Names,
         id: WatcherId,
     ) -> Result<Self> {
-        dialogue.observe(names);
+        let mut observer = Observer::of(dialogue, names, unique_id());
         let channel = names.token_channel(WATCHERS).to_string();
         let mut commands = Commands::of(names);
         commands.subscribe(&[(&channel).into()]);
         commands.count_as_question((&channel).into());
-        dialogue.send(commands);
-        let mut watchers = dialogue.answer()?.pairs().into_iter().filter_map(|(_, n)| n.text());
+        observer.server.send(commands);
+        let mut watchers = observer.said()?.pairs().into_iter().filter_map(|(_, n)| n.text());
         let wait = if watchers.any(|n| n == "1") { Duration::ZERO } else { TAKE_OVER + id.delay() };
         Ok(Self {
-            dialogue,
+            observer,
             names,
             id,
             channel,
-            survey: Survey::default(),
             asks_at: Instant::now() + wait,
             is_reporter: false,
             owed_since: None,
@@ -98,14 +100,15 @@ impl<'a, 'b> Watcher<'a, 'b> {
 
     /// Handles one frame, or pings. Returns within a second.
     pub(super) fn step(&mut self) -> Result<Option<News>> {
-        self.dialogue.set_deadline(Instant::now() + SERVER_LIMIT);
-        let Some(frame) = self.dialogue.next_until(self.asks_at)? else {
+        self.observer.allow(SERVER_LIMIT);
+        let Some(heard) = self.observer.next_until(self.asks_at)? else {
             return self.ping().map(|()| None);
         };
         self.owed_since = None;
-        if let Some(ping) = self.survey.read(&frame) {
+        if let Heard::Ping(ping) = heard {
             self.conclude(ping);
         }
+        let Heard::Other(frame) = heard else { return Ok(None) };
         Ok(match frame {
             Frame::Message { channel, payload } if channel == self.channel.as_bytes() => {
                 self.read_report(&String::from_utf8_lossy(&payload)).map(News::Report)
@@ -129,26 +132,30 @@ impl<'a, 'b> Watcher<'a, 'b> {
             self.sought = Some(connection);
             let mut commands = Commands::of(self.names);
             commands.which(&[self.names.token_channel(connection)]);
-            self.dialogue.send(commands);
+            self.observer.server.send(commands);
         }
     }
 
     /// Reports what is known of a ping that lacks answers, and pings again.
     fn ping(&mut self) -> Result<()> {
         if self.owed_since.get_or_insert_with(Instant::now).elapsed() > SERVER_LIMIT {
-            return Err(self.dialogue.silence());
+            return Err(self.observer.server.silence());
         }
-        let open = self.survey.open().map(|ping| self.survey.answers(ping));
-        let latest = open.rev().find(|answers| answers.is_delivered());
-        if let Some(answers) = latest {
-            self.publish(&self.report_of(answers, true).unwrap_or_else(Report::silence));
+        let open = self.observer.pings.open().map(|ping| self.observer.pings.answers(ping));
+        let unanswered: Vec<_> = open.filter(|answers| answers.is_delivered()).collect();
+        if let Some(answers) = unanswered.last() {
+            self.publish(
+                &self
+                    .report_of(answers, unanswered.len() < AWAY_AFTER)
+                    .unwrap_or_else(Report::silence),
+            );
         }
         (self.asks_at, self.is_reporter) = (Instant::now() + EVERY, true);
         let mut commands = Commands::of(self.names);
         commands.question(&["HGETALL", &self.names.reservation_key(Mode::Exclusive).to_string()]);
-        self.dialogue.send(commands);
-        self.survey.ping(self.dialogue, self.names);
-        let outdated = self.survey.open().rev().nth(OPEN_PINGS);
+        self.observer.server.send(commands);
+        self.observer.ping(self.names, Reach::Channel);
+        let outdated = self.observer.pings.open().rev().nth(OPEN_PINGS);
         if let Some(outdated) = outdated {
             self.close_through(outdated);
         }
@@ -158,12 +165,13 @@ impl<'a, 'b> Watcher<'a, 'b> {
     /// Reports as soon as a holder has answered this ping, or all members have. If the server cannot list the periods and
     /// reservations, that proves nothing, and counts as silence.
     fn conclude(&mut self, ping: u32) {
-        let answers = self.survey.answers(ping);
-        let report = match self.report_of(answers, answers.is_complete()) {
+        let answers = self.observer.pings.answers(ping);
+        let report = match self.report_of(answers, false) {
+            _ if !answers.is_complete() && answers.holders().next().is_none() => return,
             // The holder's period is in the lists.
             _ if !answers.is_delivered() => return,
             Some(report) => report,
-            None if answers.is_complete() && answers.check_entries().is_ok() => Report::nobody(),
+            None if answers.check_entries().is_ok() => Report::nobody(),
             None => return,
         };
         self.publish(&report);
@@ -171,17 +179,15 @@ impl<'a, 'b> Watcher<'a, 'b> {
         self.close_through(ping);
     }
 
-    /// The report of a holder that has answered, or else of one that `may_be_away`.
-    fn report_of(&self, answers: &Answers, may_be_away: bool) -> Option<String> {
-        let present = answers.holders().next().map(|seen| (seen, false));
-        let away = || answers.away().next().filter(|_| may_be_away).map(|seen| (seen, true));
-        let (seen, is_away) = present.or_else(away)?;
-        Some(Report::of(seen.0, self.reservation, answers.describe(seen, is_away).period))
+    /// The report of a holder that has answered, or else of one that is away. A member that has not answered `may_answer` yet.
+    fn report_of(&self, answers: &Answers, may_answer: bool) -> Option<String> {
+        let (statement, leader) = answers.first_holder()?;
+        Some(Report::of(&statement.payload, self.reservation, &leader, may_answer))
     }
 
     fn close_through(&mut self, last: u32) {
-        for ping in self.survey.open().filter(|ping| *ping <= last).collect::<Vec<_>>() {
-            self.survey.close(self.dialogue, ping);
+        for ping in self.observer.pings.open().filter(|ping| *ping <= last).collect::<Vec<_>>() {
+            self.observer.close(ping);
         }
     }
 
@@ -189,7 +195,7 @@ impl<'a, 'b> Watcher<'a, 'b> {
         if self.is_reporter {
             let mut commands = Commands::of(self.names);
             commands.ask_members(&self.channel, format!("{} {report}", self.id.0).as_bytes());
-            self.dialogue.send(commands);
+            self.observer.server.send(commands);
         }
     }
 

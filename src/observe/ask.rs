@@ -1,0 +1,224 @@
+//! Drives a conversation: sends pings and other questions, and waits for their answers.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::answers::Answers;
+use super::conversation::Conversation;
+use super::ping::{Heard, Pings, Reach};
+use crate::api::Client;
+use crate::base::error::{Error, Result, Status};
+use crate::base::random::unique_id;
+use crate::protocol::{Name, Names};
+use crate::resp::{Answer, Commands, Dialogue, Frame, Said, refusal};
+
+/// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The locks of
+/// one semaphore fit.
+pub(super) const AT_ONCE: usize = 260;
+/// How many pings may lack answers before the next ones wait. A member with many locks must not fall behind.
+const UNANSWERED: usize = 1_000;
+
+/// A conversation and its pings. Answers to pings are kept, whatever it waits for.
+pub(crate) struct Observer<'a> {
+    pub(super) server: &'a mut dyn Conversation,
+    pub(super) pings: Pings,
+}
+
+impl Client {
+    /// Asks the master of a lock, on a connection that stays open for the next question. After a success, `ask` must have
+    /// closed its pings.
+    pub(super) fn observe<T>(
+        &self,
+        names: &Names,
+        timeout: Duration,
+        ask: impl Fn(&mut Observer) -> Result<T>,
+    ) -> Result<T> {
+        let talk = |dialogue: &mut Dialogue| ask(&mut Observer::of(dialogue, names, unique_id()));
+        self.converse_keeping(Some(&self.pool.kept_dialogues), names.slot(), timeout, talk)
+    }
+
+    /// Does the same on a connection that ends with the call.
+    pub(super) fn observe_once<T>(
+        &self,
+        names: &Names,
+        timeout: Duration,
+        ask: impl Fn(&mut Observer) -> Result<T>,
+    ) -> Result<T> {
+        let talk = |dialogue: &mut Dialogue| ask(&mut Observer::of(dialogue, names, unique_id()));
+        self.converse(names.slot(), timeout, talk)
+    }
+}
+
+impl<'a> Observer<'a> {
+    /// Makes an observer with a unique id.
+    pub(super) fn new(server: &'a mut dyn Conversation, id: u128) -> Self {
+        Self { server, pings: Pings::new(id) }
+    }
+
+    /// Does the same for one name. Its questions fail unless the server may grant that lock.
+    pub(crate) fn of(server: &'a mut dyn Conversation, names: &Names, id: u128) -> Self {
+        server.observe(names);
+        Self::new(server, id)
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.server.now()
+    }
+
+    pub(super) fn time_left(&self) -> Duration {
+        self.server.deadline().saturating_duration_since(self.now())
+    }
+
+    /// Moves the deadline to this time from now.
+    pub(super) fn allow(&mut self, time: Duration) {
+        let until = self.now() + time;
+        self.server.set_deadline(until);
+    }
+
+    /// Sends commands about a lock.
+    pub(super) fn send(&mut self, names: &Names, add: impl FnOnce(&mut Commands)) {
+        let mut commands = Commands::of(names);
+        add(&mut commands);
+        self.server.send(commands);
+    }
+
+    /// Sends a command. [`said`](Self::said) returns the reply.
+    pub(super) fn ask(&mut self, words: &[&str]) {
+        let mut commands = Commands::default();
+        commands.question(words);
+        self.server.send(commands);
+    }
+
+    /// Asks how many of these keys exist. [`existing`](Self::existing) returns the reply.
+    pub(super) fn ask_existing(&mut self, keys: &[String]) {
+        self.ask(&Vec::from_iter(["EXISTS"].into_iter().chain(keys.iter().map(String::as_str))));
+    }
+
+    /// `None` if the user may not ask.
+    pub(super) fn existing(&mut self) -> Result<Option<usize>> {
+        Ok(if_allowed(self.said()?)?.and_then(|count| count.text()?.parse().ok()))
+    }
+
+    /// Asks which of these channels have subscribers. [`followed`](Self::followed) returns the reply. In a cluster they have
+    /// to be in the hash slot of `names`.
+    pub(super) fn ask_followed(&mut self, names: &Names, channels: &[Name<'_>]) {
+        self.send(names, |commands| commands.which(channels));
+    }
+
+    pub(super) fn followed(&mut self) -> Result<Vec<bool>> {
+        self.reply(|answer| if let Answer::Followed(all) = answer { Some(all) } else { None })
+    }
+
+    pub(super) fn said(&mut self) -> Result<Said> {
+        self.reply(|answer| if let Answer::Said(said) = answer { Some(said) } else { None })
+    }
+
+    /// Waits for the next reply that `pick` takes.
+    pub(super) fn reply<T>(&mut self, pick: impl Fn(Answer) -> Option<T>) -> Result<T> {
+        loop {
+            if let Heard::Other(Frame::Answer(answer)) = self.next()?
+                && let Some(reply) = pick(answer)
+            {
+                return Ok(reply);
+            }
+        }
+    }
+
+    /// Waits for the next frame, and fails if none comes before the deadline.
+    pub(super) fn next(&mut self) -> Result<Heard> {
+        self.next_until(self.server.deadline())?.ok_or_else(|| self.server.silence())
+    }
+
+    /// Waits for the next frame until this time, or until the deadline.
+    pub(super) fn next_until(&mut self, until: Instant) -> Result<Option<Heard>> {
+        let Some(frame) = self.server.next_until(until)? else { return Ok(None) };
+        let (now, unix_time) = (self.now(), self.server.unix_time());
+        Ok(Some(self.with_pings(|pings| pings.read(frame, now, unix_time))))
+    }
+
+    /// Waits for the next frame: for the server until the deadline, and for members until this time.
+    pub(super) fn next_of_pings(&mut self, until: Instant) -> Result<Option<Heard>> {
+        if self.pings.awaits_server() { self.next().map(Some) } else { self.next_until(until) }
+    }
+
+    /// Changes the pings, and sends their commands.
+    pub(super) fn with_pings<T>(&mut self, change: impl FnOnce(&mut Pings) -> T) -> T {
+        let result = change(&mut self.pings);
+        for commands in self.pings.take_commands() {
+            self.server.send(commands);
+        }
+        result
+    }
+
+    pub(super) fn ping(&mut self, names: &Names, reach: Reach) -> u32 {
+        self.with_pings(|pings| pings.ping(names, reach, Vec::new()))
+    }
+
+    pub(super) fn close(&mut self, ping: u32) -> Answers {
+        self.with_pings(|pings| pings.close(ping))
+    }
+
+    /// Pings each lock, and waits until all clients have answered, or until none has for the time `patience`. For each batch of
+    /// pings, the server has the time that is left now.
+    pub(super) fn ping_all(
+        &mut self,
+        locks: &[(&Names, Reach)],
+        patience: Duration,
+    ) -> Result<Vec<Answers>> {
+        let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
+        // The place in `all` of each open ping.
+        let mut open = BTreeMap::new();
+        let mut unsent = locks.iter().enumerate();
+        let (limit, mut window, mut until) = (self.time_left(), UNANSWERED, self.now());
+        while unsent.len() + open.len() > 0 {
+            if unsent.len() > 0 && !self.pings.awaits_server() && open.len() < window {
+                self.allow(limit);
+                for (at, (names, reach)) in unsent.by_ref().take(AT_ONCE) {
+                    open.insert(self.ping(names, *reach), at);
+                }
+            }
+            match self.next_of_pings(until)? {
+                Some(Heard::Ping(ping)) => {
+                    until = self.now() + patience;
+                    if self.pings.answers(ping).is_complete()
+                        && let Some(at) = open.remove(&ping)
+                    {
+                        all[at] = self.close(ping);
+                        // A member that was only slow sets the pace again.
+                        window = window.min(open.len() + UNANSWERED);
+                    }
+                }
+                Some(_) => {}
+                None if unsent.len() == 0 => break,
+                // Stalled members do not make room.
+                None => window *= 2,
+            }
+        }
+        for (closed, (ping, at)) in (1..).zip(open) {
+            all[at] = self.close(ping);
+            if closed % UNANSWERED == 0 {
+                self.allow(limit);
+                self.send(locks[at].0, Commands::alive);
+                self.reply(|answer| (answer == Answer::Alive).then_some(()))?;
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.
+pub(super) fn accepted(said: Said, rule: &str) -> Result<Said> {
+    let Said::Refused { code, words } = said else { return Ok(said) };
+    let (status, said) = (refusal::status_of(&code, &words), refusal::join(&code, &words));
+    let hint =
+        if status == Status::Denied { format!(" (missing rule: {rule})") } else { String::new() };
+    Err(Error::new(status, format!("the server says: {said}{hint}")))
+}
+
+/// `None` if the user may not send the command. Fails for any other refusal.
+pub(super) fn if_allowed(said: Said) -> Result<Option<Said>> {
+    match accepted(said, "") {
+        Err(error) if matches!(error.status(), Status::Denied | Status::Unsupported) => Ok(None),
+        said => said.map(Some),
+    }
+}

@@ -1,0 +1,108 @@
+//! Finds the channels of all locks on one server.
+
+use std::collections::BTreeSet;
+
+use super::ask::{Observer, accepted};
+use crate::base::error::Result;
+use crate::protocol::{HolderId, Names, client_list};
+use crate::resp::Said;
+
+/// The channels of the line, the readers and the writers of all locks.
+const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
+
+/// The search for keys ends after this many steps of 10,000 keys, so that a large database costs little.
+const SCANS: usize = 10;
+
+/// Members of this library follow a channel beside the lock channel. Those of portalocker have the lock's name in that of their
+/// connection. A holder that is away has only a key.
+pub(super) fn lock_channels(observer: &mut Observer, in_cluster: bool) -> Result<BTreeSet<String>> {
+    let (command, rule) = if in_cluster {
+        ("SHARDCHANNELS", "+pubsub|shardchannels")
+    } else {
+        ("CHANNELS", "+pubsub|channels")
+    };
+    // The server stalls while it lists channels. So it lists one for each lock, and the caller matches its pattern.
+    observer.ask(&["PUBSUB", command, BESIDE_LOCKS]);
+    // Members of portalocker have no sharded channels, so they are no members in a cluster.
+    if !in_cluster {
+        observer.ask(&["CLIENT", "LIST"]);
+    }
+    let beside = texts(accepted(observer.said()?, rule)?);
+    let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
+    let own = own.filter_map(|channel| std::str::from_utf8(channel).ok());
+    // Without the right to this list, the locks that only portalocker uses are left out.
+    let list = if in_cluster { None } else { observer.said()?.text() };
+    let subscribed =
+        list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
+    let foreign = subscribed.filter_map(|one| channel_of_member(one.name));
+    let mut channels = reserved_channels(observer)?;
+    channels.extend(own.chain(foreign).map(str::to_owned));
+    Ok(channels)
+}
+
+/// The lock channel in the name of a member's connection.
+fn channel_of_member(name: &str) -> Option<&str> {
+    let with_id = name.rsplit_once("-lock-").filter(|(_, id)| HolderId::parse(id).is_some());
+    with_id.map(|(channel, _)| channel).or_else(|| name.strip_suffix("-lock"))
+}
+
+/// The channels of the locks that have a reservation or a pause. Empty for a user who may not run `SCAN`.
+fn reserved_channels(observer: &mut Observer) -> Result<BTreeSet<String>> {
+    let channel_of = |key: &str| {
+        let stem = key.strip_suffix("-shared").unwrap_or(key).strip_suffix("lock-hold")?;
+        String::from_utf8(Names::channel_of(format!("{stem}{:032x}", 0).as_bytes())?.to_vec()).ok()
+    };
+    let (mut channels, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    for _ in 0..SCANS {
+        let scan = |keys, kind| ["SCAN", &cursor, "MATCH", keys, "COUNT", "10000", "TYPE", kind];
+        let scans = [scan("*lock-hold*", "hash"), scan("*lock-hold-pause", "string")];
+        scans.iter().for_each(|scan| observer.ask(scan));
+        let (holds, records) = (observer.said()?, observer.said()?);
+        let Some((next, holds)) = page(observer, &scans[0], holds)? else { break };
+        let (_, records) = page(observer, &scans[1], records)?.unwrap_or_default();
+        let paused = records.iter().filter_map(|key| key.strip_suffix("-pause"));
+        channels.extend(holds.iter().map(String::as_str).chain(paused).filter_map(channel_of));
+        if next == "0" {
+            break;
+        }
+        cursor = next;
+    }
+    Ok(channels)
+}
+
+/// The next cursor and the keys, from the answer to `scan`. `None` if the server does not allow it.
+fn page(
+    observer: &mut Observer,
+    scan: &[&str; 8],
+    said: Said,
+) -> Result<Option<(String, Vec<String>)>> {
+    if !matches!(&said, Said::Refused { words, .. } if words == "syntax error") {
+        return read_page(said);
+    }
+    // Redis 5 cannot select keys by their type.
+    let [untyped @ .., _, kind] = scan;
+    observer.ask(untyped);
+    let Some((next, found)) = read_page(observer.said()?)? else { return Ok(None) };
+    found.iter().for_each(|key| observer.ask(&["TYPE", key]));
+    let mut keys = Vec::new();
+    for key in found {
+        if observer.said()?.text().is_some_and(|its| its == *kind) {
+            keys.push(key);
+        }
+    }
+    Ok(Some((next, keys)))
+}
+
+fn read_page(said: Said) -> Result<Option<(String, Vec<String>)>> {
+    if matches!(&said, Said::Refused { code, .. } if code != "LOADING") {
+        return Ok(None);
+    }
+    let page = accepted(said, "+scan")?.pairs().pop();
+    Ok(page.and_then(|(next, keys)| Some((next.text()?, texts(keys)))))
+}
+
+/// The texts in a reply that is a list.
+fn texts(said: Said) -> Vec<String> {
+    let Said::Items(items) = said else { return Vec::new() };
+    items.into_iter().filter_map(Said::text).collect()
+}

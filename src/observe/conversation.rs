@@ -1,0 +1,60 @@
+//! The connection and the clocks of an observer.
+
+use std::time::{Duration, Instant};
+
+use super::period::unix_time;
+use crate::base::error::{Error, Result};
+use crate::protocol::Names;
+use crate::resp::{Commands, Dialogue, Frame};
+
+/// A [`Dialogue`], or its counterpart in the simulator. The functions are those of `Dialogue`.
+pub(crate) trait Conversation {
+    fn now(&self) -> Instant;
+    /// The time of day.
+    fn unix_time(&self) -> Duration;
+    fn deadline(&self) -> Instant;
+    fn set_deadline(&mut self, until: Instant);
+    fn observe(&mut self, names: &Names);
+    fn commands(&mut self, names: &Names) -> Result<Commands>;
+    fn send(&mut self, commands: Commands);
+    fn next_until(&mut self, until: Instant) -> Result<Option<Frame>>;
+    fn silence(&self) -> Error;
+}
+
+impl Conversation for Dialogue<'_> {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn unix_time(&self) -> Duration {
+        unix_time()
+    }
+
+    fn deadline(&self) -> Instant {
+        self.ends_at()
+    }
+
+    fn set_deadline(&mut self, until: Instant) {
+        Dialogue::set_deadline(self, until);
+    }
+
+    fn observe(&mut self, names: &Names) {
+        Dialogue::observe(self, names);
+    }
+
+    fn commands(&mut self, names: &Names) -> Result<Commands> {
+        Dialogue::commands(self, names)
+    }
+
+    fn send(&mut self, commands: Commands) {
+        Dialogue::send(self, commands);
+    }
+
+    fn next_until(&mut self, until: Instant) -> Result<Option<Frame>> {
+        Dialogue::next_until(self, until)
+    }
+
+    fn silence(&self) -> Error {
+        Dialogue::silence(self)
+    }
+}

@@ -1,0 +1,406 @@
+//! The operator's side of the eviction of one ordinary lock. `docs/internals/protocol.md` has the messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::answers::{Answers, Statement};
+use super::ask::{Observer, accepted};
+use super::member::Holder;
+use super::pause::Pause;
+use super::ping::{Heard, Reach};
+use super::reap::LONGEST_REAP;
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::client_list::{self, Line};
+use crate::protocol::shape::Shape;
+use crate::protocol::{HolderId, MemberId, Mode, Names, eviction};
+use crate::resp::{Answer, Commands, Frame, Said, rule};
+
+/// How long members have to answer before the others are told.
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+/// The pause between two looks for witnesses.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The time after which a holder without a witness is asked again. It may have a new password by then.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The time after which a holder without a witness is taken to be unable to open one.
+const NO_WITNESS: Duration = Duration::from_secs(3);
+
+/// The result of [`evict`](crate::Client::evict).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Evicted {
+    /// The holders that were told, and those whose periods were ended.
+    pub holders: Vec<Holder>,
+    /// How many silent members were reaped.
+    pub reaped: usize,
+    /// The stored pause that was ended.
+    pub ended_pause: Option<Pause>,
+    /// The ordinary pause of a new master, which stays, as it was at the beginning of the call.
+    pub pause: Option<Pause>,
+}
+
+/// The eviction of the holders of one lock.
+pub(super) struct Eviction<'a, 'b> {
+    observer: &'a mut Observer<'b>,
+    names: &'a Names,
+    timeout: Duration,
+    begun: Instant,
+    /// The ping at the beginning. It stays open: whoever answers it as a holder, however late, has to go.
+    first: u32,
+    /// The connections of the holders that were asked, by their ids.
+    asked: BTreeSet<u128>,
+    /// Those that still hold.
+    pending: BTreeMap<u128, Pending>,
+    evicted: Evicted,
+}
+
+/// A holder that was asked, and has not sent its receipt.
+struct Pending {
+    holder: Holder,
+    is_shared: bool,
+    is_reserved: bool,
+    /// Whether its witness was ended.
+    is_witnessed: bool,
+}
+
+impl<'a, 'b> Eviction<'a, 'b> {
+    pub(super) fn begin(
+        observer: &'a mut Observer<'b>,
+        names: &'a Names,
+        timeout: Duration,
+    ) -> Self {
+        let first = observer.ping(names, Reach::Channel);
+        let (asked, pending, evicted) = Default::default();
+        let begun = observer.now();
+        Self { observer, names, timeout, begun, first, asked, pending, evicted }
+    }
+
+    pub(super) fn run(mut self) -> Result<Evicted> {
+        self.listen(self.first, ANSWER_WITHIN.min(self.timeout / 4))?;
+        self.before().check_entries()?;
+        let periods = self.end_periods()?;
+        self.tell_holders()?;
+        if !self.before().is_complete() && !self.has_ended_a_writer() {
+            self.extend(Duration::ZERO);
+            let reaped = self.observer.reap_shape(self.names, Shape::Lock);
+            let reaped = reaped.map_err(|error| self.incomplete(error.status(), error.message()));
+            self.evicted.reaped = reaped?.killed;
+            let everybody = self.hear_everybody()?;
+            self.extend(Duration::ZERO);
+            self.tell_holders()?;
+            if everybody.is_none() && !self.has_ended_a_writer() {
+                let text = "a subscriber of the lock does not answer, and may hold it";
+                return Err(self.incomplete(Status::Unclear, text));
+            }
+        }
+        if !self.has_ended_a_writer() && self.may_return()? {
+            let text =
+                "a holder is away and cannot be told: it returns, or its reservation expires";
+            return Err(self.incomplete(Status::Unclear, text));
+        }
+        let absent: Vec<_> = periods.into_iter().filter(|holder| !self.is_told(holder)).collect();
+        self.evicted.holders.extend(absent);
+        Ok(self.evicted)
+    }
+
+    /// Ends the periods of `hold_at_least`, and returns the holders that have begun them.
+    fn end_periods(&mut self) -> Result<Vec<Holder>> {
+        let periods = self.before().entries().filter(|entry| entry.is_period());
+        let holders: Vec<_> = periods.map(Statement::holder).collect();
+        for mode in holders.iter().filter_map(|holder| holder.mode) {
+            let mut commands = Commands::of(self.names);
+            commands.end_period(self.names, mode);
+            self.observer.server.send(commands);
+            self.answer(rule::END_PERIOD).map_err(|error| {
+                // A refusal inside a script names no rule.
+                let text = format!("a period stays: {error} (it takes {})", rule::END_PERIOD);
+                Error::new(error.status(), text)
+            })?;
+            // The key of a period may have kept reservations beyond their time.
+            let key = self.names.reservation_key(mode).to_string();
+            let is_left = self.ask(&["EXISTS", &key], "+exists")? != Said::Number(0);
+            self.observer.pings.retain_entries(self.first, |entry| {
+                entry.pong.holds != Some(mode) || is_left && !entry.is_period()
+            });
+        }
+        Ok(holders)
+    }
+
+    /// The members from before the call.
+    fn before(&self) -> &Answers {
+        self.observer.pings.answers(self.first)
+    }
+
+    /// Then there was no other hold.
+    fn has_ended_a_writer(&self) -> bool {
+        self.evicted.holders.iter().any(|holder| holder.mode == Some(Mode::Exclusive))
+    }
+
+    /// Whether a holder that was away at the beginning may go on.
+    fn may_return(&mut self) -> Result<bool> {
+        let away: Vec<_> = self.before().away().into_iter().map(Statement::holder).collect();
+        if away.is_empty() {
+            return Ok(false);
+        }
+        if away
+            .iter()
+            .any(|one| one.reap_after().is_none_or(|time| self.observer.now() - self.begun < time))
+        {
+            return Ok(true);
+        }
+        // Only a ping after that time shows all that have returned. They may be away again.
+        let Some(ping) = self.hear_everybody()? else { return Ok(true) };
+        let latest = self.observer.pings.answers(ping);
+        latest.check_entries()?;
+        Ok(latest
+            .holders()
+            .chain(latest.away())
+            .map(Statement::holder)
+            .any(|one| !self.is_told(&one) && away.iter().any(|away| one.may_be(away))))
+    }
+
+    fn is_told(&self, holder: &Holder) -> bool {
+        self.evicted.holders.iter().any(|one| one.id == holder.id)
+    }
+
+    /// Pings until all members answer, and returns that ping. Members answer in order, so by then the first ping has
+    /// all answers that it will get.
+    fn hear_everybody(&mut self) -> Result<Option<u32>> {
+        self.extend(Duration::ZERO);
+        let mut patience = ANSWER_WITHIN.min(self.timeout / 4);
+        while patience * 2 < self.observer.time_left() {
+            let ping = self.observer.ping(self.names, Reach::Channel);
+            if self.listen(ping, patience)? {
+                return Ok(Some(ping));
+            }
+            patience *= 2;
+        }
+        Ok(None)
+    }
+
+    /// Returns whether all members have answered a ping. Gives up if none has for the time `patience`.
+    fn listen(&mut self, ping: u32, patience: Duration) -> Result<bool> {
+        let mut until = self.observer.now() + patience;
+        while !self.observer.pings.answers(ping).is_complete() {
+            let Some(heard) = self.observer.next_of_pings(until)? else {
+                return Ok(false);
+            };
+            self.note_receipt(&heard);
+            if matches!(heard, Heard::Ping(number) if number == ping) {
+                until = self.observer.now() + patience;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Ends the holds of all that have answered the first ping, also of those that answer meanwhile.
+    fn tell_holders(&mut self) -> Result<()> {
+        while self.note_holders()? {
+            self.await_receipts().map_err(|error| match error.status() {
+                Status::Unresponsive => self.unconfirmed(),
+                _ => error,
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Subscribes to the receipts of the holders that were not asked yet. Returns whether there are any.
+    fn note_holders(&mut self) -> Result<bool> {
+        let before = self.observer.pings.answers(self.first);
+        for answer in before.holders() {
+            let (pong, holder) = (&answer.pong, answer.holder());
+            let (MemberId::Hex(id), false) = (&pong.record.id, holder.foreign) else {
+                let text =
+                    "the holder is a client of portalocker, which cannot be told; end its process";
+                return Err(self.incomplete(Status::Unsupported, text));
+            };
+            let connection = pong.record.shared_id.map_or(id.0, |shared| shared.0);
+            if self.asked.insert(connection) {
+                let is_shared = pong.record.shared_id.is_some();
+                let is_reserved =
+                    before.entries().any(|entry| entry.pong.record.id == pong.record.id);
+                let pending = Pending { holder, is_shared, is_reserved, is_witnessed: false };
+                self.pending.insert(connection, pending);
+                let mut commands = Commands::of(self.names);
+                commands.subscribe(&[eviction::receipt_channel(self.names, connection)]);
+                self.observer.server.send(commands);
+            }
+        }
+        Ok(!self.pending.is_empty())
+    }
+
+    /// Asks the holders, and ends their witnesses until each has sent its receipt or has left.
+    fn await_receipts(&mut self) -> Result<()> {
+        let begun = self.observer.now();
+        let mut asks_at = begun;
+        while !self.pending.is_empty() {
+            if self.observer.time_left().is_zero() {
+                return Err(self.unconfirmed());
+            }
+            if asks_at <= self.observer.now() {
+                asks_at = self.observer.now() + ASK_EVERY;
+                let mut commands = Commands::of(self.names);
+                for id in self.unwitnessed() {
+                    let presence = self.names.token_channel(id).to_string();
+                    commands.ask_members(&presence, eviction::REQUEST.as_bytes());
+                }
+                self.observer.server.send(commands);
+            }
+            self.read_until(self.observer.now() + LOOK_EVERY)?;
+            if !self.unwitnessed().is_empty() {
+                let is_late = self.observer.now() - begun > NO_WITNESS;
+                let list = self.end_witnesses()?;
+                self.forget_leavers()?;
+                if is_late {
+                    self.disconnect(&list)?;
+                }
+            } else {
+                self.forget_leavers()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn unwitnessed(&self) -> Vec<u128> {
+        self.pending.iter().filter(|(_, one)| !one.is_witnessed).map(|(id, _)| *id).collect()
+    }
+
+    /// Ends the witnesses that are open, and returns the list of connections.
+    fn end_witnesses(&mut self) -> Result<String> {
+        let list = self.ask(&["CLIENT", "LIST"], rule::LIST)?.text().unwrap_or_default();
+        let name = |id| (eviction::witness_name(self.names, id), id);
+        let witnesses: BTreeMap<_, _> = self.unwitnessed().into_iter().map(name).collect();
+        let open = client_list::lines(&list)
+            .filter_map(|one| Some((one.client, witnesses.get(one.name)?)));
+        // All at once, because a witness stays open only briefly.
+        let mut ended = Vec::new();
+        for (client, id) in open {
+            self.observer.ask(&["CLIENT", "KILL", "ID", &client.to_string()]);
+            ended.push(*id);
+        }
+        for id in ended {
+            if let (Said::Number(1), Some(pending)) =
+                (self.answer(rule::KILL)?, self.pending.get_mut(&id))
+            {
+                pending.is_witnessed = true;
+            }
+        }
+        Ok(list)
+    }
+
+    /// Stops waiting for the holders that have left. One whose reservation stays may only be away.
+    fn forget_leavers(&mut self) -> Result<()> {
+        // A hold that ends while its witness is open sends no receipt.
+        let ids: Vec<_> = self.pending.keys().copied().collect();
+        let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
+        if presence.is_empty() {
+            return Ok(());
+        }
+        let mut commands = Commands::of(self.names);
+        commands.which(&presence);
+        self.observer.server.send(commands);
+        let present = loop {
+            if let Heard::Other(Frame::Answer(Answer::Followed(present))) = self.next()? {
+                break present;
+            }
+        };
+        let gone: Vec<_> =
+            ids.iter().zip(present).filter(|(_, is)| !is).map(|(id, _)| id).collect();
+        let mut reserved = Vec::new();
+        if self.pending.iter().any(|(id, one)| one.is_reserved && gone.contains(&id)) {
+            let ping = self.observer.ping(self.names, Reach::Channel);
+            self.listen(ping, Duration::ZERO)?;
+            reserved.extend(self.observer.close(ping).entries().map(Statement::holder));
+        }
+        self.pending.retain(|id, one| {
+            let stays = !gone.contains(&id)
+                || reserved.iter().any(|other| one.is_reserved && one.holder.may_be(other));
+            // Without a grace, an evicted holder leaves before its receipt arrives.
+            if !stays && one.is_witnessed {
+                self.evicted.holders.push(one.holder.clone());
+            }
+            stays
+        });
+        Ok(())
+    }
+
+    /// Ends the connections of holders that open no witness, as after a change of their password. That would free the
+    /// lock at once. So this client follows the lock channel in silence, which prevents every grant, until they have
+    /// had their time to stop. A shared connection stays, because its other locks would get no such time.
+    fn disconnect(&mut self, list: &str) -> Result<()> {
+        let ends = |Line { client, name, .. }| {
+            let HolderId(id) = self.names.member_of(name)?;
+            let one = self.pending.get(&id)?;
+            let time = one.holder.reap_after().filter(|time| *time <= LONGEST_REAP)?;
+            (!one.is_witnessed && !one.is_shared && !one.is_reserved).then_some((client, id, time))
+        };
+        let holders: Vec<_> = client_list::lines(list).filter_map(ends).collect();
+        let Some(longest) = holders.iter().map(|(.., time)| *time).max() else { return Ok(()) };
+        self.extend(longest);
+        let mut commands = Commands::of(self.names);
+        commands.subscribe(&[self.names.channel().into()]);
+        self.observer.server.send(commands);
+        for (client, id, _) in holders {
+            if let Said::Number(1) =
+                self.ask(&["CLIENT", "KILL", "ID", &client.to_string()], rule::KILL)?
+            {
+                self.evicted.holders.extend(self.pending.remove(&id).map(|one| one.holder));
+            }
+        }
+        self.read_until(self.observer.now() + longest)?;
+        let mut commands = Commands::of(self.names);
+        commands.drop_response(self.names.channel().into());
+        self.observer.server.send(commands);
+        Ok(())
+    }
+
+    /// Gives the next step the whole timeout, after a wait of this length.
+    fn extend(&mut self, wait: Duration) {
+        self.observer.allow(wait + self.timeout);
+    }
+
+    /// Asks one question and waits for its reply. `rule` is the ACL rule that allows it.
+    fn ask(&mut self, words: &[&str], rule: &str) -> Result<Said> {
+        self.observer.ask(words);
+        self.answer(rule)
+    }
+
+    fn answer(&mut self, rule: &str) -> Result<Said> {
+        loop {
+            if let Heard::Other(Frame::Answer(Answer::Said(said))) = self.next()? {
+                return accepted(said, rule);
+            }
+        }
+    }
+
+    fn next(&mut self) -> Result<Heard> {
+        self.observer.next().inspect(|heard| self.note_receipt(heard))
+    }
+
+    fn read_until(&mut self, until: Instant) -> Result<()> {
+        while let Some(heard) = self.observer.next_until(until)? {
+            self.note_receipt(&heard);
+        }
+        Ok(())
+    }
+
+    fn note_receipt(&mut self, heard: &Heard) {
+        if let Heard::Other(Frame::Message { channel, .. }) = heard {
+            let receipt = |id: &u128| eviction::receipt_channel(self.names, *id).to_string();
+            let id = self.pending.keys().copied().find(|id| receipt(id).as_bytes() == channel);
+            let told = id.and_then(|id| self.pending.remove(&id));
+            self.evicted.holders.extend(told.map(|one| one.holder));
+        }
+    }
+
+    fn unconfirmed(&self) -> Error {
+        let text = "a holder has not confirmed its eviction: it may stand still, be away, be unable to log in again, or lack +client|setname";
+        self.incomplete(Status::Unclear, text)
+    }
+
+    /// The error of an eviction that is not complete. Some holds may have ended all the same.
+    fn incomplete(&self, status: Status, text: &str) -> Error {
+        let ids: Vec<_> = self.evicted.holders.iter().map(|holder| holder.id.as_str()).collect();
+        let evicted = if ids.is_empty() { "no holder".to_owned() } else { ids.join(", ") };
+        Error::new(status, format!("{text}; evicted so far: {evicted}"))
+    }
+}

@@ -1,0 +1,235 @@
+//! The questions who holds one name, and who waits for it.
+
+use std::time::Duration;
+
+use super::answers::Answers;
+use super::ask::Observer;
+use super::find::{Found, inner_locks};
+use super::member::{Holder, Member};
+use super::pause::Pause;
+use super::ping::Reach;
+use super::snapshot::Snapshot;
+use crate::api::Client;
+use crate::base::error::{Error, Result, Status};
+use crate::base::options::check_permits;
+use crate::protocol::Names;
+use crate::protocol::shape::{Shape, slots_under};
+
+/// How long to wait for an answer before the second ping. The time doubles with each ping, because the answers of many
+/// members, or over a long distance, take time.
+pub(super) const ASK_AGAIN: Duration = Duration::from_millis(250);
+
+/// The result of [`permits`](Client::permits).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Permits {
+    /// How many permits the semaphore has. Only its holders know that, so it is `None` without one. If they differ, it is
+    /// the greatest number.
+    pub total: Option<u32>,
+    /// The holders in the order of their [slots](Member::slot), those of a plain lock with the same name, and then the
+    /// waiters in their order.
+    pub members: Vec<Member>,
+    /// The pause of a new master, as [`pause`](Client::pause) returns it.
+    pub pause: Option<Pause>,
+}
+
+impl Permits {
+    /// Returns how many permits are held.
+    pub fn in_use(&self) -> usize {
+        self.members.iter().filter(|member| member.slot.is_some()).count()
+    }
+}
+
+/// For the command: the result of [`view`](Client::view).
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct View {
+    pub shape: Shape,
+    /// Those that have answered, or have an entry on the server.
+    pub known: Permits,
+    /// The error if others have not answered.
+    pub unclear: Option<Error>,
+}
+
+impl View {
+    /// Returns the members, if all have answered.
+    pub fn complete(self) -> Result<Permits> {
+        self.unclear.map_or(Ok(self.known), Err)
+    }
+}
+
+impl Client {
+    /// Returns the holders and the waiters of a lock: holders first, then waiters in their order. Changes nothing. The
+    /// client keeps the connection for the next question, and up to `pool_size` of them after concurrent calls.
+    ///
+    /// # Errors
+    /// * `Unclear`: some members do not answer within `timeout`, so the lock may be held.
+    /// * `Server`: no holder answers, and the server cannot show periods and reservations now, as while it loads its data.
+    /// * Any other status says why the server cannot be used.
+    pub fn holders(&self, name: &str, timeout: Duration) -> Result<Vec<Holder>> {
+        Ok(self.members(name, timeout)?.into_iter().map(|member| member.holder).collect())
+    }
+
+    /// Like [`holders`](Self::holders), with the database and the period of each.
+    ///
+    /// # Errors
+    /// As [`holders`](Self::holders).
+    pub fn members(&self, name: &str, timeout: Duration) -> Result<Vec<Member>> {
+        self.members_of(name, Shape::Lock, timeout)
+    }
+
+    /// For the command: the same for any shape.
+    #[doc(hidden)]
+    pub fn members_of(&self, name: &str, shape: Shape, timeout: Duration) -> Result<Vec<Member>> {
+        let plain = self.names_of(name)?;
+        self.observe(&plain, timeout, |observer| observer.snapshot(&plain, shape))?.complete()
+    }
+
+    /// Returns who holds the permits of a semaphore, and who waits for one. If none is held, the members are those of
+    /// the plain lock with this name. So the call also suits a name whose kind is not known. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`holders`](Self::holders).
+    pub fn permits(&self, name: &str, timeout: Duration) -> Result<Permits> {
+        self.view(name, None, timeout)?.complete()
+    }
+
+    /// For the command: the same, also if some clients do not answer. With a `shape` it looks for no other one.
+    #[doc(hidden)]
+    pub fn view(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<View> {
+        let plain = self.names_of(name)?;
+        self.observe(&plain, timeout, |observer| observer.view(&plain, shape))
+    }
+
+    /// Returns who holds the first so many [places](Self::places) with this name, in the order of their slots. It costs the
+    /// server much less than [`permits`](Self::permits). Changes nothing.
+    ///
+    /// # Errors
+    /// As [`holders`](Self::holders).
+    pub fn holders_of_places(
+        &self,
+        name: &str,
+        places: u32,
+        timeout: Duration,
+    ) -> Result<Vec<Member>> {
+        let plain = self.names_of(name)?;
+        check_permits(places)?;
+        let slots = slots_under(&plain, places).map_err(Error::invalid)?;
+        let snapshot = self.observe(&plain, timeout, |observer| {
+            let locks = Vec::from_iter([&plain].into_iter().chain(&slots));
+            // This question is mostly about periods, for which a count is enough.
+            let counts = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Server)));
+            let mut all = observer.ping_all(&counts, Duration::ZERO)?;
+            let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Channel)));
+            observer.hear(&pings, &mut all)?;
+            let snapshot = snapshot_of(Shape::Places(places), &all)?;
+            match snapshot.unclear {
+                Some(error) if all.iter().any(Answers::hides_holder) => Err(error),
+                _ => Ok(snapshot),
+            }
+        })?;
+        let holders = snapshot.members.into_iter().filter(Member::holds);
+        let in_slot = |holder: Member| Member { slot: holder.slot.or(Some(0)), ..holder };
+        Ok(holders.take(places as usize).map(in_slot).collect())
+    }
+
+    /// Returns the pause of a lock or a semaphore. `None` if no acquire has met one, or if the user may not ask. Pings
+    /// nobody, and changes nothing.
+    ///
+    /// # Errors
+    /// The name is invalid, or the server cannot be used.
+    pub fn pause(&self, name: &str, timeout: Duration) -> Result<Option<Pause>> {
+        self.pause_of(name, None, timeout)
+    }
+
+    /// For the command: the same. With a `shape` it looks for no other one.
+    #[doc(hidden)]
+    pub fn pause_of(
+        &self,
+        name: &str,
+        shape: Option<Shape>,
+        timeout: Duration,
+    ) -> Result<Option<Pause>> {
+        let plain = self.names_of(name)?;
+        self.observe(&plain, timeout, |observer| {
+            let keys = observer.find_pause_keys(&plain, inner_locks(&plain, shape))?;
+            Ok(observer.pauses(keys, 0)?.longest())
+        })
+    }
+
+    /// For the command: closes the connections that were kept for further questions.
+    #[doc(hidden)]
+    pub fn end_questions(&self) {
+        self.pool.kept_dialogues.clear();
+    }
+}
+
+impl Observer<'_> {
+    pub(crate) fn view(&mut self, plain: &Names, shape: Option<Shape>) -> Result<View> {
+        let Found { shape, sizes, pause_keys } = match shape {
+            Some(shape) => {
+                let pause_keys = self.find_pause_keys(plain, inner_locks(plain, Some(shape)))?;
+                Found { shape, sizes: Vec::new(), pause_keys }
+            }
+            None => self.find(plain)?,
+        };
+        let Snapshot { members, unclear, .. } = self.snapshot(plain, shape)?;
+        let held = members.iter().filter(|member| member.holds()).count();
+        // Silent clients have used up the time.
+        let pauses =
+            if unclear.is_some() { pause_keys.of_plain() } else { self.pauses(pause_keys, held)? };
+        let total = Shape::greatest(sizes).map(Shape::slots);
+        Ok(View { shape, known: Permits { total, members, pause: pauses.longest() }, unclear })
+    }
+
+    /// Asks all locks of a name, until all holders and waiters are known or the time is up.
+    fn snapshot(&mut self, plain: &Names, shape: Shape) -> Result<Snapshot> {
+        let slots = slots_under(plain, shape.slots()).map_err(Error::invalid)?;
+        let locks = pings_of(plain, &slots);
+        let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
+        self.hear(&locks, &mut all)?;
+        snapshot_of(shape, &all)
+    }
+
+    /// Completes the answers of these locks. A ping that reaches the line has to show all clients, and any other the holder.
+    /// It is repeated until the deadline, because a client that was just leaving never answers.
+    fn hear(&mut self, locks: &[(&Names, Reach)], all: &mut [Answers]) -> Result<()> {
+        let mut open: Vec<_> = (0..locks.len()).filter(|at| !all[*at].is_complete()).collect();
+        let mut patience = ASK_AGAIN;
+        while !open.is_empty() {
+            let is_first = patience == ASK_AGAIN;
+            let latest =
+                match self.ping_all(&Vec::from_iter(open.iter().map(|at| locks[*at])), patience) {
+                    Err(error) if !is_first && error.status() == Status::Unresponsive => break,
+                    latest => latest?,
+                };
+            let is_over = self.time_left().is_zero();
+            for (at, answers) in open.iter().zip(latest) {
+                // The deadline may have cut this ping short.
+                if is_first || !is_over || answers.silent() <= all[*at].silent() {
+                    all[*at] = answers;
+                }
+            }
+            open.retain(|at| match locks[*at] {
+                _ if is_over => false,
+                (_, Reach::Line) => all[*at].unknown() > 0,
+                _ => all[*at].hides_holder(),
+            });
+            patience *= 2;
+        }
+        Ok(())
+    }
+}
+
+/// The pings for a snapshot. Only the plain lock has a queue that users see.
+pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Names, Reach)> {
+    [(plain, Reach::Line)]
+        .into_iter()
+        .chain(slots.iter().map(|slot| (slot, Reach::Channel)))
+        .collect()
+}
+
+/// Reads the answers to [`pings_of`].
+pub(super) fn snapshot_of(shape: Shape, all: &[Answers]) -> Result<Snapshot> {
+    Snapshot::new(shape, &all[0], &Vec::from_iter((0..).zip(&all[1..])))
+}

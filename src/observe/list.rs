@@ -1,0 +1,333 @@
+//! The list of all locks that are in use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::answers::Answers;
+use super::ask::{AT_ONCE, Observer};
+use super::catalog::lock_channels;
+use super::holders::ASK_AGAIN;
+use super::member::{Holder, Member};
+use super::pause::Pause;
+use super::period::Period;
+use super::ping::Reach;
+use super::snapshot::Snapshot;
+use crate::api::Client;
+use crate::base::error::{Error, Result, Status};
+use crate::base::glob;
+use crate::base::options::{MAX_SPAN, check_length};
+use crate::base::random::unique_id;
+use crate::protocol::shape::{Role, Shape};
+use crate::protocol::{Mode, Names, State};
+use crate::resp::{Dialogue, Said, rule};
+use crate::topology;
+
+/// How long members have to answer the second and last ping.
+const LAST_CHANCE: Duration = Duration::from_secs(1);
+
+/// A lock or a semaphore that has a holder or a waiter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LockInUse {
+    /// Its name, without the prefix of the client.
+    pub name: String,
+    /// Its holders, the one that has held it longest first.
+    pub holders: Vec<Holder>,
+    /// For each of the holders, the period that it has begun.
+    pub periods: Vec<Option<Period>>,
+    /// For each of the holders, whether it is [away](Member::away).
+    pub away: Vec<bool>,
+    /// If it is a semaphore, the holders of a plain lock with the same name. They have no permit.
+    pub lock_holders: Vec<Member>,
+    /// How many clients wait for it.
+    pub waiters: u64,
+    /// How many members do not answer. Each of them may hold the lock.
+    pub silent: u64,
+    /// How many permits it has, if it is a semaphore. Each holder then has one of them.
+    pub permits: Option<u32>,
+    /// The name of the semaphore, if it is one of its inner locks.
+    pub part_of: Option<String>,
+}
+
+impl LockInUse {
+    /// Returns the holders, each with its period and with whether it is away. The other fields of [`Member`] are not set.
+    pub fn members(&self) -> impl Iterator<Item = Member> {
+        let all = self.holders.iter().zip(&self.periods).zip(&self.away);
+        all.map(|((holder, period), away)| Member {
+            period: *period,
+            away: *away,
+            ..holder.clone().into()
+        })
+    }
+
+    fn new(name: &str, shape: Shape, snapshot: Snapshot, in_line: u64) -> Self {
+        let waiters =
+            snapshot.members.iter().filter(|one| one.holder.state == State::Waiting).count();
+        let permits = shape.size().map(|_| shape.slots());
+        let held = snapshot.members.into_iter().filter(Member::holds);
+        let (mut holders, lock_holders): (Vec<_>, _) =
+            held.partition(|one| permits.is_none() || one.slot.is_some());
+        holders.sort_by_key(|member| member.holder.since_ms.unwrap_or(u64::MAX));
+        Self {
+            name: name.to_owned(),
+            periods: holders.iter().map(|member| member.period).collect(),
+            away: holders.iter().map(|member| member.away).collect(),
+            holders: holders.into_iter().map(|member| member.holder).collect(),
+            lock_holders,
+            waiters: in_line + waiters as u64,
+            silent: snapshot.silent,
+            permits,
+            part_of: None,
+        }
+    }
+
+    fn is_used(&self) -> bool {
+        self.holders.len() + self.lock_holders.len() > 0 || self.waiters + self.silent > 0
+    }
+}
+
+/// What is known of an ordinary lock.
+#[derive(Default)]
+struct Asked {
+    answers: Answers,
+    /// The waiters in the line are only counted.
+    in_line: u64,
+    pause: Option<Pause>,
+}
+
+/// The inner locks under one name, each with its channel.
+#[derive(Default)]
+struct Inner {
+    sizes: Vec<(Shape, String)>,
+    slots: BTreeMap<u32, String>,
+}
+
+impl Inner {
+    /// The shape of the whole. Plain locks can have the names of inner ones, so the holders have to fit too.
+    fn shape(&self, plain: &str, asked: &BTreeMap<String, Asked>) -> Shape {
+        let holder = |channel: &str| Some(asked.get(channel)?.answers.first_holder()?.1.holder);
+        let is_read =
+            |channel: &str| holder(channel).is_none_or(|one| one.mode != Some(Mode::Exclusive));
+        let sizes = self.sizes.iter().filter(|(_, channel)| is_read(channel));
+        let of_first_place = self.slots.get(&0).and_then(|slot| holder(slot)).zip(holder(plain));
+        let is_place = of_first_place.is_some_and(|(one, other)| one.may_be(&other));
+        Shape::in_use(
+            Shape::greatest(sizes.map(|(shape, _)| *shape)),
+            u32::from(is_place),
+            is_place,
+        )
+    }
+
+    fn channels(&self, shape: Shape) -> impl Iterator<Item = &String> {
+        let sizes = self.sizes.iter().filter(move |(size, _)| size.slots() <= shape.slots());
+        self.slots.range(..shape.slots()).map(|(_, slot)| slot).chain(sizes.map(|(_, size)| size))
+    }
+}
+
+/// The locks in use, and the pauses by name.
+type Listing = (Vec<LockInUse>, BTreeMap<String, Pause>);
+
+impl Client {
+    /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all
+    /// masters. The pattern is one of Redis, with `*`, `?`, `[a-z]` and `\`. Locks outside the client's prefix or the
+    /// user's channels are left out. It pings only channels that have the marks of a lock, and changes nothing.
+    ///
+    /// A semaphore has an entry under its name, beside those of its inner locks. `timeout` limits each wait for a
+    /// server, so a long list can take longer.
+    ///
+    /// # Errors
+    /// * `Invalid`: the pattern is empty, or longer than [`MAX_TEXT_BYTES`](crate::MAX_TEXT_BYTES).
+    /// * `Denied`: the user may not list channels.
+    /// * `Server`: a server cannot show periods and reservations now, as while it loads its data.
+    /// * Any other status says why a server cannot be used.
+    pub fn list(&self, pattern: &str, timeout: Duration) -> Result<Vec<LockInUse>> {
+        Ok(self.list_all(pattern, timeout, false)?.0)
+    }
+
+    /// For the command: the same, and the pauses by name, also of locks that are not in use. A semaphore has those of its
+    /// inner locks.
+    #[doc(hidden)]
+    pub fn list_with_pauses(
+        &self,
+        pattern: &str,
+        timeout: Duration,
+    ) -> Result<(Vec<LockInUse>, BTreeMap<String, Pause>)> {
+        self.list_all(pattern, timeout, true)
+    }
+
+    fn list_all(&self, pattern: &str, timeout: Duration, with_pauses: bool) -> Result<Listing> {
+        self.check_process()?;
+        if pattern.is_empty() {
+            return Err(Error::new(Status::Invalid, "the pattern is empty; * fits all locks"));
+        }
+        check_length("the pattern", pattern)?;
+        let timeout = timeout.min(MAX_SPAN);
+        let list = |dialogue: &mut Dialogue| {
+            self.list_at(&mut Observer::new(dialogue, unique_id()), pattern, timeout, with_pauses)
+        };
+        let Some(cluster) = self.target().cluster() else {
+            return self.converse(None, timeout, list);
+        };
+        let (mut locks, mut pauses) = Listing::default();
+        for node in &cluster.layout()?.members {
+            if let topology::Role::Master(_) = node.role {
+                let of_node =
+                    Dialogue::hold(&node.server, timeout, |mut dialogue| list(&mut dialogue))?;
+                locks.extend(of_node.0);
+                pauses.extend(of_node.1);
+            }
+        }
+        locks.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok((locks, pauses))
+    }
+
+    fn list_at(
+        &self,
+        observer: &mut Observer,
+        pattern: &str,
+        timeout: Duration,
+        with_pauses: bool,
+    ) -> Result<Listing> {
+        let prefix = self.pool.prefix();
+        let fits = |channel: &str| {
+            glob::matches(pattern.as_bytes(), self.pool.name_in(channel).as_bytes())
+        };
+        let (mut wanted, mut wholes) = (Vec::new(), BTreeMap::<String, Inner>::new());
+        for channel in lock_channels(observer, self.target().cluster().is_some())? {
+            let Some(Ok(names)) = channel.strip_prefix(prefix).map(|name| self.names_of(name))
+            else {
+                continue;
+            };
+            let mut is_wanted = fits(&channel);
+            if let Some((role, whole)) =
+                Role::of(&names).filter(|(_, whole)| whole.channel().len() > prefix.len())
+            {
+                let inner = wholes.entry(whole.channel().to_owned()).or_default();
+                match role {
+                    Role::Size(shape) => inner.sizes.push((shape, channel)),
+                    Role::Slot(slot) => _ = inner.slots.insert(slot, channel),
+                    Role::Plain | Role::Lobby => continue,
+                }
+                is_wanted |= fits(whole.channel());
+            }
+            wanted.extend(is_wanted.then_some(names));
+        }
+        let asked = observer.ask_all(&wanted, timeout, with_pauses)?;
+        self.join(&asked, &wholes, fits)
+    }
+
+    /// Makes an entry for each ordinary lock and each semaphore whose channel fits.
+    fn join(
+        &self,
+        asked: &BTreeMap<String, Asked>,
+        wholes: &BTreeMap<String, Inner>,
+        fits: impl Fn(&str) -> bool,
+    ) -> Result<Listing> {
+        let (mut locks, mut pauses) = (BTreeMap::new(), BTreeMap::new());
+        let unused = Asked::default();
+        let of = |channel: &String| asked.get(channel).unwrap_or(&unused);
+        let entry = |channel: &String, shape, slots: &[(u32, &Answers)]| -> Result<_> {
+            let snapshot = Snapshot::new(shape, &of(channel).answers, slots)?;
+            Ok(LockInUse::new(self.pool.name_in(channel), shape, snapshot, of(channel).in_line))
+        };
+        for (channel, lock) in asked.iter().filter(|(channel, _)| fits(channel)) {
+            locks.insert(channel, entry(channel, Shape::Lock, &[])?);
+            pauses.insert(channel, lock.pause);
+        }
+        for (plain, inner) in wholes {
+            let shape = inner.shape(plain, asked);
+            for channel in inner.channels(shape) {
+                locks
+                    .entry(channel)
+                    .and_modify(|part| part.part_of = Some(self.pool.name_in(plain).to_owned()));
+            }
+            if !fits(plain) || shape == Shape::Lock {
+                continue;
+            }
+            let slots = inner
+                .slots
+                .range(..shape.slots())
+                .map(|(slot, channel)| (*slot, &of(channel).answers));
+            let whole = entry(plain, shape, &Vec::from_iter(slots))?;
+            for channel in inner.channels(shape) {
+                pauses.remove(channel);
+                if !whole.is_used() {
+                    // The period of a size can outlast those of the slots, and holds no permit.
+                    locks.remove(channel);
+                }
+            }
+            let all = inner.channels(shape).chain([plain]).filter_map(|channel| of(channel).pause);
+            pauses.insert(plain, Pause::of_all(all));
+            locks.insert(plain, whole);
+        }
+        let named = |(channel, pause): (&String, Option<Pause>)| {
+            Some((self.pool.name_in(channel).to_owned(), pause?))
+        };
+        Ok((
+            locks.into_values().filter(LockInUse::is_used).collect(),
+            pauses.into_iter().filter_map(named).collect(),
+        ))
+    }
+}
+
+impl Observer<'_> {
+    /// Pings the locks, and those with silent members once more: a member that was just leaving never answers.
+    fn ask_all(
+        &mut self,
+        locks: &[Names],
+        timeout: Duration,
+        with_pauses: bool,
+    ) -> Result<BTreeMap<String, Asked>> {
+        let mut all = Vec::new();
+        for batch in locks.chunks(AT_ONCE) {
+            self.allow(timeout);
+            all.extend(self.count_lines(batch, with_pauses)?);
+        }
+        if let Some((names, _)) = all.first() {
+            self.server.observe(names);
+        }
+        for patience in [ASK_AGAIN, LAST_CHANCE] {
+            let open = all.iter_mut().filter(|(_, lock)| !lock.answers.is_complete());
+            let (pings, open): (Vec<_>, Vec<_>) =
+                open.map(|(names, lock)| ((*names, Reach::Channel), lock)).unzip();
+            self.allow(timeout);
+            for (lock, answers) in
+                open.into_iter().zip(self.ping_all(&pings, patience.min(timeout / 2))?)
+            {
+                lock.answers = answers;
+            }
+        }
+        Ok(all.into_iter().map(|(names, lock)| (names.channel().to_owned(), lock)).collect())
+    }
+
+    /// Counts the line of each lock, and leaves out those whose channels the user may not use. The questions for their pauses
+    /// share the round trip.
+    fn count_lines<'a>(
+        &mut self,
+        locks: &'a [Names],
+        with_pauses: bool,
+    ) -> Result<Vec<(&'a Names, Asked)>> {
+        for names in locks {
+            self.send(names, |commands| {
+                // Nobody follows this channel of the lock.
+                commands.publish_as_question(names.token_channel(0), "");
+                commands.count_as_question(names.line());
+                if with_pauses {
+                    commands.ask_pause(names);
+                }
+            });
+        }
+        let mut allowed = Vec::new();
+        for names in locks {
+            let (published, line) = (self.said()?, self.said()?.pairs());
+            let pause = if with_pauses { Pause::of(self.pause_left()?) } else { None };
+            if matches!(&published, Said::Refused { words, .. } if rule::is_about_names(words)) {
+                continue;
+            }
+            let in_line =
+                line.into_iter().find_map(|(_, count)| count.text()?.parse().ok()).unwrap_or(0);
+            allowed.push((names, Asked { answers: Answers::default(), in_line, pause }));
+        }
+        Ok(allowed)
+    }
+}

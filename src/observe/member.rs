@@ -1,0 +1,114 @@
+//! Holders and waiters, as an observer reports them.
+
+use std::time::Duration;
+
+use super::period::Period;
+use crate::protocol::{
+    ForeignStanding, HolderId, MemberId, Mode, Standing, State, announced_in, wire,
+};
+
+/// A holder or a waiter, with what it says of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    /// The holder id: 32 hex digits, or `legacy-N` for a member that sends no id.
+    pub id: String,
+    /// The mode in which it holds the lock; `None` while it waits.
+    pub mode: Option<Mode>,
+    /// The mode that it wants or holds; `None` if it does not say.
+    pub wants: Option<Mode>,
+    /// The state of the member. For a foreign reader the library cannot tell whether it holds the lock
+    /// already.
+    pub state: State,
+    /// Whether it has won an election among foreign waiters; `None` if it does not say.
+    pub elected: Option<bool>,
+    /// Whether it is portalocker 3.2.0 or older, which sends no record and always holds exclusively.
+    pub legacy: bool,
+    /// Whether it is a foreign member, which does not know the queue: portalocker, any version.
+    pub foreign: bool,
+    /// The name of its host; `None` if it does not say.
+    pub host: Option<String>,
+    /// Its process id; `None` if it does not say.
+    pub pid: Option<u64>,
+    /// Its label; `None` if it has none or does not say.
+    pub label: Option<String>,
+    /// Since when it is in this state, in milliseconds since the Unix epoch by its own clock; `None` if it
+    /// does not say.
+    pub since_ms: Option<u64>,
+}
+
+impl Holder {
+    /// Returns how long the member may be silent before a waiter ends its connection: its session timeout plus its
+    /// grace. `None` if it announces no time.
+    pub fn reap_after(&self) -> Option<Duration> {
+        let id = HolderId::parse(&self.id).filter(|_| !self.foreign)?;
+        announced_in(id.0)
+    }
+
+    /// Whether both may be one holder. It has another id after a return, and in each of its locks.
+    pub(super) fn may_be(&self, other: &Self) -> bool {
+        (&self.host, self.pid, &self.label) == (&other.host, other.pid, &other.label)
+    }
+}
+
+/// A holder or a waiter, and the database that it uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// Who it is.
+    pub holder: Holder,
+    /// The database of its fencing counter; `None` if it does not say. Members with different databases share the
+    /// lock, but their fencing tokens cannot be compared.
+    pub database: Option<i64>,
+    /// Whether it is a holder with the option `reconnect` that does not answer. Its reservation keeps the lock
+    /// until it returns, or until the reservation expires. It is also true if only its [`period`](Self::period) is left.
+    pub away: bool,
+    /// The slot whose permit it holds, in the result of [`permits`](crate::Client::permits).
+    pub slot: Option<u32>,
+    /// The period that it has begun as a holder.
+    pub period: Option<Period>,
+}
+
+impl Member {
+    pub(super) fn holds(&self) -> bool {
+        self.holder.state == State::Held
+    }
+}
+
+impl From<Holder> for Member {
+    fn from(holder: Holder) -> Self {
+        Self { holder, database: None, away: false, slot: None, period: None }
+    }
+}
+
+pub(super) fn state_of(standing: &Standing) -> State {
+    match standing {
+        Standing::Queue { state, .. } => *state,
+        Standing::Foreign(ForeignStanding::Pending { .. }) => State::Waiting,
+        Standing::Foreign(_) => State::Held,
+    }
+}
+
+impl From<wire::Pong> for Holder {
+    fn from(pong: wire::Pong) -> Self {
+        let wire::Pong { record, holds, elected, holder_info, .. } = pong;
+        let state = state_of(&record.standing);
+        let wants = match record.standing {
+            Standing::Queue { wants, .. } => Some(wants),
+            Standing::Foreign(ForeignStanding::Pending { .. }) => Some(Mode::Exclusive),
+            Standing::Foreign(_) => holds,
+        };
+        Self {
+            id: record.id.to_string(),
+            mode: holds,
+            wants,
+            state,
+            elected,
+            legacy: matches!(record.id, MemberId::Legacy(_)),
+            foreign: matches!(record.standing, Standing::Foreign(_)),
+            host: holder_info.host.as_deref().map(str::to_owned),
+            pid: holder_info.pid,
+            label: holder_info.label,
+            since_ms: holder_info.since_ms,
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Ends the connections of members that do not answer, at an operator's request.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::answers::Answers;
+use super::ask::Observer;
+use super::find::inner_locks;
+use super::ping::Reach;
+use super::silence::{Connections, denied};
+use crate::api::Client;
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::shape::{Shape, slots_under};
+use crate::protocol::{Names, Suspect};
+use crate::resp::{Answer, rule};
+
+/// The longest announced silence for which a reap waits.
+pub(super) const LONGEST_REAP: Duration = Duration::from_secs(60);
+
+/// The result of [`reap_silent`](crate::Client::reap_silent).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reaped {
+    /// How many members answered.
+    pub alive: usize,
+    /// How many connections were ended.
+    pub killed: usize,
+}
+
+impl Client {
+    /// Ends the connections of all holders and waiters of a lock or a semaphore that do not answer a ping in time. They have
+    /// four fifths of `timeout` to answer. Ends only connections that have exactly the name of such a member.
+    ///
+    /// A silent member that announces a longer time gets that time, and the call takes so much longer.
+    ///
+    /// # Errors
+    /// * `Unclear`: a silent member announces more than a minute. No connection was ended.
+    /// * `Denied`: the user has no permission to list or to end connections.
+    /// * Any other status says why the server cannot be used.
+    pub fn reap_silent(&self, name: &str, timeout: Duration) -> Result<Reaped> {
+        let plain = self.names_of(name)?;
+        let done = self.observe_once(&plain, timeout, |observer| observer.reap(&plain))?;
+        self.pool.counters().reaped(done.killed as u64);
+        Ok(done)
+    }
+}
+
+/// A ping, and the connections that were on its lock before it and have not been cleared.
+struct Trial {
+    ping: u32,
+    suspects: Vec<Suspect>,
+}
+
+impl Observer<'_> {
+    /// Reaps at all locks under a name.
+    pub(crate) fn reap(&mut self, plain: &Names) -> Result<Reaped> {
+        // An operator has to learn of a missing right before a member falls silent.
+        let mut commands = self.server.commands(plain)?;
+        commands.list_clients_by_id(&[1]);
+        self.server.send(commands);
+        let inner = inner_locks(plain, None);
+        self.ask_subscribed(plain, &inner);
+        self.client_list()?;
+        let shape = self.subscribed(&inner)?.shape();
+        self.reap_shape(plain, shape)
+    }
+
+    pub(super) fn reap_shape(&mut self, plain: &Names, shape: Shape) -> Result<Reaped> {
+        let (slots, timeout) =
+            (slots_under(plain, shape.slots()).map_err(Error::invalid)?, self.time_left());
+        let locks =
+            Vec::from_iter([plain].into_iter().chain(&slots).map(|names| (names, Reach::Line)));
+        // A list is expensive for the server, and usually all members answer.
+        let mut all = self.ping_all(&locks, timeout / 20)?;
+        let (open, answers): (Vec<_>, Vec<_>) = locks
+            .iter()
+            .map(|(names, _)| *names)
+            .zip(&mut all)
+            .filter(|(_, one)| !one.is_complete())
+            .unzip();
+        let mut killed = 0;
+        if !open.is_empty() {
+            let mut trials = self.begin_trials(&open)?;
+            self.await_verdict(&open, &mut trials, timeout)?;
+            let silent = trials.iter().flat_map(|trial| &trial.suspects);
+            killed = self.kill(plain, &silent.map(|suspect| suspect.client).collect())?;
+            for (answers, trial) in answers.into_iter().zip(trials) {
+                *answers = self.close(trial.ping);
+            }
+        }
+        // A waiter answers at several locks, and so does the holder of the first place.
+        let slots = (0..).zip(&all[1..]).filter(|(slot, _)| !shape.holds_plain_with(*slot));
+        let permits = slots.map(|(_, answers)| answers).flat_map(Answers::holders).count();
+        Ok(Reaped { alive: all[0].pongs.len() + permits, killed })
+    }
+
+    /// Lists the members of each lock, and then pings them.
+    fn begin_trials(&mut self, locks: &[&Names]) -> Result<Vec<Trial>> {
+        let Connections { members, .. } = self.connections(locks)?;
+        let begin = |(names, suspects): (&&Names, Vec<Suspect>)| {
+            // A shared connection keeps its name when it leaves the lock. It may have been elsewhere at the ping.
+            let shared =
+                suspects.iter().filter(|one| one.is_shared()).filter_map(Suspect::id).collect();
+            Trial {
+                ping: self.with_pings(|pings| pings.ping(names, Reach::Line, shared)),
+                suspects,
+            }
+        };
+        Ok(locks.iter().zip(members).map(begin).collect())
+    }
+
+    /// Keeps the suspects that stay silent for most of the timeout, and for the time that they announce.
+    fn await_verdict(
+        &mut self,
+        locks: &[&Names],
+        trials: &mut [Trial],
+        timeout: Duration,
+    ) -> Result<()> {
+        let listened_until = self.now() + timeout.mul_f32(0.8);
+        self.clear_suspects(locks, trials, listened_until, timeout)?;
+        let mut until = listened_until;
+        for trial in &*trials {
+            let delivered_at = self.pings.answers(trial.ping).delivered_at.unwrap_or(self.now());
+            for suspect in &trial.suspects {
+                if let Some(time) = suspect.announced().filter(|time| *time > LONGEST_REAP) {
+                    let seconds = time.as_secs();
+                    let text = format!(
+                        "a silent client may go on working for {seconds} s; an acquire gets past it after that time"
+                    );
+                    return Err(Error::new(Status::Unclear, text));
+                }
+                until = until.max(delivered_at + suspect.allowed_silence());
+            }
+        }
+        if until > listened_until {
+            self.clear_suspects(locks, trials, until, timeout)?;
+        }
+        Ok(())
+    }
+
+    /// Listens until this time, and removes the suspects that have answered or left. The server has `timeout` after that.
+    fn clear_suspects(
+        &mut self,
+        locks: &[&Names],
+        trials: &mut [Trial],
+        until: Instant,
+        timeout: Duration,
+    ) -> Result<()> {
+        self.server.set_deadline(until + timeout);
+        let is_open =
+            |this: &Self| trials.iter().any(|one| !this.pings.answers(one.ping).is_complete());
+        while is_open(self) && self.next_of_pings(until)?.is_some() {}
+        // The server sends this list after all answers that it has received by now. So answers that were late because the server
+        // itself was stalled still count.
+        let members = if is_open(self) { self.connections(locks)?.members } else { Vec::new() };
+        for (at, Trial { ping, suspects }) in trials.iter_mut().enumerate() {
+            suspects
+                .retain(|one| self.pings.answers(*ping).misses(one) && members[at].contains(one));
+        }
+        Ok(())
+    }
+
+    fn kill(&mut self, names: &Names, clients: &BTreeSet<u64>) -> Result<usize> {
+        let mut commands = self.server.commands(names)?;
+        for client in clients {
+            commands.kill(*client);
+        }
+        self.server.send(commands);
+        let mut killed = 0;
+        for _ in clients {
+            let reply =
+                self.reply(
+                    |answer| if let Answer::Killed(reply) = answer { Some(reply) } else { None },
+                )?;
+            killed += usize::from(
+                reply.map_err(|words| denied("end connections", &words, rule::KILL))? > 0,
+            );
+        }
+        Ok(killed)
+    }
+}

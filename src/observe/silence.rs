@@ -1,0 +1,221 @@
+//! Finds the connections of subscribers that do not answer.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::answers::Answers;
+use super::ask::Observer;
+use super::find::inner_locks;
+use super::ping::Reach;
+use crate::api::Client;
+use crate::base::error::{Error, Result, Status};
+use crate::base::random::unique_id;
+use crate::protocol::client_list::{self, ClientList};
+use crate::protocol::shape::{Shape, slots_under};
+use crate::protocol::{Names, SharedConnectionId, Suspect};
+use crate::resp::{Answer, rule};
+
+/// How many candidates a message lists.
+const MAX_SHOWN: usize = 5;
+
+/// Subscribers of a lock channel that answer no ping and do not have the name of a member. Each of them
+/// counts as a member. So no client can get the lock as long as they are subscribed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnknownSubscribers {
+    /// How many there are. Members that answer, and members that [`reap_silent`](crate::Client::reap_silent)
+    /// can end, do not count.
+    pub count: u64,
+    /// Connections that may belong to them. They are subscribed to channels, but the server does not say to
+    /// which.
+    pub candidates: Vec<Candidate>,
+    /// Why there are no candidates, if the server refuses to list connections.
+    pub refusal: Option<String>,
+}
+
+/// A connection that may be subscribed to a lock channel without being a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Candidate {
+    /// The server's id of the connection, for `CLIENT KILL ID`.
+    pub client: u64,
+    /// Its address, as the server shows it.
+    pub address: String,
+    /// Its name; empty if it has none.
+    pub name: String,
+}
+
+impl fmt::Display for UnknownSubscribers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (who, answer) = match self.count {
+            1 => ("1 subscriber".to_owned(), "does not answer and is no known client"),
+            count => (format!("{count} subscribers"), "do not answer and are no known clients"),
+        };
+        write!(f, "{who} of the lock's channel {answer}")?;
+        if let Some(refusal) = &self.refusal {
+            return write!(f, "; {refusal}");
+        }
+        let one = |one: &Candidate| match one.name.as_str() {
+            "" => format!("{} (id {}, no name)", one.address, one.client),
+            name => format!("{} (id {}, name {name:?})", one.address, one.client),
+        };
+        let shown: Vec<_> = self.candidates.iter().take(MAX_SHOWN).map(one).collect();
+        match self.candidates.len() {
+            0 => Ok(()),
+            all if all > MAX_SHOWN => {
+                write!(f, "; it may be one of {all} connections, such as {}", shown.join(", "))
+            }
+            all if all as u64 <= self.count => write!(f, ": {}", shown.join(", ")),
+            _ => write!(f, "; it may be one of these: {}", shown.join(", ")),
+        }
+    }
+}
+
+/// For the command: the result of [`silence`](Client::silence).
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Silence {
+    /// The connections of holders and waiters that do not answer.
+    pub members: Vec<Candidate>,
+    pub unknown: UnknownSubscribers,
+}
+
+impl Client {
+    /// Finds subscribers of a lock channel that answer no ping and do not have the name of a member, for
+    /// example `redis-cli subscribe`. Changes nothing. Takes a round trip if all members answer, and else
+    /// up to about four fifths of `timeout`.
+    ///
+    /// # Errors
+    /// The status says why the server cannot be used.
+    pub fn unknown_subscribers(&self, name: &str, timeout: Duration) -> Result<UnknownSubscribers> {
+        Ok(self.silence(name, Some(Shape::Lock), timeout)?.unknown)
+    }
+
+    /// For the command: the same at all locks of a name, and the silent members. With a `shape` it looks for no other one.
+    #[doc(hidden)]
+    pub fn silence(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<Silence> {
+        let plain = self.names_of(name)?;
+        self.observe_once(&plain, timeout, |observer| {
+            // With this name the connection of an observer is not taken for an unknown subscriber.
+            let name = Names::library_connection_name(SharedConnectionId(unique_id()));
+            observer.send(&plain, |commands| commands.try_set_name(name));
+            let shape = shape.map_or_else(|| observer.subscribed_shape(&plain), Ok)?;
+            let slots = slots_under(&plain, shape.slots()).map_err(Error::invalid)?;
+            observer.silence(&Vec::from_iter([&plain].into_iter().chain(&slots)))
+        })
+    }
+}
+
+/// One list of the subscribed connections.
+pub(super) struct Connections {
+    /// The members of each lock that was asked for.
+    pub(super) members: Vec<Vec<Suspect>>,
+    list: String,
+}
+
+impl Connections {
+    fn select(&self, keep: impl Fn(&client_list::Line) -> bool) -> Vec<Candidate> {
+        let candidate = |client_list::Line { client, address, name, .. }| Candidate {
+            client,
+            address: address.to_owned(),
+            name: name.to_owned(),
+        };
+        client_list::lines(&self.list).filter(keep).map(candidate).collect()
+    }
+
+    /// Compares the list with the answers of its locks.
+    fn silence(&self, all: &[Answers]) -> Silence {
+        let (mut silent, mut count) = (Vec::new(), 0);
+        for (members, answers) in self.members.iter().zip(all) {
+            let missed: Vec<_> = members.iter().filter(|one| answers.misses(one)).collect();
+            count = count.max(answers.channel.missing().saturating_sub(missed.len() as u64));
+            silent.extend(missed.iter().map(|one| one.client));
+        }
+        let candidates =
+            self.select(|one| count > 0 && one.is_subscribed && !Names::may_be_member(one.name));
+        let unknown = UnknownSubscribers { count, candidates, refusal: None };
+        Silence { members: self.select(|one| silent.contains(&one.client)), unknown }
+    }
+}
+
+impl Observer<'_> {
+    fn subscribed_shape(&mut self, plain: &Names) -> Result<Shape> {
+        let inner = inner_locks(plain, None);
+        self.ask_subscribed(plain, &inner);
+        Ok(self.subscribed(&inner)?.shape())
+    }
+
+    fn silence(&mut self, locks: &[&Names]) -> Result<Silence> {
+        let (first, silent) = self.find_silent(locks, 0.3)?;
+        // Then each silent client has a member's name, and no member has come since the ping.
+        let is_explained = first.unknown.count == 0 && first.members.len() as u64 <= silent;
+        if is_explained || first.unknown.refusal.is_some() {
+            return Ok(first);
+        }
+        // Ask again, so that clients that came or left meanwhile do not count as silent.
+        let (mut second, _) = self.find_silent(locks, 0.5)?;
+        second.members.retain(|one| first.members.contains(one));
+        second.unknown.candidates.retain(|one| first.unknown.candidates.contains(one));
+        Ok(second)
+    }
+
+    /// Pings, waits for this share of the time that is left, and lists the connections. Also returns the most missing answers
+    /// of any lock.
+    fn find_silent(&mut self, locks: &[&Names], share: f32) -> Result<(Silence, u64)> {
+        let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Line)));
+        let all = self.ping_all(&pings, self.time_left().mul_f32(share))?;
+        let (locks, all): (Vec<&Names>, Vec<_>) =
+            locks.iter().copied().zip(all).filter(|(_, answers)| !answers.is_complete()).unzip();
+        let Some(silent) = all.iter().map(Answers::silent).max() else {
+            return Ok(Default::default());
+        };
+        match self.connections(&locks) {
+            Err(error) if error.status() == Status::Denied => {
+                let count = all.iter().map(|answers| answers.channel.missing()).max().unwrap_or(0);
+                let refusal = Some(error.message().to_owned());
+                let unknown = UnknownSubscribers { count, candidates: Vec::new(), refusal };
+                Ok((Silence { members: Vec::new(), unknown }, silent))
+            }
+            connections => Ok((connections?.silence(&all), silent)),
+        }
+    }
+
+    /// Lists the members of one or more locks by the names of their connections. The name of a shared connection does not say
+    /// on which locks it is, so its presence channels are counted.
+    pub(super) fn connections(&mut self, locks: &[&Names]) -> Result<Connections> {
+        let mut commands = self.server.commands(locks[0])?;
+        commands.list_clients();
+        self.server.send(commands);
+        let list = self.client_list()?;
+        let (named, mut members) = (ClientList::read(&list), Vec::new());
+        for names in locks {
+            let suspects: Vec<_> = named.candidates(names).iter().map(|one| one.suspect).collect();
+            let shared = suspects.iter().filter(|one| one.is_shared()).filter_map(Suspect::id);
+            let presence: Vec<_> = shared.map(|id| names.token_channel(id)).collect();
+            if !presence.is_empty() {
+                self.ask_followed(names, &presence);
+            }
+            members.push(suspects);
+        }
+        for suspects in members.iter_mut().filter(|all| all.iter().any(Suspect::is_shared)) {
+            let mut present = self.followed()?.into_iter();
+            suspects.retain(|one| !one.is_shared() || present.next() == Some(true));
+        }
+        Ok(Connections { members, list })
+    }
+
+    /// Waits for a list of connections.
+    pub(super) fn client_list(&mut self) -> Result<String> {
+        let list = self.reply(|answer| match answer {
+            Answer::Clients(list) => Some(list),
+            Answer::NoListById => Some(Ok(String::new())),
+            _ => None,
+        })?;
+        list.map_err(|words| denied("list connections", &words, rule::LIST))
+    }
+}
+
+pub(super) fn denied(what: &str, words: &str, rule: &str) -> Error {
+    let text = format!("the server does not let this user {what}: {words} (missing rule: {rule})");
+    Error::new(Status::Denied, text)
+}
