@@ -1291,8 +1291,8 @@ pl_status pl_hold_release_wait(struct pl_lock *lock,
                                struct pl_error **error);
 
 /**
- * Asks who holds a lock and who waits for it. Uses a connection of its own, and changes nothing. Blocks.
- * For a semaphore, use `pl_probe_permits`.
+ * Asks who holds a lock and who waits for it. Changes nothing. Blocks. It uses a connection of its own, which the
+ * client keeps for the next question, up to `pool_size` of them. For a semaphore, use `pl_probe_permits`.
  *
  * @param client      the client
  * @param channel     the name of the lock
@@ -1321,8 +1321,8 @@ pl_status pl_probe_holders(const struct pl_client *client,
  * @param timeout_ms  how long to wait for answers, in milliseconds: 0 to 31622400000 (a year)
  * @param permits     receives how many permits the semaphore has; may be `NULL`. Only its holders know that, so it
  *                    is 0 without one
- * @param members     receives the holders in the order of their slots, and then the waiters in theirs; free the list
- *                    with `pl_holders_free`
+ * @param members     receives the holders in the order of their slots, those of a plain lock with the same name, and
+ *                    then the waiters in their order; free the list with `pl_holders_free`
  * @param error       receives the error; may be `NULL`
  * @return as `pl_probe_holders`
  */
@@ -1335,7 +1335,7 @@ pl_status pl_probe_permits(const struct pl_client *client,
 
 /**
  * Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
- * Changes nothing. Blocks. The client keeps the connection for the next call, up to `pool_size` of them.
+ * Changes nothing. Blocks.
  *
  * @param client      the client
  * @param name        the name of the places
@@ -1370,8 +1370,8 @@ const struct pl_holder *pl_holders_at(const struct pl_holders *holders,
 void pl_holders_free(struct pl_holders *holders);
 
 /**
- * Ends the connections of all members of a lock that do not answer a ping in time. Ends only connections
- * that have exactly the name of a member of this lock. Every acquire does this when it has to; this function
+ * Ends the connections of all members of a lock or a semaphore that do not answer a ping in time. Ends only
+ * connections that have exactly the name of such a member. Every acquire does this when it has to; this function
  * is for people. Blocks.
  *
  * @param client      the client

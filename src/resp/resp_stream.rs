@@ -180,7 +180,7 @@ impl<T: Transport> RespStream<T> {
     }
 
     /// Does the same as [`need_master`](Self::need_master) for an observer.
-    pub(super) fn observe_master(&mut self) {
+    pub(crate) fn observe_master(&mut self) {
         self.need_master();
         self.role.only_observes = true;
     }

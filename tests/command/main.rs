@@ -39,6 +39,7 @@ mod terminal;
 #[cfg(feature = "tls")]
 mod tls;
 mod trouble;
+mod views;
 
 use support::Server;
 

@@ -46,6 +46,8 @@ pub enum Event {
     Relief(Relief),
     /// The connection of a holder has not worked since `since`. The holder must know of the loss.
     LossKnown { actor: usize, serial: u64, since: Moment, paused: Moment },
+    /// Nothing happens. An operator waits for this time.
+    Tick,
     /// No waiter may have waited too long.
     Look,
     /// The acquire must have ended.

@@ -28,6 +28,11 @@ impl Clock {
         if drifts { Self { rate: dice.pick(&[990, 1_010]), ..exact } } else { exact }
     }
 
+    /// Returns a clock that is 10 % fast, which is more than the library allows for.
+    pub fn fast() -> Self {
+        Self { rate: 1_100, ..Self::default() }
+    }
+
     pub fn elapsed(self, now: Moment) -> Duration {
         Duration::from_nanos(now * self.rate)
     }

@@ -7,6 +7,7 @@ use crate::agenda::{MS, SECOND, span};
 use crate::dice::Dice;
 use crate::faults::Fault;
 use crate::node::{Ids, Lists};
+use crate::operator::NO_LINE;
 use crate::scenarios::{self, HELD, session, silent_holder};
 use crate::setup::{Role, Setup};
 use crate::world::{Outcome, World};
@@ -17,6 +18,9 @@ const LOCKS: usize = 8;
 impl World {
     /// Checks that a process sends about one full list a second. Two may follow each other, and one may be held up.
     pub fn was_listed(&mut self, conn: usize) {
+        if self.conns[conn].line == NO_LINE {
+            return;
+        }
         self.stats.full_lists += 1;
         let host = self.conns[conn].host;
         let lists = &mut self.hosts[host].full_lists;

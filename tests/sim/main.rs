@@ -9,7 +9,7 @@
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`lists`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`operator`]: many runs.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
 mod acts;
@@ -28,6 +28,7 @@ mod lists;
 mod lua;
 mod net;
 mod node;
+mod operator;
 mod promise;
 mod reconnect;
 mod resp;

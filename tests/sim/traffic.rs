@@ -74,7 +74,7 @@ impl World {
         self.visit(host, line);
     }
 
-    fn plug(&mut self, host: usize, line: usize) -> Plug {
+    pub fn plug(&mut self, host: usize, line: usize) -> Plug {
         let plug = Plug(Rc::default());
         self.conns.push(Conn::new(host, self.hosts[host].life, line, plug.0.clone()));
         self.send_up(self.conns.len() - 1, Packet::Syn);
@@ -322,7 +322,7 @@ impl World {
         }
     }
 
-    fn pump_socket(&mut self, conn: usize, watched: bool) {
+    pub fn pump_socket(&mut self, conn: usize, watched: bool) {
         let Conn { host, line, .. } = self.conns[conn];
         let mut socket = self.conns[conn].socket.borrow_mut();
         let (bytes, closed) = (take(&mut socket.outbox), socket.closed);

@@ -134,6 +134,14 @@ impl World {
     }
 
     pub fn run(mut self) -> Outcome {
+        self.start();
+        while self.judge.violation.is_none() && self.is_going_on() {
+            self.step();
+        }
+        self.finish_run()
+    }
+
+    pub fn start(&mut self) {
         let described = self.setup.describe();
         self.trace(|| described);
         for host in 0..self.hosts.len() {
@@ -144,14 +152,14 @@ impl World {
             self.agenda.put(at, Event::Planned(fault, span));
         }
         self.agenda.put(LOOK_EVERY, Event::Look);
-        while self.judge.violation.is_none() && self.is_going_on() {
-            let Some((at, event)) = self.agenda.next() else { break };
-            debug_assert!(at >= self.now, "the agenda must be in order of time");
-            self.now = at;
-            self.stats.events += 1;
-            self.happen(event);
-        }
-        self.finish_run()
+    }
+
+    pub fn step(&mut self) {
+        let (at, event) = self.agenda.next().expect("the next check is always on the agenda");
+        debug_assert!(at >= self.now, "the agenda must be in order of time");
+        self.now = at;
+        self.stats.events += 1;
+        self.happen(event);
     }
 
     /// Tells whether the run goes on. It ends when all acquires have ended. If one takes too long,
@@ -215,6 +223,7 @@ impl World {
             Event::Ring { host, line, due, .. } => self.ring(host, line, due),
             Event::Act { actor, .. } => self.act(actor),
             Event::Cancel { actor, serial, .. } => self.cancel(actor, serial),
+            Event::Tick => {}
             Event::Look => self.look(),
             Event::Mishap => self.mishap(),
             Event::Planned(fault, span) => self.inflict(fault, 0, span),

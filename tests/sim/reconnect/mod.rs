@@ -2,11 +2,12 @@
 //!
 //! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its network.
 //! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
-//! * [`judge`], [`periods`]: the checks.
+//! * [`judge`], [`periods`], [`operator`]: the checks.
 
 mod jobs;
 mod judge;
 mod masters;
+mod operator;
 mod periods;
 mod plan;
 mod programs;

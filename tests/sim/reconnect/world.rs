@@ -54,10 +54,11 @@ pub struct World {
     pub has_asked: bool,
     /// The time of the latest failure.
     pub failed_at: Moment,
+    next_fault: Moment,
 }
 
 impl World {
-    pub fn run(plan: Plan) -> Self {
+    pub fn new(plan: Plan) -> Self {
         let mut dice = plan.dice.clone();
         let mut world = Self {
             now: 0,
@@ -80,6 +81,7 @@ impl World {
             is_traced: setting("PORTALOCK_SIM_SEED").is_some(),
             has_asked: false,
             failed_at: 0,
+            next_fault: SECOND,
             dice,
             plan,
         };
@@ -90,27 +92,36 @@ impl World {
                 world.plan.weather, world.plan.hosts, world.plan.is_resp2
             )
         });
-        let mut next_fault = SECOND;
+        world
+    }
+
+    pub fn run(plan: Plan) -> Self {
+        let mut world = Self::new(plan);
         while world.judge.violation.is_none()
             && (world.now < END || world.processes.iter().any(Process::is_busy))
         {
-            world.masters.advance(world.now);
-            if !world.plan.faults.is_empty() && (next_fault..END).contains(&world.now) {
-                next_fault = world.now + world.mishap();
-            }
-            if world.sentinels.advance(world.now) {
-                world.processes.iter_mut().for_each(|process| process.asks_at = 0);
-            }
-            (0..world.processes.len()).for_each(|host| world.work(host));
-            world.carry();
-            world.judge.look(world.processes.iter().any(Process::is_busy), world.now);
-            world.look_for_unused_periods();
-            world.now += MS;
-            if world.now > END + AFTERMATH {
-                world.judge.violates("an acquire never ends".to_owned());
-            }
+            world.step();
         }
         world
+    }
+
+    /// Lets a millisecond pass.
+    pub fn step(&mut self) {
+        self.masters.advance(self.now);
+        if !self.plan.faults.is_empty() && (self.next_fault..END).contains(&self.now) {
+            self.next_fault = self.now + self.mishap();
+        }
+        if self.sentinels.advance(self.now) {
+            self.processes.iter_mut().for_each(|process| process.asks_at = 0);
+        }
+        (0..self.processes.len()).for_each(|host| self.work(host));
+        self.carry();
+        self.judge.look(self.processes.iter().any(Process::is_busy), self.now);
+        self.look_for_unused_periods();
+        self.now += MS;
+        if self.now > END + AFTERMATH {
+            self.judge.violates("an acquire never ends".to_owned());
+        }
     }
 
     fn look_for_unused_periods(&mut self) {

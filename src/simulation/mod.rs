@@ -2,9 +2,12 @@
 //! code, from the machine of a lock object down to the bytes, with its own transports and clocks. This is not a
 //! part of the public API.
 
+mod operator;
+
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+pub use self::operator::{Operator, Surroundings};
 pub use crate::acquire::HoldStatus;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;

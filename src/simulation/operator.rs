@@ -1,0 +1,96 @@
+//! An observer on a simulated connection.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::base::error::{Error, Result, Status};
+use crate::base::options::ClientOptions;
+use crate::observe::{Conversation, Observer, Reaped, View};
+use crate::protocol::Names;
+use crate::protocol::shape::Shape;
+use crate::resp::{Commands, Frame, Owner, RespStream, Server};
+use crate::topology::Target;
+use crate::transport::Transport;
+
+/// The simulated world around an [`Operator`]. It runs while the operator waits.
+pub trait Surroundings {
+    /// Returns the time by the operator's clock.
+    fn now(&self) -> Instant;
+    /// Lets the world go on, at most until the operator's sockets have news or this time has come.
+    fn wait(&mut self, until: Instant);
+}
+
+/// Asks one question with the library's observer.
+pub struct Operator<'a, P> {
+    world: &'a mut dyn Surroundings,
+    server: Server,
+    stream: RespStream<P>,
+    until: Instant,
+    owner: Option<Owner>,
+}
+
+impl<'a, P: Transport> Operator<'a, P> {
+    /// Makes one on a new connection, which has two transports with RESP2.
+    pub fn new(pipes: (P, Option<P>), world: &'a mut dyn Surroundings, timeout: Duration) -> Self {
+        let target = Target::parse("redis://server", &ClientOptions::new()).ok();
+        let server = target.and_then(|target| target.single()).expect("the URL names one server");
+        let stream = RespStream::new(pipes, &server, server.access.login.get(), world.now());
+        Self { until: world.now() + timeout, world, server, stream, owner: None }
+    }
+
+    /// Does what `Client::view` does. `id` is unique.
+    pub fn view(mut self, names: &Names, shape: Option<Shape>, id: u128) -> Result<View> {
+        Observer::of(&mut self, names, id).view(names, shape)
+    }
+
+    /// Does what `Client::reap_silent` does.
+    pub fn reap(mut self, names: &Names, id: u128) -> Result<Reaped> {
+        Observer::of(&mut self, names, id).reap(names)
+    }
+}
+
+impl<P: Transport> Conversation for Operator<'_, P> {
+    fn now(&self) -> Instant {
+        self.world.now()
+    }
+
+    fn unix_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn deadline(&self) -> Instant {
+        self.until
+    }
+
+    fn set_deadline(&mut self, until: Instant) {
+        self.until = until;
+    }
+
+    fn observe(&mut self, names: &Names) {
+        self.stream.observe_master();
+        self.owner = Some(Owner { names: Arc::new(names.clone()), serial: 0 });
+    }
+
+    fn commands(&mut self, names: &Names) -> Result<Commands> {
+        Ok(*self.stream.commands(names))
+    }
+
+    fn send(&mut self, mut commands: Commands) {
+        self.stream.queue(&mut commands, self.world.now(), self.owner.as_ref());
+    }
+
+    fn next_until(&mut self, until: Instant) -> Result<Option<Frame>> {
+        loop {
+            let (now, until) = (self.now(), until.min(self.until));
+            let frame = self.stream.flush(now).and_then(|()| self.stream.next_frame(now));
+            match frame.map_err(|error| error.describe(&self.server, true))? {
+                None if now < until => self.world.wait(until),
+                frame => return Ok(frame),
+            }
+        }
+    }
+
+    fn silence(&self) -> Error {
+        Error::new(Status::Unresponsive, "no answer")
+    }
+}
