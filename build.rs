@@ -19,6 +19,7 @@ mod pages;
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rustc-check-cfg=cfg(instrumented)"); // set by `./dev sanitize`
     name_the_shared_object();
     #[cfg(feature = "command")]
     assets::make();

@@ -27,7 +27,7 @@ sanitizer() {
     fi
     REPORTS=$TARGET/$2/reports
     rm -rf "$REPORTS" && mkdir -p "$REPORTS" || return
-    RUN=("${WATCHED[@]}" RUSTC_BOOTSTRAP=1 "RUSTFLAGS=-Zsanitizer=$1" "CARGO_TARGET_DIR=$TARGET/$2"
+    RUN=("${WATCHED[@]}" RUSTC_BOOTSTRAP=1 "RUSTFLAGS=-Zsanitizer=$1 --cfg=instrumented" "CARGO_TARGET_DIR=$TARGET/$2"
         PORTALOCK_CC=clang "PORTALOCK_CFLAGS=-fsanitize=$1 -fno-omit-frame-pointer"
         "PORTALOCK_LDFLAGS=-rdynamic -Wl,--whole-archive $runtime -Wl,--no-whole-archive -ldl -lm -lrt"
         cargo test --locked --no-fail-fast --target "$(host)" "--config=target.$(host).runner='dev.d/process-per-test'")

@@ -39,6 +39,10 @@ pub(super) fn exchange() -> impl Drop {
 }
 
 fn annotate(annotation: Annotation) {
+    // In the build of `./dev sanitize`, the added order would hide the library's own races.
+    if cfg!(instrumented) {
+        return;
+    }
     if let Some(annotation) = annotation {
         annotation(c"portalock".as_ptr(), 0, &raw const ORDER);
     }
