@@ -238,6 +238,9 @@ impl<C: Clone> Acquire<C> {
                     (Some(ahead), true, false);
                 notices.push_back(Notice::Queued(ahead));
             }
+            RequestEvent::Waited(ahead) => {
+                (self.has_waited, attempt.ahead, attempt.is_hand_over) = (true, Some(ahead), true);
+            }
             RequestEvent::Unqueued => attempt.is_queued = false,
             RequestEvent::Failed(error) => attempt.failure = Some(error),
             RequestEvent::Deferred(until) => {

@@ -112,6 +112,8 @@ pub enum Mutant {
     TakeoverForgotten,
     /// Takes all servers without a replication id for the same one.
     RunIdIgnored,
+    /// Tells an acquire that others come first, although the server has yet to say whether it pauses.
+    RefuseUndecided,
     /// Keeps the session of a hold, although the setting that it follows was lowered.
     KeepLongSession,
     /// Ends the pause of a lock at the release of a reader that has returned.

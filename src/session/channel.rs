@@ -52,6 +52,8 @@ pub(super) struct ChannelState {
     waiting: VecDeque<Box<Membership>>,
     /// Whether the first of them are readers that do not know yet whether they have to wait for the lock.
     has_undecided: bool,
+    /// Whether some of them learn their places only with the verdict on the last membership's claim.
+    awaits_verdict: bool,
     /// The time at which the session's timers list this channel.
     pub(super) timer: Option<Instant>,
     /// Distinguishes channels that are due at the same time.
@@ -67,6 +69,7 @@ impl ChannelState {
             released: Vec::new(),
             waiting: VecDeque::new(),
             has_undecided: false,
+            awaits_verdict: false,
             timer: None,
             number,
         }
@@ -174,6 +177,7 @@ impl ChannelState {
             return self.readers.push(new.into_request());
         }
         active.pass_on_deferral(&new, now);
+        let is_undecided = active.request.is_undecided(now);
         active.request.notify(RequestEvent::Met);
         if active.has_rivals() && new.needs_ticket() {
             new.draw_early(now, stream);
@@ -186,8 +190,9 @@ impl ChannelState {
         }
         let before = self.waiting.len();
         self.admit_readers(now, stream);
-        if let Some(new) = self.waiting.back().filter(|_| self.waiting.len() == before) {
-            new.request.notify(RequestEvent::Queued(ahead));
+        if let Some(new) = self.waiting.get_mut(before - 1) {
+            new.request.tell_place(ahead, is_undecided);
+            self.awaits_verdict |= is_undecided;
         }
     }
 
@@ -201,14 +206,34 @@ impl ChannelState {
         self.waiting.iter().map(|next| &**next).take_while(|next| next.wants() == Mode::Shared)
     }
 
+    /// Tells the requests that wait for the last membership what has become known of their places, and of a pause.
+    pub(super) fn place_waiting(&mut self, now: Instant) {
+        let Some(last) = self.memberships.back() else { return };
+        if last.request.is_undecided(now) {
+            return;
+        }
+        if take(&mut self.awaits_verdict) {
+            for next in &mut self.waiting {
+                if let Some(ahead) = next.request.take_untold_place() {
+                    last.pass_on_deferral(next, now);
+                    next.request.notify(RequestEvent::Queued(ahead));
+                }
+            }
+        }
+        self.place_readers(now);
+    }
+
     /// Tells undecided readers their places, as soon as it is clear that they have to wait.
-    pub(super) fn place_readers(&mut self) {
+    fn place_readers(&mut self, now: Instant) {
         if !self.has_undecided || self.follows_undecided() {
             return;
         }
         self.has_undecided = false;
         let first = usize::from(self.active().is_some_and(|active| active.phase() != Phase::Held));
         for (ahead, reader) in (first..).zip(self.first_readers()) {
+            if let Some(last) = self.memberships.back() {
+                last.pass_on_deferral(reader, now);
+            }
             reader.request.notify(RequestEvent::Queued(ahead));
         }
     }
@@ -235,9 +260,9 @@ impl ChannelState {
         if self.active().is_some() {
             return;
         }
-        if let Some(next) = self.waiting.pop_front() {
+        if let Some(mut next) = self.waiting.pop_front() {
             next.request.notify(RequestEvent::Freed);
-            next.request.notify(RequestEvent::Unqueued);
+            next.request.unqueue();
             self.add(next, now, stream);
         }
     }
@@ -254,7 +279,8 @@ impl ChannelState {
     ) -> Stopped {
         if let Some(at) = self.waiting.iter().position(|next| next.attempt() == attempt) {
             let is_undecided = self.has_undecided && self.first_readers().nth(at).is_some();
-            let is_unanswered = is_undecided && self.joined(attempt).is_none();
+            let is_unanswered = is_undecided && self.joined(attempt).is_none()
+                || self.waiting[at].request.has_untold_place();
             ended.extend(self.waiting.remove(at).map(|next| next.into_request()));
             self.admit_readers(now, stream);
             return if is_unanswered { Stopped::Joining } else { Stopped::Waiting };
@@ -266,6 +292,8 @@ impl ChannelState {
             return Stopped::Ended;
         };
         let stopped = match self.memberships[at].phase() {
+            Phase::Leaving | Phase::Gone => return Stopped::Ended,
+            _ if self.memberships[at].request.has_untold_place() => Stopped::Joining,
             Phase::Joining | Phase::DrawingTicket if self.memberships[at].joins_first() => {
                 Stopped::Joining
             }
@@ -277,7 +305,6 @@ impl ChannelState {
             Phase::Held if stop != Stop::Release => return Stopped::Held,
             Phase::Held if asks => Stopped::Unproven,
             Phase::Held => Stopped::Held,
-            Phase::Leaving | Phase::Gone => return Stopped::Ended,
         };
         let successor = self.take_successor();
         let membership = &mut self.memberships[at];

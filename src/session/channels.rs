@@ -91,6 +91,7 @@ impl Channels {
     pub(super) fn change<R>(
         &mut self,
         names: &Names,
+        now: Instant,
         change: impl FnOnce(&mut ChannelState, &mut Ended) -> R,
     ) -> Option<(R, Option<Fault>)> {
         let state = self.states.get_mut(names.channel().as_bytes())?;
@@ -103,7 +104,7 @@ impl Channels {
         if let Some(fault) = state.fault() {
             return Some((result, Some(fault)));
         }
-        state.place_readers();
+        state.place_waiting(now);
         if state.has_grants() {
             self.granted.push_back(state.names().clone());
         }

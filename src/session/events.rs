@@ -31,6 +31,8 @@ pub enum RequestEvent {
     },
     /// This number of waiters comes first.
     Queued(usize),
+    /// This number of waiters came first, but its turn has come before that could be reported.
+    Waited(usize),
     /// No member comes first, but an entry on the server does: a reservation, or this one.
     Blocked(Option<Obstacle>),
     /// The waiter has left the line, or is the next of its client. It does not know yet whether others still come first.

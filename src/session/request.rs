@@ -57,6 +57,8 @@ struct Reserved {
     comeback: Option<Comeback>,
     /// Before this time the server makes no entry.
     deferred_until: Option<Instant>,
+    /// How many waiters come first, while the acquire must not know that yet.
+    untold_place: Option<usize>,
 }
 
 /// The question which entries block the grant.
@@ -123,7 +125,8 @@ impl Request {
         if let Some(comeback) = comeback {
             self.since = Since::new(comeback.since);
         }
-        self.reserved = Some(Box::new(Reserved { entry, comeback, deferred_until: None }));
+        self.reserved =
+            Some(Box::new(Reserved { entry, comeback, deferred_until: None, untold_place: None }));
         self
     }
 
@@ -155,6 +158,34 @@ impl Request {
         self.reserved.as_ref()?.deferred_until
     }
 
+    /// Whether the server has yet to say if it pauses.
+    pub(super) fn is_undecided(&self, now: Instant) -> bool {
+        self.hold.awaits_verdict() && self.deferred_until().is_none_or(|until| until <= now)
+    }
+
+    /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later: a single
+    /// attempt would end as "locked", although nobody may hold the lock.
+    pub(super) fn tell_place(&mut self, ahead: usize, is_undecided: bool) {
+        match &mut self.reserved {
+            Some(reserved) if is_undecided => reserved.untold_place = Some(ahead),
+            _ => self.notify(RequestEvent::Queued(ahead)),
+        }
+    }
+
+    pub(super) fn has_untold_place(&self) -> bool {
+        self.reserved.as_ref().is_some_and(|reserved| reserved.untold_place.is_some())
+    }
+
+    pub(super) fn take_untold_place(&mut self) -> Option<usize> {
+        self.reserved.as_mut()?.untold_place.take()
+    }
+
+    /// Tells the acquire that its place is out of date.
+    pub(super) fn unqueue(&mut self) {
+        self.take_untold_place();
+        self.notify(RequestEvent::Unqueued);
+    }
+
     pub(super) fn notify(&self, event: RequestEvent) {
         self.observer.notify(self.attempt, event);
     }
@@ -171,6 +202,9 @@ impl Request {
     /// Notes that other members take it for a holder from now on.
     pub(super) fn begin_hold(&mut self, now: Instant) {
         self.since = Since::new(now);
+        if let Some(ahead) = self.take_untold_place() {
+            self.notify(RequestEvent::Waited(ahead));
+        }
     }
 
     /// Ends it, because the member has left.

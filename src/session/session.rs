@@ -310,7 +310,7 @@ impl<T: Transport> Session<T> {
             channel.tend(now, stream, ended);
             (result, channel.take_demand())
         };
-        let ((result, demand), fault) = self.channels.change(names, change)?;
+        let ((result, demand), fault) = self.channels.change(names, now, change)?;
         match fault {
             Some(fault) => {
                 let text = format!("{}: {}", self.server, fault.error);

@@ -181,6 +181,13 @@ impl Hold {
         self.state == State::Withheld
     }
 
+    /// Tells whether its claim for a new entry has no verdict yet. The server may be in a pause, in which a member that
+    /// comes first does not hold the lock.
+    pub fn awaits_verdict(&self) -> bool {
+        matches!(self.reservation(), Some(Reservation::Early(_) | Reservation::Wanted(_)))
+            && !self.mutation.is(Mutant::RefuseUndecided)
+    }
+
     /// Tells whether the program knows that it holds the lock.
     pub fn is_held(&self) -> bool {
         self.state == State::Held

@@ -174,6 +174,9 @@ impl Membership {
             request.notify(RequestEvent::Refused(Error::clone(refusal)));
         }
         self.tell(other, Input::Claimed(verdict.unwrap_or(Verdict::Refused)), now, stream);
+        if let Some(ahead) = self.request.take_untold_place() {
+            self.request.tell_place(ahead, self.request.is_undecided(now));
+        }
     }
 
     /// Tells a request that waits for this membership if the server makes no reservations yet.

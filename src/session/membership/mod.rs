@@ -202,7 +202,8 @@ impl Membership {
 
     /// When the server answered its first join, or a later step that needs no other member. `None` before that.
     pub(super) fn joined(&self) -> Option<Instant> {
-        self.joined
+        // The repetitions of a claim are steps of the server too.
+        if self.request.has_untold_place() { None } else { self.joined }
     }
 
     /// The next timer of the contender.

@@ -167,11 +167,11 @@ impl Membership {
             Output::Granted => self.joined = Some(now),
             Output::Queued { ahead } => {
                 self.is_queued = true;
-                self.request.notify(RequestEvent::Queued(ahead));
+                self.request.tell_place(ahead, self.request.is_undecided(now));
             }
             Output::Unqueued => {
                 self.joined = Some(now);
-                self.request.notify(RequestEvent::Unqueued);
+                self.request.unqueue();
             }
             Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
             Output::Leave => {

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use portalock::protocol::{HolderId, Mode, Names};
+use portalock::protocol::{HolderId, Mode, Mutant, Names};
 use portalock::simulation::{
     Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, OwnTime, Release, RequestEvent,
     Settings, Storage,
 };
-use portalock::{LockOptions, Wait};
+use portalock::{LockOptions, Status, Wait};
 
 use super::plan::{END, Fault, Plan, Setting, TIMEOUT, Weather};
 use super::programs::{LOCK, Orphan, PAUSE, THREADS};
+use super::scenes::Scene;
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::driver::{Driver, Progress};
@@ -29,6 +30,8 @@ pub struct Thread {
     held_since: Moment,
     /// The server that has granted it.
     granted_by: usize,
+    /// The server behind the latest event of its attempt.
+    answered_by: usize,
     /// Whether a failure has ended the connection of a hold without a reservation. That looks like a crash to the server.
     pub is_severed: bool,
 }
@@ -81,6 +84,7 @@ impl Thread {
             entry: None,
             held_since: 0,
             granted_by: 0,
+            answered_by: 0,
             is_severed: false,
         }
     }
@@ -122,7 +126,10 @@ impl World {
                 match self.drive(actor, Job::Acquire(HoldId(hold))) {
                     Progress::Pending(_) => return,
                     Progress::Ended(Ok(())) => self.acquired(actor),
-                    Progress::Ended(Err(_)) => {
+                    Progress::Ended(Err(error)) => {
+                        if error.status() == Status::Locked {
+                            self.judge_refusal(actor);
+                        }
                         self.judge.periods.is_unused(hold, now);
                         Doing::Idle { until: now + PAUSE }
                     }
@@ -156,6 +163,7 @@ impl World {
         let mode = if self.dice.below(8) < setting.reads { Mode::Shared } else { Mode::Exclusive };
         let wait = match self.dice.below(8) {
             0 => Wait::Once,
+            _ if actor > 0 && self.plan.faults == [Fault::Scene(Scene::TriesInPause)] => Wait::Once,
             1 | 2 => Wait::For(span(self.dice.skewed(MS, SECOND))),
             _ => Wait::Forever,
         };
@@ -280,6 +288,19 @@ impl World {
         }
     }
 
+    /// Nobody holds in the pause of a master to which no holder has returned. "Locked" would make a program skip its job.
+    fn judge_refusal(&mut self, actor: usize) {
+        // Other faults have to show by the promise that they break.
+        if self.plan.slip.is_some() && self.plan.mutant() != Some(Mutant::RefuseUndecided) {
+            return;
+        }
+        let Thread { answered_by, attempt, .. } = *self.thread(actor);
+        let pauses = self.now < self.masters.all[answered_by].unheld_until;
+        if pauses && self.plan.hosts.iter().all(|host| host.reconnects) {
+            self.judge.violates(format!("{} is refused at {} in a pause", attempt.hold, self.now));
+        }
+    }
+
     /// After a confirmed release the next holder need not wait.
     fn must_have_no_entry(&mut self, actor: usize) {
         let (hold, entry) = (self.hold_of(actor), self.thread(actor).entry);
@@ -297,6 +318,7 @@ impl World {
     pub fn heard(&mut self, actor: usize, master: usize, event: &RequestEvent) {
         let (hold, mode) = (self.hold_of(actor), self.thread(actor).mode);
         let period = self.plan.hosts[actor / THREADS].period;
+        self.thread(actor).answered_by = master;
         match *event {
             RequestEvent::Granted { id, .. } => {
                 let thread = self.thread(actor);

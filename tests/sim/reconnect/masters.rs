@@ -6,6 +6,7 @@ use portalock::protocol::{Mode, Names};
 use portalock::simulation::Reservations;
 
 use super::periods::Kept;
+use super::plan::TIMEOUT;
 use super::programs::LOCK;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::clock::Clock;
@@ -32,9 +33,18 @@ pub struct Server {
     pub loads_until: Moment,
     /// The number of its data. It is that of the server before it if it has loaded them.
     pub data: usize,
+    /// Before this time it pauses, and nobody holds at it. Zero once a holder has returned.
+    pub unheld_until: Moment,
 }
 
 impl Server {
+    fn has_own_entry(&self) -> bool {
+        let mut entries =
+            self.node.reservations.hashes.values().flat_map(|hash| hash.fields.values());
+        entries
+            .any(|entry| entry.starts_with(format!("{:040x}", self.node.replication_id).as_bytes()))
+    }
+
     pub fn kept(&mut self) -> Kept {
         let (names, now) = (Names::new(LOCK).unwrap(), self.node.keys.now());
         let mut entries = String::new();
@@ -73,6 +83,7 @@ impl Masters {
             refuses_until: 0,
             loads_until: 0,
             data: 0,
+            unheld_until: 0,
         };
         Self { all: vec![first], address: 0, former: None, clock, copies: VecDeque::new() }
     }
@@ -95,6 +106,9 @@ impl Masters {
             server.node.uptime = (LONG_AGO + now).saturating_sub(server.started) / SECOND;
             server.node.is_loading = now < server.loads_until;
             server.node.refuses_claims = now < server.refuses_until;
+            if now < server.unheld_until && server.has_own_entry() {
+                server.unheld_until = 0;
+            }
         }
         if now.is_multiple_of(COPY_EVERY) {
             let node = &self.all[self.latest()].node;
@@ -149,6 +163,7 @@ impl Masters {
             refuses_until: 0,
             loads_until: 0,
             data,
+            unheld_until: up_at + TIMEOUT,
         });
     }
 }

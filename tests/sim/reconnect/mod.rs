@@ -87,6 +87,16 @@ fn a_holder_that_skips_a_term_keeps_the_lock_for_itself() {
     }
 }
 
+#[test]
+fn no_single_attempt_is_refused_in_a_pause() {
+    let faults = &[Fault::Scene(Scene::TriesInPause)][..];
+    for seed in 1..=30 {
+        let violation = World::run(Plan::draw(seed, Some(faults), None)).judge.violation;
+        assert_eq!(violation, None, "seed {seed}");
+    }
+    are_found(Plan::draw, &[(Slip::Client(Mutant::RefuseUndecided), faults)]);
+}
+
 fn soak(draw: Draw) {
     let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
     let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));

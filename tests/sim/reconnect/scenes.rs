@@ -30,6 +30,8 @@ pub enum Scene {
     Backup,
     /// The holder misses a failover, and returns after a second one. The other host misses that, and stays at the master in between.
     SkippedTerm,
+    /// All hosts die with the server. The first thread then waits in the pause, and the others make single attempts.
+    TriesInPause,
 }
 
 /// The scenes that a seed can choose.
@@ -56,6 +58,13 @@ impl Scene {
                 vec![long(3), Setting { begins_at: END, ..other }]
             }
             Self::Visitor => vec![Setting { reconnects: false, ..long(7_200) }, other],
+            Self::TriesInPause => {
+                let reads = plan.hosts[0].reads;
+                vec![
+                    Setting { threads: 2, reads, ..usual },
+                    Setting { distance: 20 * MS, reads, ..other },
+                ]
+            }
             Self::Backup => vec![usual, other],
             Self::SkippedTerm => vec![usual, Setting { begins_at: SECOND, ..other }],
         };
@@ -67,6 +76,10 @@ impl Scene {
         plan.weather = if is_calm { Weather::Calm } else { Weather::Storm };
         plan.is_fixed = self == Self::Backup && plan.slip != Some(Slip::ServerNotFixed);
         plan.hides_replication_id &= self != Self::Backup;
+        if self == Self::TriesInPause {
+            plan.topology = plan.dice.pick(&[Topology::Single, Topology::Cluster]);
+            plan.is_fixed = plan.topology == Topology::Single;
+        }
     }
 }
 
@@ -120,6 +133,11 @@ impl World {
                 return 2 * SECOND;
             }
             Scene::Backup => self.masters.all[master].node.replication_id += 1,
+            Scene::TriesInPause => {
+                (0..self.processes.len()).for_each(|host| self.crash(host));
+                self.replace(now + 900 * MS, false);
+                return 3 * SECOND;
+            }
             Scene::SkippedTerm => return self.skip_term(),
             _ => {}
         }
