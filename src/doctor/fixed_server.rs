@@ -4,7 +4,7 @@ use super::ask::{info_fields, questions};
 use super::finding::Finding;
 use super::seen::number;
 use crate::base::error::Result;
-use crate::resp::{Dialogue, Said};
+use crate::resp::{Dialogue, Said, has_replicas, was_replica};
 use crate::topology::Target;
 
 const NAME: &str = "fixed_server";
@@ -22,7 +22,7 @@ pub(super) fn objection(
         Finding::danger(
             NAME,
             format!("the URL has fixed_server=yes, but {evidence}"),
-            "after a failover the new master counts as old, and grants locks with reconnect whose holders still run",
+            "after a failover the new master can count as old, and grant locks with reconnect whose holders still run",
             "remove fixed_server=yes from the URL of all clients",
         )
     }))
@@ -42,14 +42,16 @@ pub(super) fn offer(
 
 /// What shows that the server is not alone.
 fn evidence(dialogue: &mut Dialogue, sentinels: i64) -> Result<Option<&'static str>> {
-    let answers = questions(dialogue, [&["INFO", "replication"][..], &["INFO", "cluster"]])?;
-    let info = info_fields(&Vec::from_iter(answers.into_iter().filter_map(Said::text)).join("\n"));
+    let answers = questions(dialogue, [&["INFO", "all"][..]])?;
+    let text = String::from_iter(answers.into_iter().filter_map(Said::text));
+    let info = info_fields(&text);
     let has = |name| number(&info, name).is_some_and(|count| count > 0);
     let signs = [
         (sentinels > 0, "sentinels watch the server"),
         (has("cluster_enabled"), "the server is a node of a cluster"),
         (info.get("role").is_some_and(|role| role != "master"), "the server is a replica"),
-        (has("connected_slaves"), "the server has replicas"),
+        (has_replicas(&text), "the server has replicas"),
+        (was_replica(&text), "the server seems to be a promoted replica"),
     ];
     Ok(signs.into_iter().find_map(|(is_so, what)| is_so.then_some(what)))
 }

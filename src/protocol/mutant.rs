@@ -112,6 +112,8 @@ pub enum Mutant {
     TakeoverForgotten,
     /// Takes all servers without a replication id for the same one.
     RunIdIgnored,
+    /// Believes `fixed_server` at a server that has been a replica.
+    PromotionIgnored,
     /// Tells an acquire that others come first, although the server has yet to say whether it pauses.
     RefuseUndecided,
     /// Keeps the session of a hold, although the setting that it follows was lowered.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::answer::field;
 use super::commands::Commands;
 use super::dialogue::Dialogue;
+use super::fixed_server::was_replica;
 use super::pause::millis_of;
 use super::reservations::Support;
 use crate::base::error::Result;
@@ -24,7 +25,8 @@ impl Dialogue<'_> {
         let mut keys = Vec::from_iter(own.into_iter().chain([common]));
         let mut commands = Commands::default();
         commands.question(&["TIME"]);
-        commands.question(&["INFO", "server"]);
+        let is_fixed = matches!(term.source(), AgeSource::Uptime);
+        commands.question(&["INFO", if is_fixed { "all" } else { "server" }]);
         commands.question(&["INFO", "replication"]);
         let is_node = matches!(term.source(), AgeSource::Node(_));
         if let AgeSource::Node(anchors) = term.source() {
@@ -46,6 +48,9 @@ impl Dialogue<'_> {
         let replies = term.age_replies();
         // The server subtracts whole seconds.
         replies.uptime = Duration::from_secs(uptime.unwrap_or(0).saturating_sub(1));
+        if is_fixed && was_replica(&server) {
+            replies.uptime = Duration::ZERO;
+        }
         replies.never_stood = !cluster.is_empty() && !cluster.contains("auth-req_sent");
         let was_promoted = field(&replication, "second_repl_offset") != Some("-1");
         let now = Instant::now();

@@ -22,6 +22,7 @@ mod dial;
 mod dialogue;
 mod entries;
 mod fencing;
+mod fixed_server;
 mod frame;
 mod framed;
 mod hello;
@@ -62,6 +63,7 @@ pub(crate) use dial::dial;
 pub(crate) use dialogue::{Dialogue, IdleDialogue};
 pub(crate) use fencing::DRAW_BY_CLOCK;
 
+pub(crate) use fixed_server::{has_replicas, was_replica};
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use hidden_sentinels::{DEMOTED_WITHIN, SENTINELS_CHANNEL};
 pub(crate) use holders::Holders;

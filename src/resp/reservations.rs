@@ -9,6 +9,7 @@ use redis::{ServerError, Value};
 use super::answer::{Answer, ClaimPart, Expect, field, text_of};
 use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
+use super::fixed_server::{FixedServer, has_replicas, never_followed, was_replica};
 use super::look::Looking;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
@@ -39,6 +40,8 @@ pub(crate) struct Support {
     pub(crate) term: Box<MasterTerm>,
     memory_policy: Arc<MemoryPolicy>,
     has_asked_policy: bool,
+    /// `None` unless the URL has that parameter.
+    fixed_server: Option<Arc<FixedServer>>,
     /// See [`Server::way`].
     way: Option<Box<str>>,
     node_timeout: Arc<NodeTimeout>,
@@ -74,6 +77,7 @@ impl Support {
             term: Box::new(MasterTerm::new(source)),
             memory_policy: server.access.memory_policy.clone(),
             has_asked_policy: false,
+            fixed_server: server.access.is_fixed.then(|| server.access.fixed_server.clone()),
             way: server.way().map(Box::from),
             node_timeout: server.access.node_timeout.clone(),
             asked_setting: None,
@@ -128,7 +132,15 @@ impl Support {
                 let info = info();
                 let seconds = field(&info, "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
                 // The server subtracts whole seconds.
-                let seconds = seconds.unwrap_or(0).saturating_sub(1);
+                let mut seconds = seconds.unwrap_or(0).saturating_sub(1);
+                if let Some(fixed) = &self.fixed_server
+                    && was_replica(&info)
+                    && !self.term.mutation.is(Mutant::PromotionIgnored)
+                {
+                    fixed.warn_of_promotion();
+                    // Its uptime does not say since when it is the master.
+                    seconds = 0;
+                }
                 let replies = self.term.age_replies();
                 replies.uptime = Duration::from_secs(seconds.into());
                 replies.never_followed = never_followed(&info);
@@ -156,6 +168,11 @@ impl Support {
     /// Takes the reply to `INFO replication`.
     fn conclude(&mut self, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
         let (info, run_id) = (text_of(reply), self.run_id.take());
+        if let Some(fixed) = &self.fixed_server
+            && info.as_deref().is_some_and(has_replicas)
+        {
+            fixed.warn_of_replicas();
+        }
         let id = match (&info, &run_id) {
             (None, _) => None,
             (Some(info), _) if hex_field(info, "master_replid").is_some() => {
@@ -230,8 +247,13 @@ impl Commands {
         self.reserve(expect(ClaimPart::Script), script, run, &assumed, keys);
         let in_cluster = matches!(support.term.source(), AgeSource::Node(_));
         if assumed.asks_age {
-            let sections = ["INFO", "server", "stats", "commandstats"].map(Word::from);
-            self.push(expect(ClaimPart::Uptime), &sections[..if in_cluster { 4 } else { 2 }]);
+            let question: &[Word<'_>] = match support.term.source() {
+                AgeSource::Node(_) => &["INFO", "server", "stats", "commandstats"].map(Word::from),
+                // Before Redis 7, the command takes only one section.
+                AgeSource::Uptime => &["INFO", "all"].map(Word::from),
+                _ => &["INFO", "server"].map(Word::from),
+            };
+            self.push(expect(ClaimPart::Uptime), question);
             if let AgeSource::Node(anchors) = support.term.source() {
                 self.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
                 for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
@@ -437,16 +459,6 @@ fn in_millis(span: Duration) -> u64 {
 
 fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     field(info, name).filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
-}
-
-/// Whether the statistics of a node show that it has received nothing from a master, and no command that changes its role. A
-/// reset of the statistics shows in them.
-fn never_followed(info: &str) -> bool {
-    const COMMANDS: [&str; 4] =
-        ["cluster|failover", "cluster|replicate", "cluster|reset", "config|resetstat"];
-    field(info, "total_net_repl_input_bytes") == Some("0")
-        && info.contains("cmdstat_")
-        && !COMMANDS.iter().any(|name| info.contains(&format!("cmdstat_{name}:")))
 }
 
 /// `info` is the reply to `INFO replication`.

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
+use super::fixed_server::FixedServer;
 use super::hidden_sentinels::HiddenSentinels;
 use super::login::CurrentLogin;
 use super::memory_policy::MemoryPolicy;
@@ -33,6 +34,7 @@ pub(crate) struct Access {
     pub(crate) needs_run_id: Arc<AtomicBool>,
     /// Whether the URL states that only one process answers at its address, and never as a replica.
     pub(crate) is_fixed: bool,
+    pub(crate) fixed_server: Arc<FixedServer>,
     /// The URL parameter of this name, or zero.
     pub(crate) reservation_time: Duration,
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::portalock;
 use crate::process::{Ended, LONG, Running};
-use crate::support::reconnect::{settled, store_pause};
+use crate::support::reconnect::{settled, store_pause, uptime};
 use crate::support::{Server, wait_until};
 use crate::terminal::on_terminal;
 
@@ -183,4 +183,27 @@ fn a_user_who_may_not_see_a_pause_gets_no_error() {
         assert_eq!((listed.code(), listed.out.lines().count()), (0, 1), "{listed:?}");
         assert_eq!(run(&server, &format!("{url} evict job")).code(), 1);
     }
+}
+
+#[test]
+fn fixed_server_is_doubted_beside_a_replica_and_after_a_promotion_but_not_after_a_restart() {
+    let mut old = Server::with(&[("repl-diskless-sync-delay", "0")]);
+    let new = Server::with(&[("replicaof", &format!("127.0.0.1 {}", old.port()))]);
+    let fixed = |server: &Server, words: &str| {
+        assert!(wait_until(LONG, || uptime(server).as_secs() > 3));
+        run(server, &format!("--url redis://127.0.0.1:{}?fixed_server=yes {words}", server.port()))
+    };
+    let job = format!("{SHORT} --with b a true");
+    assert!(wait_until(LONG, || new.run::<String>(&["INFO"]).contains("link_status:up")));
+    let said = fixed(&old, &job).err;
+    assert!(said.contains("has replicas") && said.lines().count() == 1, "{said}");
+
+    new.run::<()>(&["REPLICAOF", "NO", "ONE"]);
+    old.run::<()>(&["SAVE"]);
+    old.restart();
+    let ended = fixed(&new, &job);
+    assert_eq!((ended.code(), ended.err.matches("promoted replica").count()), (0, 1), "{ended:?}");
+    assert!(ended.err.contains(REASON), "{ended:?}");
+    assert!(fixed(&new, "doctor").out.contains("promoted"));
+    assert_eq!(fixed(&old, &job).err, "");
 }

@@ -27,6 +27,8 @@ pub struct Kill {
 pub enum Shift {
     LoadedFile,
     TookOver,
+    /// It was a replica outside a cluster.
+    Promoted,
 }
 
 /// What gets in the way of a list of connections.
@@ -304,11 +306,16 @@ impl Node {
     fn info(&self, sections: &[&[u8]]) -> String {
         let Self { replication_id: id, uptime, .. } = self;
         let offset = if self.shift.is_some() { 1 } else { -1 };
-        let command = if self.shift == Some(Shift::TookOver) { "cluster|failover" } else { "ping" };
+        let command = match self.shift {
+            Some(Shift::TookOver) => "cluster|failover",
+            Some(Shift::Promoted) => "replicaof",
+            _ => "ping",
+        };
         let section = |name: &&[u8]| match *name {
             b"replication" if self.hides_replication_id => "role:master\r\n".to_owned(),
             b"replication" => format!("master_replid:{id:040x}\r\nsecond_repl_offset:{offset}\r\n"),
             b"server" => format!("run_id:{id:040x}\r\nuptime_in_seconds:{uptime}\r\n"),
+            b"all" => self.info(&[b"server", b"stats", b"replication", b"commandstats"]),
             b"stats" => "total_net_repl_input_bytes:0\r\n".to_owned(),
             b"commandstats" => format!("cmdstat_{command}:calls=1\r\n"),
             _ => String::new(),

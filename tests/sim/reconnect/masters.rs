@@ -137,6 +137,10 @@ impl Masters {
             self.copies.get(lag).or(self.copies.back()).cloned().unwrap_or_default();
         self.former = Some(std::mem::replace(&mut self.address, self.all.len()));
         self.add(node, 0, now);
+        let node = &mut self.all[self.address].node;
+        if node.has_stood.is_none() {
+            node.shift = Some(Shift::Promoted);
+        }
         self.address
     }
 

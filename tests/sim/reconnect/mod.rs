@@ -97,6 +97,16 @@ fn no_single_attempt_is_refused_in_a_pause() {
     are_found(Plan::draw, &[(Slip::Client(Mutant::RefuseUndecided), faults)]);
 }
 
+#[test]
+fn a_promoted_replica_pauses_although_the_url_calls_it_fixed() {
+    let faults = &[Fault::Failover, Fault::Partition, Fault::FalselyFixed][..];
+    for seed in 1..=20 {
+        let violation = World::run(Plan::draw(seed, Some(faults), None)).judge.violation;
+        assert_eq!(violation, None, "seed {seed}");
+    }
+    are_found(Plan::draw, &[(Slip::Client(Mutant::PromotionIgnored), faults)]);
+}
+
 fn soak(draw: Draw) {
     let span = Duration::from_secs(setting("PORTALOCK_SIM_SECONDS").unwrap_or(600));
     let (begun, first) = (Instant::now(), setting("PORTALOCK_SIM_FIRST").unwrap_or(SEEDS + 1));

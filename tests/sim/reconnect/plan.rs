@@ -62,6 +62,8 @@ pub enum Fault {
     Takeover,
     /// Nothing by itself. A release at a new master seems unanswered, and another connection repeats it at the old one.
     StaleRemoval,
+    /// Nothing by itself. The URL has `fixed_server=yes` in spite of failovers.
+    FalselyFixed,
     Scene(Scene),
     /// The server starts again with its data, and takes a while to load them.
     Loading,
@@ -219,6 +221,9 @@ impl Plan {
             dice,
             is_varied: false,
         };
+        if plan.faults.contains(&FalselyFixed) {
+            (plan.is_fixed, plan.hides_replication_id) = (true, false);
+        }
         if let [Scene(scene)] = plan.faults[..] {
             scene.set(&mut plan);
         }

@@ -294,7 +294,7 @@ impl World {
         self.failed_at = now;
         match fault {
             Fault::Scene(scene) => return self.play(scene, until),
-            Fault::StaleRemoval => {}
+            Fault::StaleRemoval | Fault::FalselyFixed => {}
             Fault::Reset | Fault::HalfClose => {
                 self.sever(|conn| conn.host == host, fault == Fault::Reset);
                 self.severed(host);
