@@ -13,11 +13,10 @@ use super::hold_status::HoldStatus;
 use super::holder_info;
 use super::process_holds::ProcessHold;
 use super::tally::Tally;
+use crate::base::error::Error;
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime, wake};
-use crate::machine::{
-    Action, HoldId, Input, Job, Machine, Notice, Now, Settings, UnusedPeriod, pause_hint,
-};
+use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, pause_hint};
 use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Names, Terms};
@@ -53,6 +52,8 @@ pub(super) struct Inner {
     pub(super) login: (u8, LoginRetry),
     /// Called at each change, in addition to the threads that sleep.
     pub(super) watcher: Option<Weak<dyn Watcher>>,
+    /// Why an unused period could not be removed, until somebody asks.
+    pub(super) unremoved: Option<Box<Error>>,
     sleepers: usize,
     listed: Option<ProcessHold>,
     /// Whether the tally counts it as away.
@@ -80,6 +81,7 @@ impl LockCore {
             server: None,
             login: (0, pool.credentials().begin()),
             watcher: None,
+            unremoved: None,
             sleepers: 0,
             listed: None,
             is_away: false,
@@ -263,19 +265,9 @@ impl LockCore {
                 handle.lose(loss);
                 self.wake(inner);
             }
-            Notice::Orphaned(attempt, entry) => {
-                let own = self.own.clone();
-                self.pool.orphans().add(self.names.clone(), entry, move || {
-                    if let Some(core) = own.upgrade() {
-                        core.notify(attempt, RequestEvent::Unreserved);
-                    }
-                });
-            }
-            Notice::Unused(UnusedPeriod { senders, ends }) => {
-                let orphans = self.pool.orphans();
-                senders.into_iter().for_each(|id| orphans.add_period(self.names.clone(), id, ends));
-            }
-            Notice::Stalled(_)
+            Notice::Orphaned(attempt, orphan) => self.remove_orphan(attempt, orphan),
+            Notice::Unused
+            | Notice::Stalled(_)
             | Notice::Queued(_)
             | Notice::Silence(_)
             | Notice::InPeriod(_)
@@ -429,7 +421,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
             wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
             "a period keeps the lock"
         ),
-        Notice::Unused(_) => {
+        Notice::Unused => {
             log::info!(channel, holder:%, state = "released"; "the job has not started, so its period is given back");
         }
         Notice::Deferred(until) => log::info!(

@@ -10,7 +10,6 @@ use crate::base::error::Result;
 use crate::base::options::Wait;
 use crate::machine::{HoldId, Release};
 use crate::protocol::Mode;
-use crate::protocol::StoredEntry;
 use crate::protocol::hold::Certainty;
 
 /// The work behind [`Lock`](crate::Lock), which documents it. The argument `only` limits a function to one hold.
@@ -42,9 +41,9 @@ pub(crate) trait Lockable: Send + Sync {
         Vec::new()
     }
 
-    /// Removes the periods of a grant whose job has not started, and returns their entries. Without `only`, the lock has to be
+    /// Removes the periods of a grant whose job has not started, and returns whether it had any. Without `only`, the lock has to be
     /// held or lost. The period of a reader stays: it may be another's too.
-    fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry>;
+    fn give_period_back(&self, only: Option<HoldId>) -> bool;
     fn release(&self, only: Option<HoldId>, how: Release) -> Result<()>;
     /// Calls `Handle::begin_close`, and cancels the acquire in the same step: no grant follows.
     fn begin_close(&self) -> Retired<Result<()>>;

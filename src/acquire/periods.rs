@@ -1,13 +1,14 @@
 //! What a hold has on the server beside its subscription: its period, and its reservation.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::driver::{Caller, perform};
 use super::lock_core::LockCore;
+use crate::base::error::{Error, Result, Status};
 use crate::machine::HoldId;
-use crate::protocol::Mode;
 use crate::protocol::StoredEntry;
 use crate::protocol::hold::Storage;
+use crate::session::{AttemptId, Orphan};
 
 impl LockCore {
     /// Begins a period of this length, unless the hold has one. Returns what the server has done with it, as soon as that is
@@ -23,12 +24,12 @@ impl LockCore {
     }
 
     /// See [`Lockable::give_period_back`](super::Lockable::give_period_back).
-    pub(super) fn remove_period(&self, only: Option<HoldId>) -> Vec<StoredEntry> {
+    pub(super) fn remove_period(&self, only: Option<HoldId>) -> bool {
         let removal =
             self.change(&mut self.inner(), |machine, now| machine.give_period_back(only, now));
-        let Some((senders, call)) = removal else { return Vec::new() };
+        let Some(call) = removal else { return false };
         call.into_iter().for_each(|call| _ = perform(self, call, Caller::Polling));
-        senders.iter().map(|id| self.entry(Mode::Exclusive, id.to_string(), true)).collect()
+        true
     }
 
     /// Whether it holds on a connection that is open.
@@ -36,20 +37,38 @@ impl LockCore {
         self.connection().is_some_and(|connection| connection.is_open())
     }
 
-    /// Waits a short time until other connections have removed the unused periods of its client.
-    pub(crate) fn await_removals(&self) {
-        self.pool.orphans().await_periods();
+    pub(super) fn remove_orphan(&self, attempt: AttemptId, orphan: Orphan) {
+        let own = self.own.clone();
+        self.pool.orphans().add(self.names.clone(), orphan, move |orphan, outcome| {
+            let Some(core) = own.upgrade() else { return };
+            let mut inner = core.inner();
+            if let (Orphan::Period { .. }, Err(error)) = (orphan, outcome) {
+                inner.unremoved = Some(Box::new(error));
+            }
+            core.tell(&mut inner, |machine, now| machine.removed(attempt, orphan, now));
+        });
+    }
+
+    /// Waits for the removal of its reservations and unused periods. This polls, so that ordinary releases need not wake anybody.
+    pub(crate) fn await_removals(&self, until: Instant) -> Result<()> {
+        while self.inner().machine.is_removing() {
+            if until < Instant::now() {
+                return Err(Error::new(
+                    Status::Timeout,
+                    "the server has not confirmed the removal in time",
+                ));
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        self.inner().unremoved.take().map_or(Ok(()), |error| Err(*error))
     }
 
     /// The reservation of the hold.
     pub(crate) fn reservation(&self) -> Option<StoredEntry> {
         let (attempt, _) = self.inner().machine.held().ok()?;
         let entry = self.connection()?.entry_of(&self.names, attempt)?;
-        Some(self.entry(entry.mode, entry.id.to_string(), false))
-    }
-
-    fn entry(&self, mode: Mode, holder: String, is_period: bool) -> StoredEntry {
-        StoredEntry { channel: self.names.channel().to_owned(), mode, holder, is_period }
+        let (channel, holder) = (self.names.channel().to_owned(), entry.id.to_string());
+        Some(StoredEntry { channel, mode: entry.mode, holder, is_period: false })
     }
 
     /// Ends the grace of holds that are over.

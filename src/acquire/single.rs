@@ -15,7 +15,6 @@ use crate::base::options::Wait;
 use crate::keepalive::uptime;
 use crate::machine::{HoldId, Job, Release, cancelled_error, not_held_error};
 use crate::protocol::Mode;
-use crate::protocol::StoredEntry;
 use crate::protocol::hold::Certainty;
 use crate::session::AttemptId;
 
@@ -187,7 +186,7 @@ impl Lockable for LockCore {
         self.inner().machine.token()
     }
 
-    fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry> {
+    fn give_period_back(&self, only: Option<HoldId>) -> bool {
         self.remove_period(only)
     }
 

@@ -27,9 +27,9 @@ impl Lock {
     }
 
     /// Begins to remove the periods of a lock that is held or lost, as [`release_unused`](Self::release_unused) does. Returns
-    /// their entries, for a caller that has to know when they are gone.
+    /// whether it had any.
     #[doc(hidden)]
-    pub fn give_period_back(&self) -> Vec<StoredEntry> {
+    pub fn give_period_back(&self) -> bool {
         self.core.give_period_back(None)
     }
 

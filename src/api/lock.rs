@@ -67,14 +67,25 @@ impl Lock {
         self.check_process()?;
         let parts = self.core.clone().parts();
         let is_connected = parts.iter().all(|part| part.is_connected());
-        let has_periods = !self.core.give_period_back(only).is_empty();
+        let has_periods = self.core.give_period_back(only);
         let outcome = self.end(only, Release::Abandon);
-        if let Some(part) =
-            parts.first().filter(|_| has_periods && !(is_connected && outcome.is_ok()))
-        {
-            part.await_removals();
+        if has_periods && !(is_connected && outcome.is_ok()) && self.await_removals().is_err() {
+            log::warn!(
+                "the period of a job that has not started is not removed yet, and stays if this process ends"
+            );
         }
         outcome
+    }
+
+    /// Waits up to 2 s for the removal of reservations and unused periods, which the end of the process would cut short. Fails if
+    /// one may stay. For the command.
+    #[doc(hidden)]
+    pub fn await_removals(&self) -> Result<()> {
+        let until = Instant::now() + Duration::from_secs(2);
+        let parts = self.core.clone().parts();
+        let outcomes = parts.iter().map(|part| part.await_removals(until));
+        // All parts get their time, also after an error.
+        outcomes.reduce(Result::and).unwrap_or(Ok(()))
     }
 
     /// Ends a hold without a question to the server. So nothing can clear the doubt about a hold that is past its deadline.

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use super::late_threads::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
-use crate::protocol::{Entry, HolderId, Names};
+use crate::protocol::Names;
 use crate::resp::{Answer, Commands, Dialogue, Frame};
+use crate::session::Orphan;
 use crate::topology::Target;
 
 /// The time between two tries.
@@ -21,81 +22,49 @@ const PATIENCE: (Duration, Duration) = (Duration::from_millis(250), Duration::fr
 /// How many entries one connection removes.
 const AT_ONCE: usize = 256;
 
-/// For how long a caller waits for the removal of a period, and for how long the thread tries.
-const PERIOD_WAIT: Duration = Duration::from_secs(2);
+/// For how long the thread tries to remove a period.
 const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The entries that a client has to remove. A thread does that as long as there are any.
 pub(crate) struct Orphans {
     target: Arc<Target>,
     /// `None` while no thread runs or is about to start.
-    waiting: Mutex<Option<Vec<Orphan>>>,
-    /// Each period that is not removed yet has a clone.
-    periods: Arc<()>,
+    waiting: Mutex<Option<Vec<Removal>>>,
 }
 
-struct Orphan {
+struct Removal {
     names: Arc<Names>,
-    entry: Kind,
+    entry: Orphan,
     /// When it gives up.
     expires: Instant,
-    done: Box<dyn FnOnce() + Send>,
+    done: Done,
 }
 
-enum Kind {
-    Reservation(Entry),
-    /// That of the writer with this id.
-    Period(HolderId),
-}
+type Done = Box<dyn FnOnce(&Orphan, Result<()>) + Send>;
 
 impl Orphans {
     pub(super) fn new(target: &Arc<Target>) -> Arc<Self> {
-        Arc::new(Self {
-            target: target.clone(),
-            waiting: Mutex::default(),
-            periods: Arc::default(),
-        })
+        Arc::new(Self { target: target.clone(), waiting: Mutex::default() })
     }
 
-    /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed or has expired.
+    /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed, or with the reason to give up.
     pub(crate) fn add(
         self: &Arc<Self>,
         names: Arc<Names>,
-        entry: Entry,
-        done: impl FnOnce() + Send + 'static,
+        entry: Orphan,
+        done: impl FnOnce(&Orphan, Result<()>) + Send + 'static,
     ) {
-        let expires = Instant::now() + entry.life;
-        self.push(Orphan { names, entry: Kind::Reservation(entry), expires, done: Box::new(done) });
-    }
-
-    /// Removes the period that a writer has sent, if the server can be reached soon.
-    pub(crate) fn add_period(self: &Arc<Self>, names: Arc<Names>, sender: HolderId, ends: Instant) {
-        let expires = ends.min(Instant::now() + PERIOD_PATIENCE);
-        let pending = self.periods.clone();
-        let done = Box::new(move || drop(pending));
-        self.push(Orphan { names, entry: Kind::Period(sender), expires, done });
-    }
-
-    /// Waits a short time for the removal of all periods. A process that ends would take the thread along.
-    pub(crate) fn await_periods(&self) {
-        let until = Instant::now() + PERIOD_WAIT;
-        while Arc::strong_count(&self.periods) > 1 {
-            if until < Instant::now() {
-                return log::warn!(
-                    "the period of a job that has not started is not removed yet, and stays if this process ends"
-                );
-            }
-            std::thread::sleep(Duration::from_millis(2));
-        }
-    }
-
-    fn push(self: &Arc<Self>, orphan: Orphan) {
+        let expires = match &entry {
+            Orphan::Reservation(entry) => Instant::now() + entry.life,
+            Orphan::Period { ends, .. } => (Instant::now() + PERIOD_PATIENCE).min(*ends),
+        };
+        let removal = Removal { names, entry, expires, done: Box::new(done) };
         let mut waiting = lock(&self.waiting);
         if waiting.is_none() {
             let own = self.clone();
             spawn_when_possible("portalock-free", move || own.run());
         }
-        waiting.get_or_insert_default().push(orphan);
+        waiting.get_or_insert_default().push(removal);
     }
 
     fn run(&self) {
@@ -104,20 +73,21 @@ impl Orphans {
             let outcomes = self.target.access().try_in(|| self.remove(&batch, patience));
             let outcomes = outcomes.unwrap_or_else(|error| vec![Err(error); batch.len()]);
             let mut later = Vec::new();
-            for (orphan, outcome) in batch.into_iter().zip(outcomes) {
-                match outcome {
-                    Err(error) if error.is_retryable() && Instant::now() < orphan.expires => {
-                        later.push(orphan);
+            for (removal, outcome) in batch.into_iter().zip(outcomes) {
+                match &outcome {
+                    Err(error) if error.is_retryable() && Instant::now() < removal.expires => {
+                        later.push(removal);
                         continue;
                     }
                     Err(error)
-                        if !error.is_retryable() || matches!(orphan.entry, Kind::Period(_)) =>
+                        if !error.is_retryable()
+                            || matches!(removal.entry, Orphan::Period { .. }) =>
                     {
-                        orphan.stays(&error)
+                        removal.stays(error)
                     }
                     _ => {}
                 }
-                (orphan.done)();
+                (removal.done)(&removal.entry, outcome);
             }
             if !later.is_empty() {
                 self.target.cluster().into_iter().for_each(|cluster| cluster.distrust());
@@ -129,7 +99,7 @@ impl Orphans {
     }
 
     /// Takes the first entry, and others that are at the same server.
-    fn next_batch(&self) -> Option<Vec<Orphan>> {
+    fn next_batch(&self) -> Option<Vec<Removal>> {
         let mut waiting = lock(&self.waiting);
         let mut all = waiting.take()?;
         let slot = all.first()?.names.slot();
@@ -143,8 +113,8 @@ impl Orphans {
     }
 
     /// Returns the outcome for each entry. A slot that is moving must not hold up the others of its node.
-    fn remove(&self, batch: &[Orphan], patience: Duration) -> Result<Vec<Result<()>>> {
-        let Some(Orphan { names, .. }) = batch.first() else { return Ok(Vec::new()) };
+    fn remove(&self, batch: &[Removal], patience: Duration) -> Result<Vec<Result<()>>> {
+        let Some(Removal { names, .. }) = batch.first() else { return Ok(Vec::new()) };
         let mut addresses = self.target.addresses(names.slot())?;
         self.target.sort(&mut addresses);
         let address = addresses.first().ok_or_else(|| self.target.not_found_in_time())?;
@@ -153,10 +123,10 @@ impl Orphans {
             let mut dialogue = Dialogue::open(&server, address, Instant::now() + patience)?;
             dialogue.observe(names);
             let mut commands = Commands::of(names);
-            for Orphan { names, entry, .. } in batch {
+            for Removal { names, entry, .. } in batch {
                 match entry {
-                    Kind::Reservation(entry) => commands.unreserve_orphan(names, entry),
-                    Kind::Period(sender) => commands.remove_period(names, *sender),
+                    Orphan::Reservation(entry) => commands.unreserve_orphan(names, entry),
+                    Orphan::Period { sender, .. } => commands.remove_period(names, *sender),
                 }
             }
             dialogue.send(commands);
@@ -170,11 +140,11 @@ impl Orphans {
     }
 }
 
-impl Orphan {
+impl Removal {
     fn stays(&self, why: &dyn Display) {
         let what = match self.entry {
-            Kind::Reservation(_) => "a reservation",
-            Kind::Period(_) => "the period of a job that has not started",
+            Orphan::Reservation(_) => "a reservation",
+            Orphan::Period { .. } => "the period of a job that has not started",
         };
         log::warn!(channel = self.names.channel(); "{what} cannot be removed, and has to expire: {why}");
     }

@@ -7,6 +7,7 @@ use super::arrival::Arrival;
 use super::errors::{cancelled_error, orphan_error, pause_error};
 use super::io::{Action, Call, Input, Notice, Remedy};
 use super::join::{Expected, Join, Purpose};
+use super::removals::Removals;
 use super::retry::{Next, RetryPolicy, is_passing, worth_another};
 use super::settings::Settings;
 use super::silence::Silence;
@@ -25,24 +26,6 @@ const AFTER_ORPHAN: Duration = Duration::from_millis(20);
 /// cancels, and would otherwise keep asking a dead master.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(100);
 
-/// The reservations of a lock object that another connection has to remove.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Orphans {
-    count: u32,
-    /// Whether there was one at any time of the latest attempt.
-    were_there: bool,
-}
-
-impl Orphans {
-    pub(super) fn add(&mut self) {
-        (self.count, self.were_there) = (self.count.saturating_add(1), true);
-    }
-
-    pub(super) fn remove(&mut self) {
-        self.count = self.count.saturating_sub(1);
-    }
-}
-
 /// What lasts for all states of a lock object.
 #[derive(Default)]
 pub(super) struct Member {
@@ -54,7 +37,7 @@ pub(super) struct Member {
     pub(super) confirmed: Duration,
     pub(super) random: u64,
     pub(super) is_reader: bool,
-    pub(super) orphans: Orphans,
+    pub(super) removals: Removals,
 }
 
 impl Member {
@@ -365,7 +348,7 @@ impl<C: Clone> Acquire<C> {
         self.stage = Stage::Resolving(Resolving::Due);
         cx.member.attempt.number = cx.member.attempt.number.wrapping_add(1);
         cx.member.confirmed = Duration::ZERO;
-        cx.member.orphans.were_there = cx.member.orphans.count > 0;
+        cx.member.removals.begin_attempt();
         self.join(None, cx)
     }
 
@@ -491,7 +474,7 @@ impl<C: Clone> Acquire<C> {
         }
         // Its own reservation may be in its way, or in that of the member that comes first. Then nobody would run the job.
         if error.status() == Status::Locked
-            && cx.member.orphans.were_there
+            && cx.member.removals.may_have_blocked
             && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
         {
             let unclear = orphan_error(cx.settings.names.channel());

@@ -7,8 +7,8 @@ use super::join::Join;
 use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
 use crate::protocol::hold::Storage;
-use crate::protocol::{Entry, HolderId, Stop, Terms};
-use crate::session::{Ask, AttemptId, Stopped};
+use crate::protocol::{HolderId, Stop, Terms};
+use crate::session::{Ask, AttemptId, Orphan, Stopped};
 
 /// The number of an acquire, and of the hold that it gets. It is unique in the process, and never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -164,8 +164,8 @@ pub enum Notice {
     Shortened(Terms),
     /// The server has answered the command for a period.
     Period(Storage),
-    /// Another connection has to remove this period. That of the hold may break before it has done so.
-    Unused(UnusedPeriod),
+    /// The job has not started, so its period is given back.
+    Unused,
     /// A verification has come back.
     Verified,
     /// The holder needs another connection.
@@ -178,17 +178,8 @@ pub enum Notice {
     Released,
     /// The lock is lost.
     Lost(Loss),
-    /// Another connection has to remove this reservation, and then to report `Unreserved` for the attempt.
-    Orphaned(AttemptId, Entry),
-}
-
-/// A period whose job has not started.
-#[derive(Debug)]
-pub struct UnusedPeriod {
-    /// The ids that its entry may name.
-    pub senders: Vec<HolderId>,
-    /// When it ends anyway.
-    pub ends: Instant,
+    /// Another connection has to remove this entry. Call `Machine::removed` when that has ended.
+    Orphaned(AttemptId, Orphan),
 }
 
 /// What the machine has yet to hand out.

@@ -19,7 +19,7 @@ use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
 use crate::protocol::hold::Deadline;
 use crate::protocol::{Entry, HolderId, Mode, Mutant, Terms};
-use crate::session::{AttemptId, Comeback, RequestEvent, Usage};
+use crate::session::{AttemptId, Comeback, Orphan, RequestEvent, Usage};
 
 /// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
 /// every few seconds.
@@ -88,7 +88,7 @@ impl<C: Clone> Machine<C> {
     pub fn next_notice(&mut self) -> Option<Notice> {
         let next = self.outbox.notices.pop_front();
         match next {
-            Some(Notice::Orphaned(..)) => self.member.orphans.add(),
+            Some(Notice::Orphaned(_, ref orphan)) => self.member.removals.add(orphan),
             // A holder has few notices, and there may be many holders. So free the memory.
             None if self.is_held() => self.outbox.notices = VecDeque::new(),
             _ => {}
@@ -101,6 +101,11 @@ impl<C: Clone> Machine<C> {
         matches!(self.state, State::Suspended(..))
             || !self.late_leaves.is_empty()
             || !self.outbox.chores.is_empty()
+    }
+
+    /// Whether the removal of a reservation or of an unused period is under way.
+    pub fn is_removing(&self) -> bool {
+        !self.member.removals.are_done()
     }
 
     /// The member id of the latest attempt, also after its end.
@@ -208,8 +213,8 @@ impl<C: Clone> Machine<C> {
             acquire.stage = Stage::BackingOff(*end);
         }
         let attempt = AttemptId { hold: hold.0, number: 0 };
-        let (is_reader, orphans) = (mode == Mode::Shared, self.member.orphans);
-        self.member = Member { attempt, random, is_reader, orphans, ..Member::default() };
+        let (is_reader, removals) = (mode == Mode::Shared, self.member.removals);
+        self.member = Member { attempt, random, is_reader, removals, ..Member::default() };
         self.period = None;
         self.state = State::Acquiring(acquire);
         Ok(())
@@ -405,15 +410,20 @@ impl<C: Clone> Machine<C> {
         }
     }
 
+    /// Notes that the removal of an orphan has ended.
+    pub fn removed(&mut self, attempt: AttemptId, orphan: &Orphan, now: Now) -> bool {
+        self.member.removals.end(orphan);
+        matches!(orphan, Orphan::Reservation(_))
+            && self.notify(attempt, RequestEvent::Unreserved, now)
+    }
+
     /// Takes an event of a connection.
     pub fn notify(&mut self, attempt: AttemptId, event: RequestEvent, now: Now) -> bool {
-        if matches!(event, RequestEvent::Unreserved) {
-            self.member.orphans.remove();
-        }
+        self.member.removals.note(attempt, &event);
         let notices = &mut self.outbox.notices;
         match (&mut self.state, event) {
             (_, RequestEvent::Orphaned(entry)) => {
-                notices.push_back(Notice::Orphaned(attempt, entry))
+                notices.push_back(Notice::Orphaned(attempt, Orphan::Reservation(entry)))
             }
             (_, RequestEvent::Period(storage)) => self.period_answered(attempt, storage, now),
             _ if attempt != self.member.attempt => {}
@@ -426,7 +436,7 @@ impl<C: Clone> Machine<C> {
             }
             // The program has not seen the grant, or has released the lock.
             (State::Acquiring(_) | State::Releasing(_), RequestEvent::Away(_, entry)) => {
-                notices.push_back(Notice::Orphaned(attempt, entry));
+                notices.push_back(Notice::Orphaned(attempt, Orphan::Reservation(entry)));
             }
             (State::Acquiring(acquire), event) => {
                 return acquire.notify(
@@ -602,7 +612,7 @@ impl<C: Clone> Machine<C> {
         self.period = span.map(|span| Period::new(span, id, true, now));
         if is_closed {
             let removal = self.give_period_back(Some(HoldId(self.member.attempt.hold)), now);
-            self.outbox.chores.extend(removal.and_then(|(_, call)| call));
+            self.outbox.chores.extend(removal.flatten());
             return false;
         }
         self.state = State::Held(Hold {

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use super::io::{Action, Call, HoldId, Notice, Now, UnusedPeriod};
+use super::io::{Action, Call, HoldId, Notice, Now};
 use super::lock::Machine;
 use super::period::Period;
 use super::release::Stay;
 use crate::protocol::hold::Storage;
 use crate::protocol::{HolderId, Mutant};
-use crate::session::AttemptId;
+use crate::session::{AttemptId, Orphan};
 
 impl<C: Clone> Machine<C> {
     /// Begins a period for a hold that has none, and returns the call that sends it.
@@ -37,13 +37,13 @@ impl<C: Clone> Machine<C> {
         period.ends(now).filter(|_| is_needed || self.settings.lingers)
     }
 
-    /// Ends the period of a grant whose job has not started. Without `only`, the lock has to be held or lost. Returns the ids that
-    /// its entry may name, and the call that removes it on the hold's own connection.
+    /// Ends the period of a grant whose job has not started. Without `only`, the lock has to be held or lost. If there is
+    /// one, returns the call that removes it on the hold's own connection, unless that has ended.
     pub fn give_period_back(
         &mut self,
         only: Option<HoldId>,
         now: Now,
-    ) -> Option<(Vec<HolderId>, Option<Action<C>>)> {
+    ) -> Option<Option<Action<C>>> {
         let is_meant =
             self.is_latest(only) && (only.is_some() || self.is_held() || self.loss().is_some());
         let is_own =
@@ -65,10 +65,11 @@ impl<C: Clone> Machine<C> {
             Action::Call(connection, attempt, Call::RemovePeriod(*sender))
         };
         let call = connection.zip(senders.last()).map(call);
-        self.outbox
-            .notices
-            .push_back(Notice::Unused(UnusedPeriod { senders: senders.clone(), ends }));
-        Some((senders, call))
+        self.outbox.notices.push_back(Notice::Unused);
+        // The hold's own connection may break before it has removed the period.
+        let orphan = |sender| Notice::Orphaned(attempt, Orphan::Period { sender, ends });
+        self.outbox.notices.extend(senders.into_iter().map(orphan));
+        Some(call)
     }
 
     /// Lets holds that are over leave as soon as the server keeps their periods.

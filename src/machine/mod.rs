@@ -12,6 +12,7 @@ mod lock;
 mod lock_periods;
 mod period;
 mod release;
+mod removals;
 mod retry;
 mod returning;
 mod settings;
@@ -22,7 +23,7 @@ pub(crate) use errors::{
     cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_error,
     pause_hint,
 };
-pub use io::{Action, Call, HoldId, Input, Job, Notice, Now, Remedy, UnusedPeriod};
+pub use io::{Action, Call, HoldId, Input, Job, Notice, Now, Remedy};
 pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;

@@ -7,7 +7,7 @@ use super::returning::Return;
 use super::settings::Settings;
 use crate::base::error::{Error, Status};
 use crate::protocol::hold::Storage;
-use crate::session::{Ask, AttemptId, Stopped};
+use crate::session::{Ask, AttemptId, Orphan, Stopped};
 
 /// How the program ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +93,10 @@ impl<C: Clone> Releasing<C> {
         if let Input::Released(stopped) = input {
             if let Some(returning) = self.returning.take() {
                 outbox.chores.push_back(call(Call::StopLingering));
-                outbox.notices.push_back(Notice::Orphaned(attempt, returning.entry.clone()));
+                outbox.notices.push_back(Notice::Orphaned(
+                    attempt,
+                    Orphan::Reservation(returning.entry.clone()),
+                ));
                 returning.give_up(connection.clone(), attempt, &mut outbox.chores);
             }
             self.is_spare = matches!(stopped, Stopped::Held | Stopped::Unproven);

@@ -642,12 +642,21 @@ impl ChannelState {
     }
 
     /// Ends all requests, because the connection has ended.
-    pub(super) fn abort(self, reason: LossReason, error: &Error, ended: &mut Ended) {
+    pub(super) fn abort(
+        self,
+        reason: LossReason,
+        error: &Error,
+        was_connected: bool,
+        ended: &mut Ended,
+    ) {
         let into_request = |membership: Box<Membership>| membership.into_request();
         let requests = self.memberships.into_iter().map(into_request).chain(self.readers);
         let requests = requests.chain(self.released.into_iter().map(|(_, request)| request));
         for mut request in requests.chain(self.waiting.into_iter().map(into_request)) {
-            request.end(End::Disconnected, reason, error);
+            // A claim that has never left this process has made no entry that another connection would have to remove.
+            let may_have_entry =
+                was_connected || request.hold.is_returning() || request.hold.is_releasing();
+            request.end(if may_have_entry { End::Disconnected } else { End::Lost }, reason, error);
             ended.push(request);
         }
     }

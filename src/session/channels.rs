@@ -167,11 +167,11 @@ impl Channels {
     }
 
     /// Ends all requests, because the connection has ended.
-    pub(super) fn abort(&mut self, reason: LossReason, error: &Error) {
+    pub(super) fn abort(&mut self, reason: LossReason, error: &Error, was_connected: bool) {
         self.timers.clear();
         self.granted.clear();
         for state in take(&mut self.states).into_values() {
-            state.abort(reason, error, &mut self.ended);
+            state.abort(reason, error, was_connected, &mut self.ended);
         }
     }
 }

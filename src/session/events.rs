@@ -80,8 +80,24 @@ pub enum RequestEvent {
     Back(HolderId),
     /// The request has ended without a hold, or after its release, and the server may still have its reservation.
     Orphaned(Entry),
+    /// It has sent the removal of its reservation. The event for its end says what has become of that.
+    Unreserving,
     /// Another connection has removed that reservation, or it has expired.
     Unreserved,
+}
+
+/// An entry that nobody needs, and that another connection has to remove.
+#[derive(Clone, Debug)]
+pub enum Orphan {
+    /// A reservation whose own connection could not remove it.
+    Reservation(Entry),
+    /// A period whose job has not started.
+    Period {
+        /// The writer that has sent it.
+        sender: HolderId,
+        /// When it ends anyway.
+        ends: Instant,
+    },
 }
 
 /// An entry that keeps a lock without a holder, with its end.

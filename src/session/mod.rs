@@ -32,7 +32,7 @@ mod usage;
 pub use attempts::Ask;
 pub use channel::Stopped;
 pub(crate) use directory::{Directory, SharedDirectory};
-pub use events::{AttemptId, Obstacle, RequestEvent};
+pub use events::{AttemptId, Obstacle, Orphan, RequestEvent};
 pub(crate) use events::{Eviction, RequestObserver};
 pub(crate) use membership::Membership;
 pub(crate) use request::{Ended, Request};

@@ -333,6 +333,7 @@ impl Request {
             commands.end_pause(member.names, term, self.observer.pause(entry));
         }
         commands.unreserve(member.names, entry);
+        self.notify(RequestEvent::Unreserving);
     }
 
     fn defer(&mut self, until: Instant) {

@@ -253,11 +253,12 @@ impl<T: Transport> Session<T> {
         if reason == LossReason::Internal {
             self.lingering.take().into_iter().for_each(|mut lingering| lingering.close());
         }
+        let was_connected = self.is_logged_in() || self.transports().any(Transport::is_connected);
         self.end(error.clone(), lingers);
         if let (Some(lingering), LossReason::Unreserved) = (&mut self.lingering, reason) {
             lingering.is_needed = true;
         }
-        self.channels.abort(reason, error);
+        self.channels.abort(reason, error, was_connected);
     }
 
     /// Closes the sockets of a connection that has ended, unless one of its holders has lost its reservation.

@@ -27,7 +27,7 @@ pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vo
 pub use crate::resp::catalog::{SCRIPTS, script_of};
 use crate::resp::{Holders, Kind};
 use crate::session::{self, Ask, RequestObserver, SharedDirectory};
-pub use crate::session::{AttemptId, Obstacle, RequestEvent, Stopped, Usage};
+pub use crate::session::{AttemptId, Obstacle, Orphan, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::portalock;
 use crate::process::{LONG, Running};
+use crate::support::reconnect::settled;
 use crate::support::{Server, relay, wait_until};
 
 /// A lock, a reader, a semaphore and a set. Each waits at the lock `job`.
@@ -40,4 +41,53 @@ fn a_single_attempt_behind_a_waiter_waits_for_the_end_of_a_pause() {
         single.await_err("pauses");
         assert!(!wait_until(Duration::from_millis(1_500), || single.is_over()), "{kind}");
     }
+}
+
+#[test]
+fn a_run_whose_claim_gets_no_answer_removes_its_reservation_before_it_ends() {
+    for is_signalled in [false, true] {
+        let server = settled();
+        let (sender, connections) = std::sync::mpsc::channel();
+        let mut is_first = true;
+        let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
+            let is_faulty = std::mem::take(&mut is_first);
+            if !is_faulty {
+                // A run that does not wait has ended by then.
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            let mut is_cut = false;
+            relay::forward(&far, &near, move |bytes, to| {
+                is_cut |= is_faulty && String::from_utf8_lossy(bytes).contains("kept");
+                if is_cut { Ok(()) } else { to.write_all(bytes) }
+            });
+            relay::forward(&near, &far, move |bytes, to| {
+                if is_faulty && String::from_utf8_lossy(bytes).contains("HDEL") {
+                    return Err(std::io::ErrorKind::ConnectionReset.into());
+                }
+                to.write_all(bytes)
+            });
+            let _ = sender.send(near);
+        });
+        let run = start(
+            &server,
+            &format!("--url redis://127.0.0.1:{port} run --reconnect -n job echo ran"),
+        );
+        let is_reserved = || server.run::<bool>(&["EXISTS", "job-lock-hold"]);
+        assert!(wait_until(LONG, is_reserved));
+        if is_signalled {
+            run.signal(libc::SIGTERM);
+        } else {
+            connections.recv().unwrap().shutdown(std::net::Shutdown::Both).unwrap();
+        }
+        let ended = run.wait();
+        assert!(ended.code() != 0 && ended.out.is_empty() && !is_reserved(), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_run_that_has_never_reached_the_server_has_nothing_to_remove() {
+    let mut server = Server::start();
+    server.kill();
+    let ended = start(&server, "run --reconnect -n job true").wait();
+    assert_eq!((ended.code(), ended.err.lines().count()), (69, 1), "{ended:?}");
 }

@@ -15,7 +15,6 @@ use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::machine::{HoldId, Job, Release, cancelled_error, lost_error, not_held_error};
 use crate::protocol::Mode;
-use crate::protocol::StoredEntry;
 use crate::protocol::hold::Certainty;
 
 impl Composite {
@@ -124,14 +123,14 @@ impl Lockable for Composite {
         self.held().map(|grant| grant.slots.clone()).unwrap_or_default()
     }
 
-    fn give_period_back(&self, only: Option<HoldId>) -> Vec<StoredEntry> {
+    fn give_period_back(&self, only: Option<HoldId>) -> bool {
         let inner = lock(&self.inner);
         let is_meant = match only {
             Some(hold) => hold == self.handle.latest_hold(),
             None => matches!(inner.state, State::Held | State::Lost(_)),
         };
         let granted = inner.granted.iter().filter(|_| is_meant);
-        granted.flat_map(|(core, hold)| core.remove_period(Some(*hold))).collect()
+        granted.filter(|(core, hold)| core.remove_period(Some(*hold))).count() > 0
     }
 
     /// Releases all parts, and only then waits for the server.

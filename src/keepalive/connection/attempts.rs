@@ -185,7 +185,12 @@ impl Connection {
         let mut core = self.lock();
         core.now();
         let stopped = core.session.stop(names, attempt, stop, Instant::now);
-        if !core.session.is_shared() && core.session.has_no_locks() && core.session.has_sent_all() {
+        // A process that is about to end may wait for the removal of a reservation.
+        if !core.session.is_shared()
+            && core.session.has_no_locks()
+            && !core.session.may_reserve()
+            && core.session.has_sent_all()
+        {
             self.rest(&mut core, LONG_REST);
         }
         self.update(&mut core);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use portalock::protocol::{HolderId, Mode, Mutant, Names};
 use portalock::simulation::{
-    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, OwnTime, Release, RequestEvent,
-    Settings, Storage,
+    Action, AttemptId, HoldId, HoldStatus, Job, Machine, Notice, Orphan, OwnTime, Release,
+    RequestEvent, Settings, Storage,
 };
 use portalock::{LockOptions, Status, Wait};
 
 use super::plan::{END, Fault, Plan, Setting, TIMEOUT, Weather};
-use super::programs::{LOCK, Orphan, PAUSE, THREADS};
+use super::programs::{LOCK, PAUSE, THREADS};
 use super::scenes::Scene;
 use super::world::World;
 use crate::agenda::{MS, Moment, SECOND, span};
@@ -220,7 +220,7 @@ impl World {
         self.trace(|| format!("actor {actor} gives the period of hold {hold} back"));
         self.judge.periods.is_unused(hold, self.now);
         let removal = self.change(actor, |machine, now| machine.give_period_back(None, now));
-        self.perform(actor, removal.and_then(|(_, call)| call));
+        self.perform(actor, removal.flatten());
         self.release(actor, Way::Abandon);
     }
 
@@ -268,7 +268,7 @@ impl World {
 
     /// What follows if a writer releases at another master than that of its grant.
     fn release_after_return(&mut self, actor: usize) {
-        let Thread { granted_by, attempt, mode, held_since, .. } = *self.thread(actor);
+        let Thread { granted_by, mode, held_since, .. } = *self.thread(actor);
         let (Some(entry), Some(master)) = (self.entry_of(actor), self.master_of(actor)) else {
             return;
         };
@@ -284,7 +284,7 @@ impl World {
             self.judge.expects_grant(self.now);
         }
         if self.plan.faults.contains(&Fault::StaleRemoval) {
-            self.remove(&Orphan::Reservation(attempt, entry), granted_by);
+            self.remove(&Orphan::Reservation(entry), granted_by);
         }
     }
 
@@ -364,12 +364,7 @@ impl World {
                 }
             }
             Notice::Lost(loss) if !is_severed => self.judge.lost(hold, loss.reason, now),
-            Notice::Orphaned(attempt, entry) => {
-                self.orphan(host, Orphan::Reservation(attempt, entry))
-            }
-            Notice::Unused(period) => {
-                period.senders.into_iter().for_each(|id| self.orphan(host, Orphan::Period(id)));
-            }
+            Notice::Orphaned(attempt, orphan) => self.orphan(host, attempt, orphan),
             _ => {}
         }
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portalock::protocol::hold::EntryTerm;
-use portalock::protocol::{Entry, HolderId, Mode, Names, SharedConnectionId, reservation_life};
+use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, AttemptId, Ballot, Input, Join, Machine, Notice, Now, RequestEvent, ReservationTimes,
-    SCRIPTS, Session, Topology, Usage,
+    Arrival, AttemptId, Ballot, Input, Join, Machine, Notice, Now, Orphan, RequestEvent,
+    ReservationTimes, SCRIPTS, Session, Topology, Usage,
 };
 
 use super::jobs::{Doing, Thread};
@@ -36,7 +36,7 @@ pub struct Process {
     lines: Vec<Line>,
     pub threads: Vec<Thread>,
     /// The entries that another connection has to remove, and when that can be at the server.
-    orphans: Vec<(Moment, Orphan)>,
+    orphans: Vec<(Moment, AttemptId, Orphan)>,
     pub paused_until: Moment,
     /// The server that it takes for the master, and when it learns of a later one.
     pub master: usize,
@@ -54,11 +54,6 @@ struct Line {
     sockets: Vec<Rc<RefCell<Socket>>>,
     usage: Usage,
     master: usize,
-}
-
-pub enum Orphan {
-    Reservation(AttemptId, Entry),
-    Period(HolderId),
 }
 
 impl Process {
@@ -234,9 +229,9 @@ impl World {
         }
     }
 
-    pub fn orphan(&mut self, host: usize, orphan: Orphan) {
+    pub fn orphan(&mut self, host: usize, attempt: AttemptId, orphan: Orphan) {
         let way = self.plan.latency.1 + self.plan.hosts[host].distance;
-        self.processes[host].orphans.push((self.now + 3 * way, orphan));
+        self.processes[host].orphans.push((self.now + 3 * way, attempt, orphan));
     }
 
     /// Stands in for the thread that removes entries over a connection of its own.
@@ -247,22 +242,24 @@ impl World {
             return;
         }
         let due: Vec<_> =
-            self.processes[host].orphans.extract_if(.., |(at, _)| *at <= now).collect();
-        for (_, orphan) in due {
+            self.processes[host].orphans.extract_if(.., |(at, ..)| *at <= now).collect();
+        for (_, attempt, orphan) in due {
             self.remove(&orphan, master);
-            if let Orphan::Reservation(attempt, _) = orphan {
-                self.tell(master, attempt, RequestEvent::Unreserved);
+            if let Some(&actor) = self.owners.get(&attempt.hold) {
+                self.change(actor, |machine, now| machine.removed(attempt, &orphan, now));
             }
         }
     }
 
     pub fn remove(&mut self, orphan: &Orphan, master: usize) {
         let (mode, field, only) = match orphan {
-            Orphan::Reservation(_, entry) => {
+            Orphan::Reservation(entry) => {
                 let term = entry.removable_in(self.plan.mutant().into());
                 (entry.mode, entry.id.to_string(), term.map(str::to_owned))
             }
-            Orphan::Period(id) => (Mode::Exclusive, "period".into(), Some(id.to_string())),
+            Orphan::Period { sender: id, .. } => {
+                (Mode::Exclusive, "period".into(), Some(id.to_string()))
+            }
         };
         let (_, script) = SCRIPTS.iter().find(|(name, _)| *name == "remove_field").unwrap();
         let key = Names::new(LOCK).unwrap().reservation_key(mode).to_string();

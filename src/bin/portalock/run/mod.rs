@@ -35,7 +35,7 @@ pub use guard::Guard;
 use guard::Order;
 use job::stop_here;
 use period::Period;
-use release::{release_after_loss, release_lock};
+use release::{await_removals, release_after_loss, release_lock, release_unused};
 use waiting::WaitEnd;
 use watch::Watch;
 
@@ -88,9 +88,11 @@ fn run_once(
 ) -> Result<End, Failure> {
     let begun = Instant::now();
     let standby = guard.manager.standby("waiting for", arguments);
-    if let WaitEnd::GivenUp(code) =
-        waiting::wait_for_lock(client, lock, inbox, &standby, arguments)?
-    {
+    let waited = waiting::wait_for_lock(client, lock, inbox, &standby, arguments);
+    if !matches!(waited, Ok(WaitEnd::Held)) {
+        await_removals(lock);
+    }
+    if let WaitEnd::GivenUp(code) = waited? {
         return Ok(End::Status(code));
     }
     drop(standby);
@@ -104,13 +106,15 @@ fn run_once(
     let span = arguments.hold_at_least.filter(|span| !span.is_zero());
     let period = span.map(|span| Period::begin(span, lock, inbox));
     if let Some(code) = is_over(lock, inbox) {
-        Period::cancel(client, lock);
-        let loss = release_lock(lock, inbox, arguments);
+        let loss = release_unused(lock, inbox, arguments);
         if code == exit::LOST {
             let why = loss.unwrap_or_else(|| "the lock was lost".to_owned());
             say(&format!("{}: {why}; the command did not start", quote(&arguments.name)));
             release_after_loss(client, lock, &reservations);
             return Ok(End::Lost);
+        }
+        if loss.is_some() {
+            release_after_loss(client, lock, &reservations);
         }
         return Ok(End::Status(code));
     }
@@ -122,7 +126,13 @@ fn run_once(
         (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
             say("the command may have started, so its period stays");
         }
-        (_, Err(_)) => Period::cancel(client, lock),
+        (_, Err(failure)) => {
+            let is_unstarted = !has_guard || failure.code != exit::SOFTWARE;
+            if release_unused(lock, inbox, arguments).is_some() && is_unstarted {
+                release_after_loss(client, lock, &reservations);
+            }
+            return outcome.map(|(code, _)| End::Status(code));
+        }
         (Some(period), Ok((code, _)))
             if !(arguments.no_linger && period.is_stored)
                 && inbox.until_answered(|| lock.check()).is_ok() =>

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Lock};
+use portalock::Lock;
 use rustix::process::Signal;
 
 use super::job::stop_here;
@@ -13,9 +13,6 @@ use crate::output::{quote, say};
 
 /// How long the server has to answer before portalock looks for signals.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long it tries to give a period back, and the time between two tries.
-const REMOVAL: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// The time for which the lock stays taken.
 pub struct Period {
@@ -29,22 +26,6 @@ impl Period {
     pub fn begin(span: Duration, lock: &Lock, inbox: &mut Inbox) -> Self {
         let is_stored = inbox.until_answered(|| lock.store_period(span, PATIENCE)).unwrap_or(false);
         Self { end: Instant::now() + span, is_stored }
-    }
-
-    /// Leaves the period to another run, because the job has not started. Without an answer, the server may have it too. That of a
-    /// reader stays: it may be another's too.
-    pub fn cancel(client: &Client, lock: &Lock) {
-        let (entries, until) = (lock.give_period_back(), Instant::now() + REMOVAL);
-        let left = || until.saturating_duration_since(Instant::now());
-        while let Err(error) = client.remove_entries(&entries, left()) {
-            if !error.is_retryable() || left() < PAUSE * 2 {
-                let (name, why) = (quote(lock.name()), error.message());
-                return say(&format!(
-                    "the command did not start, but its period may keep {name} taken: {why}; portalock evict ends it"
-                ));
-            }
-            std::thread::sleep(PAUSE);
-        }
     }
 
     /// Waits for the end of the period, a signal that ends the run, or a loss. A loss now has done no harm to the job.

@@ -34,6 +34,26 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
     }
 }
 
+/// Releases a lock whose job has not started, and leaves its period to another run. Returns the same as [`release_lock`].
+pub fn release_unused(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
+    if lock.give_period_back()
+        && let Err(why) = lock.await_removals()
+    {
+        let name = quote(lock.name());
+        say(&format!(
+            "the command did not start, but its period may keep {name} taken: {why}; portalock evict ends it"
+        ));
+    }
+    release_lock(lock, inbox, arguments)
+}
+
+/// Waits a short time until an acquire that has failed has no reservation. The next host would skip its job for that.
+pub fn await_removals(lock: &Lock) {
+    if let Err(why) = lock.await_removals() {
+        say(&format!("{} may stay taken until a reservation expires: {why}", quote(lock.name())));
+    }
+}
+
 /// Frees a lost lock whose job has ended. Nobody needs to wait for its grace, or for its reservations to expire.
 pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEntry]) {
     lock.end_grace();
