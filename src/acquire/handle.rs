@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use super::callbacks::{AcquiredCallback, Callback, CallbackSlot, LostCallback, Retired};
 use super::events::{Event, EventKind, EventQueue};
 use super::tally::Tally;
+use super::wait_reason::WaitReason;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::loss::Loss;
@@ -39,6 +40,7 @@ pub(crate) struct Handle {
     /// Whether the present acquire, or else the next, is a campaign after a lost term.
     follows_term: AtomicBool,
     latest_hold: AtomicU64,
+    pub(crate) on_wait: OnceLock<fn(WaitReason<'_>)>,
     on_lost: CallbackSlot<Loss>,
     on_acquired: CallbackSlot<Result<()>>,
     reports: Mutex<Reports>,
@@ -89,6 +91,7 @@ impl Handle {
             closed: AtomicBool::new(false),
             follows_term: AtomicBool::new(false),
             latest_hold: AtomicU64::new(0),
+            on_wait: OnceLock::new(),
             on_lost: CallbackSlot::default(),
             on_acquired: CallbackSlot::default(),
             reports: Mutex::default(),
@@ -222,6 +225,12 @@ impl Handle {
                     events.push(Event { kind, name, tag }, &self.closed);
                 }
             }
+        }
+    }
+
+    pub(super) fn report_wait(&self, reason: WaitReason<'_>) {
+        if let Some(listener) = self.whole.as_deref().unwrap_or(self).on_wait.get() {
+            listener(reason);
         }
     }
 

@@ -13,6 +13,7 @@ use super::hold_status::HoldStatus;
 use super::holder_info;
 use super::process_holds::ProcessHold;
 use super::tally::Tally;
+use super::wait_reason::WaitReason;
 use crate::base::error::Error;
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime, wake};
@@ -216,10 +217,25 @@ impl LockCore {
 
     /// Reports a pause that the acquire of this lock has not met itself.
     pub(super) fn report_pause(&self, until: Instant) {
-        if self.pool.note_pause(until) {
-            let hint = pause_hint(self.pool.target().may_be_fixed());
-            log(&Notice::Deferred(until), self.names.channel(), self.id(), hint);
+        self.announce(&Notice::Deferred(until), self.id());
+    }
+
+    /// Passes a notice to the log, and to the listener for waits.
+    fn announce(&self, notice: &Notice, id: Option<HolderId>) {
+        let channel = self.names.channel();
+        match notice {
+            // The locks of a semaphore or a set all meet the same pause, again and again.
+            Notice::Deferred(until) if !self.pool.note_pause(*until) => return,
+            Notice::Deferred(until) => {
+                let left = until.saturating_duration_since(Instant::now());
+                self.handle.report_wait(WaitReason::Pause(left));
+            }
+            Notice::Silence(description) => {
+                self.handle.report_wait(WaitReason::Silence { channel, description })
+            }
+            _ => {}
         }
+        log(notice, channel, id, pause_hint(self.pool.target().may_be_fixed()));
     }
 
     fn shorten(&self, inner: &mut Inner) {
@@ -230,11 +246,7 @@ impl LockCore {
 
     fn pass_on(&self, inner: &mut Inner) {
         while let Some(notice) = inner.machine.next_notice() {
-            // The locks of a semaphore or a set all meet the same pause, again and again.
-            if !matches!(notice, Notice::Deferred(until) if !self.pool.note_pause(until)) {
-                let hint = pause_hint(inner.machine.settings().may_be_fixed);
-                log(&notice, self.names.channel(), inner.machine.latest_id(), hint);
-            }
+            self.announce(&notice, inner.machine.latest_id());
             self.act_on(inner, notice);
         }
     }

@@ -24,6 +24,7 @@ mod process_holds;
 mod random;
 mod single;
 mod tally;
+mod wait_reason;
 
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};
@@ -37,3 +38,4 @@ pub(crate) use lingering::Lingering;
 pub(crate) use lock_core::LockCore;
 pub(crate) use lockable::Lockable;
 pub(crate) use tally::Tally;
+pub use wait_reason::WaitReason;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::acquire::{AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Tally};
+use crate::acquire::{
+    AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Tally, WaitReason,
+};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::machine::{HoldId, Release};
@@ -86,6 +88,13 @@ impl Lock {
         let outcomes = parts.iter().map(|part| part.await_removals(until));
         // All parts get their time, also after an error.
         outcomes.reduce(Result::and).unwrap_or(Ok(()))
+    }
+
+    /// Has `listener` called with the reasons for waits. Like a log handler, it must neither block nor call the library. Only the
+    /// first one counts. For the command.
+    #[doc(hidden)]
+    pub fn on_wait(&self, listener: fn(WaitReason<'_>)) {
+        let _ = self.core.handle().on_wait.set(listener);
     }
 
     /// Ends a hold without a question to the server. So nothing can clear the doubt about a hold that is past its deadline.

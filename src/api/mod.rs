@@ -15,6 +15,8 @@ pub use hold::Hold;
 pub use lock::Lock;
 pub use log_line::log_line;
 
+#[doc(hidden)]
+pub use crate::acquire::WaitReason;
 pub use crate::acquire::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
 pub use crate::base::error::{Error, Result, Status};
 pub use crate::base::loss::{Loss, LossReason};

@@ -77,6 +77,17 @@ impl Status {
 pub struct Error {
     status: Status,
     message: String,
+    cause: Option<Cause>,
+}
+
+/// Why a server has refused a command, where the status does not tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It has reached `maxclients`.
+    TooManyClients,
+    UnknownCommand,
+    /// The user may send the command, but not with this key or channel.
+    ForbiddenName,
 }
 
 /// The result of a call that can fail.
@@ -89,7 +100,15 @@ impl Error {
     }
 
     pub(crate) fn new(status: Status, message: impl Into<String>) -> Self {
-        Self { status, message: message.into() }
+        Self { status, message: message.into(), cause: None }
+    }
+
+    pub(crate) fn caused_by(self, cause: Option<Cause>) -> Self {
+        Self { cause, ..self }
+    }
+
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        self.cause
     }
 
     /// Returns the status.

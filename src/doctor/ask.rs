@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::rights::{IN_CLUSTER, Permission, RIGHTS, Right};
 use super::seen::{Map, Reading, ServerInfo, number};
-use crate::base::error::{Result, Status};
+use crate::base::error::{Cause, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::Names;
 use crate::resp::{Commands, Dialogue, Said, rule};
@@ -285,9 +285,14 @@ fn subscribe(
                     Status::Denied | Status::Server | Status::Unsupported
                 ) =>
             {
-                let words = error.message().to_owned();
-                let code = if error.status() == Status::Denied { "NOPERM" } else { "ERR" };
-                stand(right, Permission::of(&Said::Refused { code: code.to_owned(), words }));
+                let permission = match (error.status(), error.cause()) {
+                    (Status::Denied, Some(Cause::ForbiddenName)) => Permission::NoName,
+                    (Status::Denied, _) => Permission::NoCommand,
+                    (_, Some(Cause::UnknownCommand)) => Permission::Missing,
+                    // Any other error comes after the check of permissions.
+                    _ => Permission::Given,
+                };
+                stand(right, permission);
                 return Ok(());
             }
             Err(error) => return Err(error),

@@ -8,7 +8,7 @@ use super::{
     ask, certificate, cluster, failover, fixed_server, judge, reservations, rights, sentinels,
 };
 use crate::api::Client;
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::{Cause, Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::base::random::unique_id;
 use crate::observe::{Member, UnknownSubscribers};
@@ -101,7 +101,7 @@ fn of_failure(error: &Error) -> Option<Finding> {
             "no client can log in, so no client can acquire a lock",
             "use Redis 5 or newer; if there is a proxy, let it pass on the commands of the login",
         )),
-        Status::Server if words.contains("no room") => Some(Finding::danger(
+        Status::Server if error.cause() == Some(Cause::TooManyClients) => Some(Finding::danger(
             "maxclients",
             words,
             "no client can start to wait for a lock, or connect again after a loss",

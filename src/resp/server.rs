@@ -153,7 +153,7 @@ impl Server {
         let (name, text) = (self.to_string(), error.message());
         match text.contains(&name) {
             true => error.clone(),
-            false => Error::new(error.status(), format!("{name}: {text}")),
+            false => Error::new(error.status(), format!("{name}: {text}")).caused_by(error.cause()),
         }
     }
 

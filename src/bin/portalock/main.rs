@@ -52,7 +52,7 @@ fn main() {
 }
 
 fn perform(arguments: &Arguments) -> Outcome {
-    logging::start(matches!(&arguments.command, Command::Run(_)));
+    logging::start();
     let url = server::url(arguments)?;
     // The process ends after this, and the system closes the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);

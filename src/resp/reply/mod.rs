@@ -10,7 +10,7 @@ use super::answer::{Answer, Expect, LookPart, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
 use super::{listing, period, refusal, rule, script};
-use crate::base::error::{Error, Status};
+use crate::base::error::{Cause, Error, Status};
 use crate::protocol::hold::Look;
 use crate::protocol::{Called, Count, Front, Ticket};
 
@@ -284,7 +284,17 @@ fn failure(expect: Expect, status: Status, error: &redis::ServerError, in_cluste
     } else if status == Status::Denied {
         text.push_str(&missing_rule(expect, words, in_cluster));
     }
-    Error::new(status, text)
+    Error::new(status, text).caused_by(cause_of(words))
+}
+
+fn cause_of(words: &str) -> Option<Cause> {
+    if refusal::is_full(words) {
+        Some(Cause::TooManyClients)
+    } else if refusal::is_unknown(words) {
+        Some(Cause::UnknownCommand)
+    } else {
+        rule::is_about_names(words).then_some(Cause::ForbiddenName)
+    }
 }
 
 /// Whether `INCR` failed because of the key's value.
@@ -357,7 +367,7 @@ fn login_failure(
     if status == Status::Denied {
         text.push_str(&missing_rule(expect, words, false));
     }
-    Error::new(status, text)
+    Error::new(status, text).caused_by(cause_of(words))
 }
 
 /// The counts in the reply to `PUBSUB NUMSUB`.

@@ -1,4 +1,4 @@
-//! The pause that the acquire has met. The library reports each one once, in its log and on one of its threads.
+//! The pause that the acquire has met. The library reports each one once, on one of its threads.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

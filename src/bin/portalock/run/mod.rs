@@ -1,7 +1,7 @@
 //! `portalock run`: waits for a lock, runs a command, and releases the lock.
 
 mod deadline;
-pub mod deferral;
+mod deferral;
 mod guard;
 mod job;
 mod live;
@@ -11,7 +11,7 @@ mod orphans;
 mod period;
 mod processes;
 mod release;
-pub mod silence;
+mod silence;
 mod spawn;
 mod tree;
 mod waiting;

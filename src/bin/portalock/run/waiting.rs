@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Lock, Status, Wait};
+use portalock::{Client, Error, Lock, Status, Wait, WaitReason};
 use rustix::process::Signal;
 
 use super::deferral;
@@ -48,6 +48,10 @@ pub fn wait_for_lock(
 ) -> Result<WaitEnd, Failure> {
     announce(arguments);
     silence::forget();
+    lock.on_wait(|reason| match reason {
+        WaitReason::Pause(left) => deferral::hear(left),
+        WaitReason::Silence { channel, description } => silence::tell(channel, description),
+    });
     let begun = Instant::now();
     match lock.begin_acquire(None, patience(arguments)) {
         Ok(true) => return Ok(WaitEnd::Held),

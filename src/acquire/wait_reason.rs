@@ -1,0 +1,17 @@
+//! Why an acquire waits, if that is no ordinary holder.
+
+use std::time::Duration;
+
+/// A reason that the command tells its user. It is no event, because programs do not expect further kinds of those.
+#[derive(Clone, Copy, Debug)]
+pub enum WaitReason<'a> {
+    /// A new master pauses for this time. A client reports each pause once.
+    Pause(Duration),
+    /// Members do not answer. An acquire reports that once for each of its locks.
+    Silence {
+        /// The name of the lock, with its prefix.
+        channel: &'a str,
+        /// The words for the user.
+        description: &'a str,
+    },
+}
