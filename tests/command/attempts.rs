@@ -1,15 +1,20 @@
 //! No run skips its job because of an attempt that has never held the lock.
 
 use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::portalock;
 use crate::process::{LONG, Running};
+use crate::signals::is_stopped;
+use crate::support::locks::lone_lock;
 use crate::support::reconnect::settled;
-use crate::support::{Server, relay, wait_until};
+use crate::support::{Server, die_with_parent, relay, wait_until};
 
 /// A lock, a reader, a semaphore and a set. Each waits at the lock `job`.
 const KINDS: [&str; 4] = ["job", "--shared job", "--permits 1 job", "--with other job"];
+const STOPS: [i32; 3] = [libc::SIGTSTP, libc::SIGTTIN, libc::SIGTTOU];
 
 fn start(server: &Server, words: &str) -> Running {
     portalock(server).args(&Vec::from_iter(words.split(' '))).start()
@@ -90,4 +95,71 @@ fn a_run_that_has_never_reached_the_server_has_nothing_to_remove() {
     server.kill();
     let ended = start(&server, "run --reconnect -n job true").wait();
     assert_eq!((ended.code(), ended.err.lines().count()), (69, 1), "{ended:?}");
+}
+
+/// Starts a run as a shell does. In a session of its own, the system would not stop it.
+fn start_as_job(server: &Server, words: &str) -> Running {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_portalock"));
+    command.env("PORTALOCK_URL", server.url()).args(words.split(' '));
+    command.stdin(Stdio::null()).process_group(0);
+    // SAFETY: plain system calls between fork and exec.
+    unsafe {
+        command.pre_exec(|| {
+            for number in STOPS {
+                libc::signal(number, libc::SIG_DFL);
+            }
+            Ok(())
+        });
+    }
+    die_with_parent(&mut command);
+    Running::start(&mut command)
+}
+
+fn stop_in_queue(server: &Server, waiter: &Running, signal: i32) {
+    assert!(wait_until(LONG, || server.members("job") == 2));
+    waiter.signal(signal);
+    assert!(wait_until(LONG, || is_stopped(waiter.pid()) && server.members("job") == 1));
+}
+
+#[test]
+fn a_waiter_leaves_the_queue_while_it_is_stopped() {
+    for kind in KINDS.into_iter().chain(["--campaign job", "--reconnect job"]) {
+        let server = settled();
+        let holder = lone_lock(&server.url(), "job");
+        holder.try_acquire().unwrap();
+        let waiter = start_as_job(&server, &format!("run {kind} echo ran"));
+        for signal in STOPS {
+            stop_in_queue(&server, &waiter, signal);
+            holder.release().unwrap();
+            holder.try_acquire().unwrap();
+            waiter.signal(libc::SIGCONT);
+        }
+        holder.release().unwrap();
+        let ended = waiter.wait();
+        assert_eq!((ended.code(), &*ended.out, &*ended.err), (0, "ran\n", ""), "{kind}");
+    }
+}
+
+#[test]
+fn a_stopped_waiter_keeps_its_time_limit_and_can_be_ended() {
+    let server = Server::start();
+    let holder = lone_lock(&server.url(), "job");
+    holder.try_acquire().unwrap();
+    let [killed, refused, served] = [(); 3].map(|()| {
+        let waiter = start_as_job(&server, "run -w 4 -E 7 job true");
+        stop_in_queue(&server, &waiter, libc::SIGTSTP);
+        waiter
+    });
+    let resume = |waiter: Running| {
+        waiter.signal(libc::SIGCONT);
+        waiter.wait().code()
+    };
+    killed.signal(libc::SIGTERM);
+    assert_eq!(resume(killed), 128 + libc::SIGTERM);
+    let limit = Duration::from_secs(4);
+    std::thread::sleep(limit);
+    let resumed = std::time::Instant::now();
+    assert!(resume(refused) == 7 && resumed.elapsed() < limit);
+    holder.release_wait(LONG).unwrap();
+    assert_eq!(resume(served), 0);
 }

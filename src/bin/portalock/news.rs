@@ -92,6 +92,11 @@ impl Inbox {
         })
     }
 
+    /// See [`Signals::catch_terminal_stops`].
+    pub fn catch_terminal_stops(&mut self, catches: bool) {
+        self.signals.catch_terminal_stops(catches);
+    }
+
     /// Returns the sending end for another thread.
     pub fn outbox(&self) -> Outbox {
         self.outbox.clone()

@@ -72,6 +72,8 @@ const HANDLED: [Signal; 9] = [
 pub struct Signals {
     delivery: SignalDelivery<UnixStream, WithRawSiginfo>,
     handled: Mask,
+    /// The handlers for TTIN and TTOU, while these signals have their default actions.
+    parked: Vec<(i32, libc::sigaction)>,
 }
 
 impl Signals {
@@ -86,7 +88,24 @@ impl Signals {
         // The parent may have set SIGCHLD to be ignored. Then the system would not keep the exit status of children.
         let numbers: Vec<_> = handled.chain([Signal::CHILD]).map(Signal::as_raw).collect();
         let delivery = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
-        Ok(Self { delivery, handled: Mask::of(&numbers) })
+        Ok(Self { delivery, handled: Mask::of(&numbers), parked: Vec::new() })
+    }
+
+    /// Begins or ends to receive the signals by which a terminal stops a job in the background.
+    pub fn catch_terminal_stops(&mut self, catches: bool) {
+        for (number, handler) in self.parked.drain(..) {
+            replace_action(number, Some(handler));
+        }
+        for signal in [Signal::TTIN, Signal::TTOU].into_iter().filter(|signal| !is_ignored(*signal))
+        {
+            let number = signal.as_raw();
+            if catches {
+                // After a failure the signal stops the process at once, as SIGSTOP does.
+                let _ = self.delivery.handle().add_signal(number);
+            } else {
+                self.parked.extend(replace_action(number, None).map(|handler| (number, handler)));
+            }
+        }
     }
 
     /// The signals that have come since the last call.
@@ -153,17 +172,30 @@ fn is_ignored(signal: Signal) -> bool {
 /// Calls `act` while this signal has its default action and is not blocked.
 pub fn without_handler(signal: Signal, act: impl FnOnce()) {
     let number = signal.as_raw();
-    let mut before = MaybeUninit::<libc::sigaction>::zeroed();
-    let default = MaybeUninit::<libc::sigaction>::zeroed();
     let mask = Mask::of(&[number]).unblock();
-    // SAFETY: zero is the default action without flags, and both pointers are valid.
-    let is_set = unsafe { libc::sigaction(number, default.as_ptr(), before.as_mut_ptr()) } == 0;
+    let before = replace_action(number, None);
     act();
-    if is_set {
-        // SAFETY: the system has filled in this action.
-        unsafe { libc::sigaction(number, before.as_ptr(), std::ptr::null_mut()) };
+    if before.is_some() {
+        replace_action(number, before);
     }
     mask.set();
+}
+
+/// Lets this thread write to a terminal from the background, in spite of `stty tostop`. A message must not stop the process:
+/// it would keep others from the lock.
+pub fn allow_background_writes() {
+    Mask::of(&[libc::SIGTTOU]).apply(libc::SIG_BLOCK);
+}
+
+/// Sets an action that this function has returned, or else the default one. Returns the previous action.
+fn replace_action(number: i32, new: Option<libc::sigaction>) -> Option<libc::sigaction> {
+    let new = new.map_or(MaybeUninit::zeroed(), MaybeUninit::new);
+    let mut before = MaybeUninit::zeroed();
+    // SAFETY: zero is the default action without flags, both pointers are valid, and the system fills in the second.
+    unsafe {
+        (libc::sigaction(number, new.as_ptr(), before.as_mut_ptr()) == 0)
+            .then(|| before.assume_init())
+    }
 }
 
 /// What the process does on this signal: `SIG_DFL`, `SIG_IGN`, or the address of a handler.

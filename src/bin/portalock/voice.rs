@@ -92,6 +92,7 @@ impl Writer {
     }
 
     fn write(&self) {
+        crate::signals::allow_background_writes();
         let mut queue = self.lock();
         loop {
             let Some(text) = queue.take() else {

@@ -180,7 +180,12 @@ pub fn code_of(status: ExitStatus) -> u8 {
 /// Stops portalock itself until it receives SIGCONT, most often from the shell. Does nothing if there is no shell that could
 /// continue it: then the system ignores the default action of this signal.
 pub fn stop_here() {
-    without_handler(Signal::TSTP, || {
-        let _ = kill_process(getpid(), Signal::TSTP);
+    stop_by(Signal::TSTP);
+}
+
+/// Does the same by TSTP, TTIN or TTOU. The shell tells the user which one it was.
+pub fn stop_by(signal: Signal) {
+    without_handler(signal, || {
+        let _ = kill_process(getpid(), signal);
     });
 }

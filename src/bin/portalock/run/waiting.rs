@@ -6,11 +6,12 @@ use portalock::{Client, Error, Lock, Status, Wait, WaitReason};
 use rustix::process::Signal;
 
 use super::deferral;
-use super::job::stop_here;
+use super::job::stop_by;
 use super::live::Live;
 use super::names::outer_names;
 use super::notify::Standby;
 use super::orphans;
+use super::release::await_removals;
 use super::silence::{self, Looks};
 use super::spawn::outer_permits;
 use crate::arguments::Run;
@@ -52,8 +53,21 @@ pub fn wait_for_lock(
         WaitReason::Pause(left) => deferral::hear(left),
         WaitReason::Silence { channel, description } => silence::tell(channel, description),
     });
+    inbox.catch_terminal_stops(true);
+    let end = acquire(client, lock, inbox, standby, arguments);
+    inbox.catch_terminal_stops(false);
+    end
+}
+
+fn acquire(
+    client: &Client,
+    lock: &Lock,
+    inbox: &mut Inbox,
+    standby: &Standby,
+    arguments: &Run,
+) -> Result<WaitEnd, Failure> {
     let begun = Instant::now();
-    match lock.begin_acquire(None, patience(arguments)) {
+    match lock.begin_acquire(None, patience(arguments, Duration::ZERO)) {
         Ok(true) => return Ok(WaitEnd::Held),
         Ok(false) => {}
         Err(error) => return given_up(error, client, arguments),
@@ -68,6 +82,7 @@ pub fn wait_for_lock(
         begun,
         was_reached: arguments.campaign,
         signal: None,
+        stop: None,
         failure: None,
     };
     waiting.until_it_ends(inbox)
@@ -106,11 +121,12 @@ fn tell_pause(client: &Client, arguments: &Run) {
     say(&format!("{}: {}{hint}", names.join(" and "), pause::reason(left)));
 }
 
-fn patience(arguments: &Run) -> Wait {
+fn patience(arguments: &Run, spent: Duration) -> Wait {
     match arguments.limit() {
         None => Wait::Forever,
         Some(Duration::ZERO) => Wait::Once,
-        Some(span) => Wait::For(span),
+        // When the time is up, a free lock is still taken.
+        Some(span) => Wait::For(span.saturating_sub(spent).max(Duration::from_millis(1))),
     }
 }
 
@@ -150,6 +166,8 @@ struct Waiting<'a> {
     was_reached: bool,
     /// The signal that has ended the wait.
     signal: Option<Notice>,
+    /// The signal that stops the process as soon as it has left the queue. There it would keep all others from the lock.
+    stop: Option<Signal>,
     /// The error that has ended the wait.
     failure: Option<Error>,
 }
@@ -162,8 +180,10 @@ impl Waiting<'_> {
             let until = self.live.next_drawing().map_or(looks.next, |at| at.min(looks.next));
             match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {
-                    self.live.end();
-                    return self.wait_end(outcome);
+                    if let Some(outcome) = self.stop_if_asked(outcome, inbox) {
+                        self.live.end();
+                        return self.wait_end(outcome);
+                    }
                 }
                 Some(News::Signal(notice)) => self.handle_signal(notice, inbox.asked_to_end_by()),
                 Some(News::Trouble(error)) => self.ping_server(error, inbox),
@@ -175,6 +195,52 @@ impl Waiting<'_> {
                 Some(News::Members(members)) => self.live.take(members),
                 Some(News::Lost(_) | News::Released(_)) => {}
                 None => self.live.draw(),
+            }
+        }
+    }
+
+    /// Takes the outcome of an acquire. If a signal has cancelled it to stop the process, stops, and then begins another one.
+    /// Returns the outcome of the wait, unless that goes on.
+    fn stop_if_asked(
+        &mut self,
+        outcome: Result<(), Error>,
+        inbox: &mut Inbox,
+    ) -> Option<Result<(), Error>> {
+        let is_interrupted = match &outcome {
+            Ok(()) => self.stop.is_some(),
+            Err(error) => error.status() == Status::Cancelled,
+        };
+        if !is_interrupted || self.signal.is_some() || self.failure.is_some() {
+            return Some(outcome);
+        }
+        // The server may have granted the lock just before the cancellation.
+        let _ = self.lock.release();
+        self.live.erase();
+        await_removals(self.lock);
+        voice::settle();
+        self.handle_pending_signals(inbox);
+        while let (Some(signal), None) = (self.stop.take(), self.signal) {
+            stop_by(signal);
+            self.handle_pending_signals(inbox);
+        }
+        if self.signal.is_some() {
+            return Some(outcome);
+        }
+        if self.arguments.campaign {
+            // The password may have changed meanwhile, and its file may be late.
+            self.lock.note_lost_term();
+        }
+        let wait = patience(self.arguments, self.begun.elapsed());
+        self.lock.begin_acquire(None, wait).map(|is_held| is_held.then_some(())).transpose()
+    }
+
+    /// Other news is of the acquire that has ended, and is dropped. Only a pause is not reported again.
+    fn handle_pending_signals(&mut self, inbox: &mut Inbox) {
+        while let Some(news) = inbox.next(Some(Instant::now())) {
+            match news {
+                News::Signal(notice) => self.handle_signal(notice, inbox.asked_to_end_by()),
+                News::Paused => tell_pause(self.client, self.arguments),
+                _ => {}
             }
         }
     }
@@ -198,12 +264,15 @@ impl Waiting<'_> {
                 self.lock.cancel();
             }
             Signal::HUP => self.standby.confirm_reload(),
-            Signal::TSTP => {
-                self.live.erase();
-                voice::settle();
-                stop_here();
+            Signal::TSTP | Signal::TTIN | Signal::TTOU => {
+                self.stop = Some(notice.signal);
+                self.lock.cancel();
             }
-            Signal::CONT | Signal::WINCH => self.live.draw(),
+            Signal::CONT => {
+                self.stop = None;
+                self.live.draw();
+            }
+            Signal::WINCH => self.live.draw(),
             Signal::CHILD => _ = orphans::reap(),
             _ => {}
         }
