@@ -9,7 +9,7 @@ use crate::support::cluster::Cluster;
 use crate::support::netns::Cable;
 use crate::support::reconnect::holds::{Hold, PATIENT, outlive_the_change, patient};
 use crate::support::reconnect::split::Split;
-use crate::support::reconnect::{lag, options, settle_cluster};
+use crate::support::reconnect::{lag, options, settle_cluster, tries};
 use crate::support::wait_until;
 use crate::{LONG, client, wait};
 
@@ -128,4 +128,9 @@ fn a_fencing_counter_expires_and_the_next_token_is_higher() {
         assert!(lock.fencing_token().unwrap() > first);
         lock.release_wait(LONG).unwrap();
     }
+}
+
+#[test]
+fn no_single_attempt_is_refused_in_a_pause() {
+    tries::are_not_refused(&Cluster::start().url());
 }

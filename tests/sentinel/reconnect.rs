@@ -3,7 +3,7 @@
 use crate::support::netns::Cable;
 use crate::support::reconnect::holds::{Hold, outlive_the_change, patient};
 use crate::support::reconnect::split::Split;
-use crate::support::reconnect::{lag, settle};
+use crate::support::reconnect::{lag, settle, tries};
 use crate::support::sentinel::Estate;
 
 fn settled(estate: Estate) -> Estate {
@@ -35,4 +35,9 @@ fn exclusion_holds_when_the_master_is_cut_off_with_holders_and_waiters() {
     let (master, replica) = (&estate.servers[0], &estate.servers[1]);
     let members = &|name: &str| master.members(name);
     Split { cable: &cable, url: estate.url(), stem: "jobs", master, replica, members }.check();
+}
+
+#[test]
+fn no_single_attempt_is_refused_in_a_pause() {
+    tries::are_not_refused(&Estate::start().url());
 }

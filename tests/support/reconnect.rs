@@ -3,6 +3,7 @@
 pub mod holds;
 pub mod lag;
 pub mod split;
+pub mod tries;
 
 use std::time::Duration;
 
