@@ -39,3 +39,9 @@ impl Alarm {
         timer.into_iter().for_each(|mut timer| timer.end());
     }
 }
+
+impl std::task::Wake for Alarm {
+    fn wake(self: Arc<Self>) {
+        self.by(Some(Instant::now()));
+    }
+}

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use super::callbacks::{AcquiredCallback, Retired};
 use super::handle::Handle;
+use super::lingering::Lingering;
 use super::lock_core::LockCore;
 use crate::base::error::Result;
 use crate::base::options::Wait;
@@ -34,8 +35,12 @@ pub(crate) trait Lockable: Send + Sync {
     fn certainty(&self) -> Option<Certainty>;
     /// Waits until this time for a health check. Without a time it asks the server only in doubt.
     fn check(&self, until: Option<Instant>) -> Result<()>;
-    /// The single locks of the hold. Without a hold, all that can be part of one.
-    fn parts(self: Arc<Self>) -> Vec<Arc<LockCore>>;
+    /// The single locks of the hold. Without a hold, all that it has used.
+    fn parts(&self) -> Vec<Arc<LockCore>>;
+    /// Adds its single locks to those that may linger, also those that it builds later.
+    fn report_parts_to(&self, lingering: &Arc<Lingering>) {
+        self.parts().iter().for_each(|part| lingering.add(part));
+    }
     fn fencing_token(&self) -> Option<u64>;
     fn slots(&self) -> Vec<u32> {
         Vec::new()
@@ -44,7 +49,15 @@ pub(crate) trait Lockable: Send + Sync {
     /// Removes the periods of a grant whose job has not started, and returns whether it had any. Without `only`, the lock has to be
     /// held or lost. The period of a reader stays: it may be another's too.
     fn give_period_back(&self, only: Option<HoldId>) -> bool;
-    fn release(&self, only: Option<HoldId>, how: Release) -> Result<()>;
+    fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
+        // A lock with a period stays for a while, so no answer to its release can tell whether it was held until now.
+        let has_period = how != Release::Abandon && !self.handle().options.hold_at_least.is_zero();
+        let was_held =
+            if has_period { LockCore::check_lingering(&self.parts(), how) } else { Ok(()) };
+        self.end_hold(only, how).and(was_held)
+    }
+    /// Releases the single locks of the hold.
+    fn end_hold(&self, only: Option<HoldId>, how: Release) -> Result<()>;
     /// Calls `Handle::begin_close`, and cancels the acquire in the same step: no grant follows.
     fn begin_close(&self) -> Retired<Result<()>>;
 }

@@ -28,7 +28,12 @@ mod wait_reason;
 
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};
-pub(crate) use composite::{Composite, Count, Granted, Limit, Part, Question, Recipe};
+#[cfg(feature = "simulation")]
+pub use composite::recipe::{Blueprint, PartProgress};
+pub use composite::recipe::{ConnectionId, Granted, Limit, Parts, Plan, Recipe};
+pub use composite::refusals::Refusals;
+pub(crate) use composite::refusals::Refused;
+pub(crate) use composite::{Composite, Mailbox};
 pub use events::{Event, EventKind, MAX_EVENTS};
 pub(crate) use events::{EventQueue, Events};
 pub(crate) use handle::Handle;

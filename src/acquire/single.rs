@@ -112,15 +112,17 @@ impl LockCore {
         }
     }
 
-    /// Checks a hold that will linger, and waits no longer than its release may.
-    fn check_before(&self, how: Release) -> Result<()> {
-        let mut check = self.begin_check(None)?;
-        match how {
-            Release::Unconfirmed => return Ok(()),
-            Release::Confirmed(until) => check.until = check.until.min(until),
-            _ => {}
-        }
-        self.finish_check(check)
+    /// Checks those of the locks that will linger, and waits no longer than their release may.
+    pub(super) fn check_lingering(cores: &[Arc<Self>], how: Release) -> Result<()> {
+        let lingering =
+            cores.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
+        // A confirmed release needs a new answer of the server. The others ask only in doubt.
+        let until = if let Release::Confirmed(until) = how { Some(until) } else { None };
+        let checks: Vec<_> = lingering.map(|core| (core, core.begin_check(until))).collect();
+        checks.into_iter().try_for_each(|(core, check)| match how {
+            Release::Unconfirmed => check.map(drop),
+            _ => core.finish_check(check?),
+        })
     }
 
     /// Ends the hold for the program. The caller has to drive the job that it gets.
@@ -178,8 +180,8 @@ impl Lockable for LockCore {
         self.finish_check(self.begin_check(until)?)
     }
 
-    fn parts(self: Arc<Self>) -> Vec<Arc<LockCore>> {
-        vec![self]
+    fn parts(&self) -> Vec<Arc<LockCore>> {
+        Vec::from_iter(self.own.upgrade())
     }
 
     fn fencing_token(&self) -> Option<u64> {
@@ -190,13 +192,8 @@ impl Lockable for LockCore {
         self.remove_period(only)
     }
 
-    fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
-        // The lock stays for a while, so no answer to the release can tell whether it was held until now.
-        let is_kept = || self.inner().machine.lingers_until(now()).is_some();
-        let needs_check =
-            how != Release::Abandon && !self.handle.options.hold_at_least.is_zero() && is_kept();
-        let was_held = if needs_check { self.check_before(how) } else { Ok(()) };
-        self.begin_release(only, how)?.map_or(Ok(()), |job| finish(self, job)).and(was_held)
+    fn end_hold(&self, only: Option<HoldId>, how: Release) -> Result<()> {
+        self.begin_release(only, how)?.map_or(Ok(()), |job| finish(self, job))
     }
 
     fn begin_close(&self) -> Retired<Result<()>> {

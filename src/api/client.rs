@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::lock::Lock;
-use crate::acquire::{Event, EventQueue, Events, Handle, Lingering, LockCore};
+use crate::acquire::{
+    Composite, Event, EventQueue, Events, Handle, Lingering, LockCore, Plan, Refusals,
+};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
@@ -25,6 +27,7 @@ pub struct Client {
     pub(crate) events: Arc<EventQueue>,
     sharing: Arc<OnceLock<Arc<Pool>>>,
     pub(crate) lingering: Arc<Lingering>,
+    pub(crate) refusals: Arc<Refusals>,
 }
 
 impl Client {
@@ -51,6 +54,7 @@ impl Client {
             events: Arc::default(),
             sharing: Arc::default(),
             lingering: Arc::default(),
+            refusals: Arc::default(),
         })
     }
 
@@ -91,6 +95,19 @@ impl Client {
         let pool = self.pool_for(1, &options).clone();
         let handle = Handle::new(name, options, &self.pool, self.events.clone());
         Ok(Lock::new(LockCore::new(pool, handle, names), &self.lingering))
+    }
+
+    /// Makes a lock object of several locks, of which the first so many are `built` at once.
+    pub(crate) fn composite(
+        &self,
+        pool: &Arc<Pool>,
+        name: &str,
+        options: LockOptions,
+        plan: Plan,
+        built: usize,
+    ) -> Result<Lock> {
+        let handle = Handle::new(name, options, pool, self.events.clone());
+        Ok(Lock::new(Composite::new(pool, handle, plan, built)?, &self.lingering))
     }
 
     /// Connects, logs in and waits for an answer, all within `timeout`. Returns the round-trip time of that

@@ -17,7 +17,7 @@ impl Lock {
     pub fn store_period(&self, span: Duration, timeout: Duration) -> Result<bool> {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         loop {
-            let parts = self.core.clone().parts();
+            let parts = self.core.parts();
             let stored: Vec<_> = parts.iter().map(|part| part.begin_period(span, false)).collect();
             if !stored.contains(&None) {
                 return Ok(stored.iter().all(|storage| *storage == Some(Storage::Stored)));
@@ -36,13 +36,13 @@ impl Lock {
     /// The reservations of the held lock.
     #[doc(hidden)]
     pub fn reservations(&self) -> Vec<StoredEntry> {
-        self.core.clone().parts().iter().filter_map(|part| part.reservation()).collect()
+        self.core.parts().iter().filter_map(|part| part.reservation()).collect()
     }
 
     /// Declares that the work of a lost hold has stopped, so others need not wait for the rest of its grace.
     #[doc(hidden)]
     pub fn end_grace(&self) {
-        self.core.clone().parts().iter().for_each(|part| part.end_grace());
+        self.core.parts().iter().for_each(|part| part.end_grace());
     }
 }
 

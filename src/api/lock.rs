@@ -51,7 +51,7 @@ impl Lock {
         }
         let has_period = !core.handle().options.hold_at_least.is_zero();
         if has_period {
-            core.clone().parts().iter().for_each(|part| lingering.add(part));
+            core.report_parts_to(lingering);
         }
         Self { core, _lingering: has_period.then(|| lingering.clone()) }
     }
@@ -67,7 +67,7 @@ impl Lock {
     /// Ends a hold whose job has not started. If its own connection cannot remove the period, another one has to.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
-        let parts = self.core.clone().parts();
+        let parts = self.core.parts();
         let is_connected = parts.iter().all(|part| part.is_connected());
         let has_periods = self.core.give_period_back(only);
         let outcome = self.end(only, Release::Abandon);
@@ -344,7 +344,7 @@ impl Lock {
     pub fn fencing_token_of(&self, name: &str) -> Option<u64> {
         self.handle().generation.check().ok()?;
         self.core.certainty()?;
-        self.core.clone().parts().iter().find(|part| *part.handle.name == *name)?.fencing_token()
+        self.core.parts().iter().find(|part| *part.handle.name == *name)?.fencing_token()
     }
 
     /// Returns the slot of a [semaphore](crate::Client::semaphore) that is held: 0 to one less than its permits. No
@@ -374,13 +374,13 @@ impl Lock {
     /// Returns the holder id of the acquire that is running or that got the lock: 32 hex digits.
     pub fn holder_id(&self) -> Option<String> {
         self.handle().generation.check().ok()?;
-        self.core.clone().parts().iter().rev().find_map(|part| part.id()).map(|id| id.to_string())
+        self.core.parts().iter().rev().find_map(|part| part.id()).map(|id| id.to_string())
     }
 
     /// Returns the name of the lock's connection, as `CLIENT LIST` shows it.
     pub fn client_name(&self) -> Option<String> {
         self.handle().generation.check().ok()?;
-        self.core.clone().parts().iter().rev().find_map(|part| part.client_name())
+        self.core.parts().iter().rev().find_map(|part| part.client_name())
     }
 
     /// Sets the callback for the loss of this lock, and replaces the one before. The callback is called once

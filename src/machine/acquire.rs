@@ -298,7 +298,10 @@ impl<C: Clone> Acquire<C> {
                     // The server has answered. Others come first, or a new master pauses.
                     Stopped::Waiting => false,
                     Stopped::Joining if error.status() == Status::Cancelled => {
-                        self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
+                        // On a shared connection, it may have spent that time behind another lock object.
+                        let has_queued =
+                            self.attempt().is_some_and(|attempt| attempt.ahead.is_some());
+                        !has_queued && self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
                     }
                     _ => doubts_topology(error.status()),
                 };

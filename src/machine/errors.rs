@@ -26,7 +26,7 @@ pub(crate) fn lost_error(loss: &Loss) -> Error {
 }
 
 /// The error of an acquire in the pause of a new master.
-pub(crate) fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
+pub fn pause_error(left: Duration, may_be_fixed: bool) -> Error {
     let text = format!(
         "the server has just started or become master, and waits another {} ms for holders to return{}",
         left.as_millis(),

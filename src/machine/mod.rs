@@ -19,9 +19,9 @@ mod settings;
 mod silence;
 
 pub use arrival::Arrival;
+pub use errors::pause_error;
 pub(crate) use errors::{
-    cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_error,
-    pause_hint,
+    cancelled_error, closed_error, in_use_error, lost_error, not_held_error, pause_hint,
 };
 pub use io::{Action, Call, HoldId, Input, Job, Notice, Now, Remedy};
 pub use join::Join;

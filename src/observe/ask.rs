@@ -89,12 +89,7 @@ impl<'a> Observer<'a> {
         self.server.send(commands);
     }
 
-    /// Asks how many of these keys exist. [`existing`](Self::existing) returns the reply.
-    pub(super) fn ask_existing(&mut self, keys: &[String]) {
-        self.ask(&Vec::from_iter(["EXISTS"].into_iter().chain(keys.iter().map(String::as_str))));
-    }
-
-    /// `None` if the user may not ask.
+    /// Waits for the reply to `ask_existing`. `None` if the user may not ask.
     pub(super) fn existing(&mut self) -> Result<Option<usize>> {
         Ok(if_allowed(self.said()?)?.and_then(|count| count.text()?.parse().ok()))
     }

@@ -108,7 +108,8 @@ impl Observer<'_> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        self.ask_existing(&Vec::from_iter(keys.iter().map(|(_, key)| key.clone())));
+        let all: Vec<_> = keys.iter().map(|(_, key)| key.clone()).collect();
+        self.send(plain, |commands| commands.ask_existing(&all));
         self.ask(&["HGETALL", &keys[0].1]);
         match (self.existing()?, self.has_holder()?) {
             (Some(0), _) | (_, None) => return Ok(Vec::new()),

@@ -99,7 +99,7 @@ impl Observer<'_> {
     pub(super) fn ask_pause_keys(&mut self, plain: &Names, inner: &[(Role, Names)]) {
         self.send(plain, |commands| commands.ask_pause(plain));
         for keys in keys_of(inner).iter().filter(|keys| !keys.is_empty()) {
-            self.ask_existing(keys);
+            self.send(plain, |commands| commands.ask_existing(keys));
         }
     }
 

@@ -177,6 +177,12 @@ impl Names {
         Self { size: Some(size.clone()), ..self }
     }
 
+    /// Makes the lock a part of the same semaphore as another one.
+    #[must_use]
+    pub fn with_size_of(self, other: &Self) -> Self {
+        Self { size: other.size.clone(), ..self }
+    }
+
     /// Returns the lock that all holders of its semaphore read, if they have reservations. A member of one part has to know
     /// the times of all.
     pub fn size(&self) -> Option<&Self> {

@@ -107,11 +107,27 @@ impl Role {
 
     /// Returns the channel of [`under`](Self::under), without a check.
     pub fn channel_under(self, plain: &Names) -> String {
-        let name = plain.channel();
-        if self != Self::Plain && plain.slot().is_some() && !name.contains(['{', '}']) {
-            return format!("{name}{self}{{{name}}}");
+        let (name, mut digits) = (plain.channel(), itoa::Buffer::new());
+        let Some((ending, number)) = self.ending() else { return name.to_owned() };
+        if plain.slot().is_some() && !name.contains(['{', '}']) {
+            return [name, ending, digits.format(number), "{", name, "}"].concat();
         }
-        format!("{name}{self}")
+        [name, ending, digits.format(number)].concat()
+    }
+
+    /// Returns the key with the entries of an inner lock's writer. Its channel has a hash tag if it needs one.
+    pub fn key_under(self, plain: &Names) -> String {
+        self.channel_under(plain) + "-lock-hold"
+    }
+
+    fn ending(self) -> Option<(&'static str, u32)> {
+        match self {
+            Self::Plain => None,
+            Self::Slot(slot) => Some((SLOT_ENDING, slot)),
+            Self::Size(Shape::Places(places)) => Some((PLACES_ENDING, places)),
+            Self::Size(shape) => Some((SIZE_ENDING, shape.slots())),
+            Self::Lobby => Some((SIZE_ENDING, 0)),
+        }
     }
 
     /// Reads the name of an inner lock, and returns its role and the plain lock.
@@ -130,19 +146,6 @@ impl Role {
             let plain = like(inner, &channel[..at]).ok()?;
             (role.under(&plain).ok()?.channel() == channel).then_some((role, plain))
         })
-    }
-}
-
-/// Writes the ending of the lock's name.
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Plain => Ok(()),
-            Self::Slot(slot) => write!(f, "{SLOT_ENDING}{slot}"),
-            Self::Size(Shape::Places(places)) => write!(f, "{PLACES_ENDING}{places}"),
-            Self::Size(shape) => write!(f, "{SIZE_ENDING}{}", shape.slots()),
-            Self::Lobby => write!(f, "{SIZE_ENDING}0"),
-        }
     }
 }
 
@@ -168,7 +171,10 @@ pub enum InnerNameError {
 impl fmt::Display for InnerNameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Name(role, error) => write!(f, "with {role} behind it, {error}"),
+            Self::Name(role, error) => {
+                let (ending, number) = role.ending().unwrap_or_default();
+                write!(f, "with {ending}{number} behind it, {error}")
+            }
             Self::Braces => f.write_str(
                 "in a cluster the name of a semaphore can have braces only as a hash tag",
             ),
@@ -179,6 +185,7 @@ impl fmt::Display for InnerNameError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::Mode;
 
     #[test]
     fn inner_locks_have_the_names_of_earlier_releases() {
@@ -197,7 +204,12 @@ mod tests {
         for name in ["a", "a-permit-1", "a-permits-2", "{t}a", "ä b"] {
             for plain in [Names::new(name).unwrap(), Names::in_one_slot(name).unwrap()] {
                 for role in [Role::Slot(0), Role::Slot(255), Role::Lobby].into_iter().chain(sizes) {
-                    assert_eq!(Role::of(&role.under(&plain).unwrap()), Some((role, plain.clone())));
+                    let inner = role.under(&plain).unwrap();
+                    assert_eq!(
+                        role.key_under(&plain),
+                        inner.reservation_key(Mode::Exclusive).to_string()
+                    );
+                    assert_eq!(Role::of(&inner), Some((role, plain.clone())));
                 }
             }
         }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::acquire::{Composite, Granted, Limit, Part, Recipe};
+use crate::acquire::{Granted, Limit, Parts, Plan, Recipe};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::LockOptions;
-use crate::protocol::Mode;
+use crate::protocol::{Mode, Names};
 
 /// The most names that a lock set can have.
 pub const MAX_SET_NAMES: usize = 256;
@@ -60,30 +60,36 @@ impl Client {
         let Some(first) = modes.keys().next() else {
             return invalid("a lock set needs at least one name".into());
         };
-        let part = |(name, mode): (&String, &Mode)| {
-            Ok((self.names_of(name)?, options.clone().mode(*mode).clone()))
-        };
-        let parts = modes.iter().map(part).collect::<Result<_>>()?;
+        let part = |(name, mode): (&String, &Mode)| Ok((self.names_of(name)?, *mode));
+        let plan = plan(modes.iter().map(part).collect::<Result<_>>()?, options.clone());
         let pool = if modes.len() > FEW_NAMES {
             self.sharing_pool()
         } else {
             self.pool_for(modes.len(), &options)
         };
-        let recipe = InOrder {
-            patience: options.unavailable_timeout,
-            fails_when_locked: options.fail_when_locked,
-            step: Step::Start,
-            insists_until: None,
-        };
-        Ok(Lock::new(
-            Composite::new((pool, &self.events), first, options, recipe, parts),
-            &self.lingering,
-        ))
+        self.composite(pool, first, options, plan, modes.len())
     }
+}
+
+/// Returns the plan of a set. Its locks are in the order of their names.
+pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
+    let recipe = InOrder {
+        count: locks.len(),
+        patience: options.unavailable_timeout,
+        fails_when_locked: options.fail_when_locked,
+        step: Step::Start,
+        insists_until: None,
+    };
+    Plan::new(recipe, move |part| {
+        let (names, mode) = &locks[part];
+        Ok((names.clone(), options.clone().mode(*mode).clone()))
+    })
 }
 
 /// Asks for many locks at once. But as soon as it has to wait for one, it keeps only those before it.
 struct InOrder {
+    /// The number of its locks.
+    count: usize,
     /// How long it keeps later locks while one is undecided, and how long after the timeout it still takes free ones.
     patience: Duration,
     fails_when_locked: bool,
@@ -115,33 +121,36 @@ struct Batch {
 }
 
 impl Recipe for InOrder {
-    fn restart(&mut self) {
+    fn restart(&mut self, _: &mut dyn Parts) {
         (self.step, self.insists_until) = (Step::Start, None);
     }
 
-    fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
+    fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
         loop {
+            let now = parts.now();
             self.step = match &mut self.step {
                 Step::Start => {
-                    parts.iter().for_each(|part| _ = part.take_met());
+                    (0..self.count).for_each(|part| _ = parts.take_met(part));
                     // Two equal sets that do not wait must not take one half each, and both fail.
                     let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
-                    let size = if is_try { 1 } else { parts.len() };
-                    Step::Taking(Batch::new(0..size, parts.len()))
+                    let size = if is_try { 1 } else { self.count };
+                    Step::Taking(Batch::new(0..size, self.count, now))
                 }
                 Step::Taking(batch) => match batch.take(parts, limit, self.patience) {
                     Ok(Some(stalled)) => Step::Stalled(stalled),
-                    Ok(None) if batch.next == parts.len() => return Ok(Some(Granted::default())),
+                    Ok(None) if batch.next == self.count => return Ok(Some(Granted::default())),
                     Ok(None) if batch.next < batch.range.end => return Ok(None),
-                    Ok(None) => Step::Taking(batch.following(parts.len(), limit, self.patience)?),
+                    Ok(None) => {
+                        Step::Taking(batch.following(self.count, limit, self.patience, now)?)
+                    }
                     Err(error) => {
-                        let (at, now) = (batch.next, Instant::now());
+                        let at = batch.next;
                         batch.cut(parts, at + 1);
                         if self.insists_until.is_none()
-                            && parts[at + 1..].iter().any(Part::take_met)
+                            && (at + 1..self.count).any(|part| parts.take_met(part))
                         {
                             self.insists_until =
-                                Some(limit.bounded(now + batch.rivals_time(self.patience)));
+                                Some(limit.bounded(now + batch.rivals_time(self.patience, now)));
                         }
                         if error.status() != Status::Locked || self.insists_until < Some(now) {
                             return Err(error);
@@ -149,17 +158,17 @@ impl Recipe for InOrder {
                         Step::Insisting(at, now + ASK_AGAIN)
                     }
                 },
-                &mut Step::Insisting(at, until) if parts[at].is_due(until) => {
-                    Step::Taking(Batch::new(at..at + 1, 1))
+                &mut Step::Insisting(at, until) if parts.is_due(until) => {
+                    Step::Taking(Batch::new(at..at + 1, 1, now))
                 }
                 &mut Step::Stalled(at) => {
-                    if !parts[at].acquire(limit.rest())? && parts[at].is_stalled() {
+                    if !limit.acquire(parts, at)? && parts.progress(at).is_stalled {
                         return Ok(None);
                     }
-                    parts[at].give_up();
-                    Step::Resting(limit.bounded(Instant::now() + PAUSE))
+                    parts.give_up(at);
+                    Step::Resting(limit.bounded(now + PAUSE))
                 }
-                Step::Resting(until) if parts[0].is_due(*until) => Step::Start,
+                Step::Resting(until) if parts.is_due(*until) => Step::Start,
                 Step::Resting(_) | Step::Insisting(..) => return Ok(None),
             };
         }
@@ -167,62 +176,69 @@ impl Recipe for InOrder {
 }
 
 impl Batch {
-    fn new(range: Range<usize>, next_size: usize) -> Self {
-        Self { next: range.start, range, since: Instant::now(), next_size }
+    fn new(range: Range<usize>, next_size: usize, now: Instant) -> Self {
+        Self { next: range.start, range, since: now, next_size }
     }
 
     /// The time in which the rival that has just refused the next lock lets go, if it fails too. Its answer has shown how far
     /// away it is.
-    fn rivals_time(&self, patience: Duration) -> Duration {
-        patience.min(ASK_AGAIN * 5 + self.since.elapsed() * 3)
+    fn rivals_time(&self, patience: Duration, now: Instant) -> Duration {
+        patience.min(ASK_AGAIN * 5 + now.saturating_duration_since(self.since) * 3)
     }
 
     /// The batch after this one, which is complete.
-    fn following(&self, count: usize, limit: Limit, overtime: Duration) -> Result<Self> {
-        if matches!(limit, Limit::Until(end) if end + overtime < Instant::now()) {
+    fn following(
+        &self,
+        count: usize,
+        limit: Limit,
+        overtime: Duration,
+        now: Instant,
+    ) -> Result<Self> {
+        if matches!(limit, Limit::Until(end) if end + overtime < now) {
             let text =
                 format!("the time is up after {} of the {count} locks of the set", self.next);
             return Err(Error::new(Status::Timeout, text));
         }
-        Ok(Self::new(self.next..count.min(self.next + self.next_size), self.next_size * 2))
+        Ok(Self::new(self.next..count.min(self.next + self.next_size), self.next_size * 2, now))
     }
 
     /// Goes on with each lock. If one cannot use its server, lets go of all others and returns its number.
     fn take(
         &mut self,
-        parts: &mut [Part],
+        parts: &mut dyn Parts,
         limit: Limit,
         patience: Duration,
     ) -> Result<Option<usize>> {
         let mut at = self.next;
         while at < self.range.end {
-            let (outcome, part) = (parts[at].acquire(limit.rest()), &parts[at]);
+            let (outcome, part) = (limit.acquire(parts, at), parts.progress(at));
             let is_next = at == self.next;
             match outcome {
-                Ok(true) if is_next => (self.next, self.since) = (at + 1, Instant::now()),
+                Ok(true) if is_next => (self.next, self.since) = (at + 1, parts.now()),
                 Ok(true) => {}
-                Ok(false) if part.is_stalled() && at > 0 => {
-                    let others =
-                        parts.iter_mut().enumerate().rev().filter(|(other, _)| *other != at);
-                    others.for_each(|(_, part)| part.give_up());
+                Ok(false) if part.is_stalled && at > 0 => {
+                    parts.give_up_from(at + 1);
+                    (0..at).rev().for_each(|other| parts.give_up(other));
                     return Ok(Some(at));
                 }
-                Ok(false) if part.is_queued() || part.is_stalled() => self.cut(parts, at + 1),
+                Ok(false) if part.is_queued || part.is_stalled => self.cut(parts, at + 1),
                 // A member may be silent.
-                Ok(false) if is_next && part.is_due(self.since + patience) => {
+                Ok(false) if is_next && parts.is_due(self.since + patience) => {
                     self.range.start = at;
                     self.cut(parts, at + 1);
                 }
                 // The others would all look up the server, too.
-                Ok(false) if !part.is_connected() => break,
+                Ok(false) if parts.connection(at).is_none() => break,
                 Ok(false) => {}
-                Err(error) if is_next && (at == self.range.start || limit.has_expired()) => {
+                Err(error)
+                    if is_next && (at == self.range.start || limit.has_expired(parts.now())) =>
+                {
                     return Err(error);
                 }
                 // It has another attempt when its turn has come. A rival may have asked for it out of turn, too.
                 Err(_) => {
                     // Whoever has refused this lock has also refused those that met it.
-                    part.take_met();
+                    parts.take_met(at);
                     self.cut(parts, at);
                 }
             }
@@ -232,8 +248,8 @@ impl Batch {
     }
 
     /// Gives up the locks from `end` on.
-    fn cut(&mut self, parts: &mut [Part], end: usize) {
-        parts[end..self.range.end].iter_mut().rev().for_each(Part::give_up);
+    fn cut(&mut self, parts: &mut dyn Parts, end: usize) {
+        (end..self.range.end).rev().for_each(|part| parts.give_up(part));
         (self.range.end, self.next_size) = (end, 1);
     }
 }

@@ -4,8 +4,8 @@
 //! [`Client`](crate::Client). Start with `lock_set`.
 
 mod election;
-mod lock_set;
-mod semaphore;
+pub(crate) mod lock_set;
+pub(crate) mod semaphore;
 
 pub use election::{Election, Term};
 pub use lock_set::MAX_SET_NAMES;

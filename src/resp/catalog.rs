@@ -3,6 +3,7 @@
 use super::call::{CALL, CALL_STRAYS, DRAW_TICKET};
 use super::commands::{EXACT_PING, NOTE, OFFER_TURN, WRITERS_PING};
 use super::fencing::{DRAW_BY_CLOCK, RESTORE_TOKEN};
+use super::offers::OFFERS;
 use crate::reservations::{ANCHOR, PERIOD, REMOVE_FIELD, RESERVE, RESERVE_HASH};
 
 /// The name of each file, and the text that travels to the server.
@@ -15,6 +16,7 @@ pub const SCRIPTS: &[(&str, &str)] = &[
     ("exact_ping", EXACT_PING),
     ("note", NOTE),
     ("offer_turn", OFFER_TURN),
+    ("offers", OFFERS),
     ("period", PERIOD),
     ("reserve", RESERVE),
     ("restore_token", RESTORE_TOKEN),

@@ -456,6 +456,18 @@ impl Commands {
         self.push(Expect::Question, &words);
     }
 
+    /// Asks how many of these keys exist, as a question.
+    pub(crate) fn ask_existing(&mut self, keys: &[String]) {
+        self.question(&Vec::from_iter(
+            ["EXISTS"].into_iter().chain(keys.iter().map(String::as_str)),
+        ));
+    }
+
+    /// How many replies the commands get.
+    pub(crate) fn replies(&self) -> usize {
+        self.asked.len()
+    }
+
     /// Publishes a message, as a question.
     pub(crate) fn publish_as_question(&mut self, channel: Name<'_>, payload: &str) {
         self.publish(Expect::Question, channel, payload.as_bytes());

@@ -10,7 +10,7 @@ use crate::reservations::PERIOD_FIELD;
 
 /// The answers.
 #[derive(Debug, Default)]
-pub(crate) struct Holders {
+pub struct Holders {
     /// The longest time that a holder announces.
     pub(crate) longest: Option<Duration>,
     /// How many permits are certainly held.
@@ -19,20 +19,20 @@ pub(crate) struct Holders {
     pub(crate) pause: Duration,
 }
 
-impl Holders {
-    /// Returns the questions for a part of a semaphore with these slots, and the number of their answers.
-    pub(crate) fn questions(names: &Names, slots: &[Names]) -> (Commands, usize) {
-        let mut commands = Commands::of(names);
-        // Waiters with another number of permits record the pause at another size.
-        for paused in [names.size(), slots.first()] {
-            commands.ask_pause(paused.unwrap_or(names));
+impl Commands {
+    /// Sends the questions for the [`Holders`] of the semaphore with this gate and these slots.
+    pub(crate) fn ask_holders(&mut self, gate: &Names, slots: &[Names]) {
+        // A pause is recorded at the size of the waiter that has met it, which can be another one. The first slot has it too.
+        for paused in [gate.size(), slots.first()] {
+            self.ask_pause(paused.unwrap_or(gate));
         }
         for slot in slots {
-            commands.question(&["HGETALL", &slot.reservation_key(Mode::Exclusive).to_string()]);
+            self.question(&["HGETALL", &slot.reservation_key(Mode::Exclusive).to_string()]);
         }
-        (commands, 2 * PauseLeft::ANSWERS + slots.len())
     }
+}
 
+impl Holders {
     pub(crate) fn read(mut answers: Vec<Said>) -> Self {
         let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
         // In a pause, entries of earlier terms may be of holders that have released.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::inquiries::Inquiries;
 use super::session::Session;
 use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
@@ -115,6 +116,12 @@ impl<T: Transport> Session<T> {
             }
             Frame::Message { channel, payload } => self.received(&channel, &payload, now),
             Frame::Unsubscribed { channel } => self.unsubscribed(&channel, now),
+            Frame::Refused { owner, why, .. }
+            | Frame::SlotRefused { owner: Some(owner), why, .. }
+                if Inquiries::owns(&owner) =>
+            {
+                self.inquiry_answered(&owner, Err(why), now);
+            }
             Frame::Refused { owner, purpose, why } => self.refused(&owner, purpose, why, now),
             Frame::SlotRefused { owner: Some(Owner { names, serial }), why, .. } => {
                 self.revoke(&names, Some(serial), (LossReason::Demoted, &why), now);
@@ -131,16 +138,13 @@ impl<T: Transport> Session<T> {
             self.pass_on(&owner, answer, now);
         } else if let Answer::Clients(reply) = answer {
             self.fetched(reply, now);
-        } else if let Answer::Said(said) = answer {
-            self.take_said(said);
-        } else if let Answer::Followed(followed) = answer
-            && let Some(then) = self.counts.pop_front()
-        {
-            then(followed);
         }
     }
 
     fn pass_on(&mut self, owner: &Owner, answer: Answer, now: Instant) {
+        if Inquiries::owns(owner) {
+            return self.inquiry_answered(owner, Ok(answer), now);
+        }
         self.change(&owner.names, now, |channel, stream, ended| {
             channel.answered(owner.serial, answer, now, stream, ended);
         });
@@ -149,7 +153,9 @@ impl<T: Transport> Session<T> {
     fn received(&mut self, channel: &[u8], payload: &[u8], now: Instant) {
         self.messages = self.messages.wrapping_add(1);
         let number = self.messages;
-        if self.read_check(payload, now) {
+        if self.read_check(payload, now)
+            || self.inquiries.as_ref().is_some_and(|all| all.received(channel, payload))
+        {
             return;
         }
         if let Some(names) = self.channels.lock_of(channel) {

@@ -1,13 +1,13 @@
 //! The state of one connection, from its beginning to its end. On an unshared connection, one lock at a time joins,
 //! waits or holds. A shared connection has many locks.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::channel::ChannelState;
 use super::channels::Channels;
 use super::directory::SharedDirectory;
+use super::inquiries::Inquiries;
 use super::linger::Lingering;
 use super::request::Ended;
 use super::usage::Usage;
@@ -15,14 +15,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{HealthChecks, Names, SharedConnectionId, Terms, Time};
 use crate::reservations::Quorum;
-use crate::resp::{Commands, ConnectionError, Holders, Login, RespStream, Said, Server};
+use crate::resp::{Commands, ConnectionError, Login, RespStream, Server};
 use crate::transport::Transport;
-
-/// Learns which channels have subscribers. It is called while the connection's mutex is locked.
-pub(crate) type Counted = Box<dyn FnOnce(Vec<bool>) + Send>;
-
-/// Learns of the holders of a semaphore, in the same way.
-pub(crate) type HoldersKnown = Box<dyn FnOnce(Holders) + Send>;
 
 /// How far a session is with a full list.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,10 +52,8 @@ pub(crate) struct Session<T> {
     pub(super) unread: Option<Instant>,
     /// Whether commands stay in the buffer, so that one write can carry those of several calls.
     is_corked: bool,
-    /// Who waits for the counts that no membership has asked for, in their order.
-    pub(super) counts: VecDeque<Counted>,
-    /// The same for questions about holders, with the number of their answers, and those so far.
-    pub(super) questions: VecDeque<(usize, Vec<Said>, HoldersKnown)>,
+    /// `None` until a semaphore uses the connection.
+    pub(super) inquiries: Option<Box<Inquiries>>,
     /// The shortest session that one of its holds has gone over to.
     pub(super) shortened: Duration,
     pub(super) directory: Arc<dyn SharedDirectory>,
@@ -99,8 +91,7 @@ impl<T: Transport> Session<T> {
             messages: 0,
             unread: None,
             is_corked: false,
-            counts: VecDeque::new(),
-            questions: VecDeque::new(),
+            inquiries: None,
             shortened: Duration::MAX,
             directory,
             fetching: Fetching::No,
@@ -288,6 +279,7 @@ impl<T: Transport> Session<T> {
 
     fn end(&mut self, why: Error, lingers: bool) {
         let Ok(mut stream) = std::mem::replace(&mut self.stream, Err(why)) else { return };
+        self.inquiries = None;
         self.abandon_fetch(stream.is_logged_in());
         // A holder that is away still keeps out members that do not see its reservation.
         let away =

@@ -1,52 +1,27 @@
-//! What a connection does beside the protocol of its locks: it counts channels, asks for a semaphore's holders, begins and ends periods, and passes on requests for an eviction.
+//! What a connection does beside the protocol of its locks: it sends the inquiries of semaphores, begins and ends periods,
+//! and passes on requests for an eviction.
 
 use std::time::{Duration, Instant};
 
 use super::events::{AttemptId, Eviction};
-use super::session::{Counted, HoldersKnown, Session};
-use crate::protocol::{Entry, HolderId, Name, Names, ReplyTo, hold};
-use crate::resp::{Commands, Holders, Said};
+use super::inquiries::Inquiry;
+use super::session::Session;
+use crate::base::error::Result;
+use crate::protocol::{Entry, HolderId, Names, ReplyTo, hold};
+use crate::resp::{Answer, Commands, Owner};
 use crate::transport::Transport;
 
 impl<T: Transport> Session<T> {
-    /// Asks which of these channels have subscribers. In a cluster they have to be in the slot of `names`.
-    pub(crate) fn count(
-        &mut self,
-        names: &Names,
-        channels: &[String],
-        then: Counted,
-        now: Instant,
-    ) {
+    /// Sends the question of a semaphore, as soon as there is room for it.
+    pub(crate) fn inquire(&mut self, inquiry: Inquiry, now: Instant) {
         let Ok(stream) = &mut self.stream else { return };
-        let mut commands = Commands::of(names);
-        commands.which(&channels.iter().map(Name::from).collect::<Vec<_>>());
-        stream.queue(&mut commands, now, None);
-        self.counts.push_back(then);
+        self.inquiries.get_or_insert_default().add(inquiry, stream, now);
         self.write(now);
     }
 
-    /// Asks for the holders of the semaphore of which this lock is a part.
-    pub(crate) fn ask_holders(
-        &mut self,
-        names: &Names,
-        slots: &[Names],
-        then: HoldersKnown,
-        now: Instant,
-    ) {
-        let Ok(stream) = &mut self.stream else { return };
-        let (mut questions, count) = Holders::questions(names, slots);
-        stream.queue(&mut questions, now, None);
-        self.questions.push_back((count, Vec::new(), then));
-        self.write(now);
-    }
-
-    pub(super) fn take_said(&mut self, said: Said) {
-        let Some((count, answers, _)) = self.questions.front_mut() else { return };
-        answers.push(said);
-        if answers.len() == *count
-            && let Some((_, answers, then)) = self.questions.pop_front()
-        {
-            then(Holders::read(answers));
+    pub(super) fn inquiry_answered(&mut self, owner: &Owner, answer: Result<Answer>, now: Instant) {
+        if let (Ok(stream), Some(inquiries)) = (&mut self.stream, &mut self.inquiries) {
+            inquiries.answered(owner, answer, stream, now);
         }
     }
 

@@ -8,14 +8,18 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 pub use self::operator::{Operator, Surroundings};
-pub use crate::acquire::HoldStatus;
+pub use crate::acquire::{
+    Blueprint, ConnectionId, Granted, HoldStatus, Limit, PartProgress, Parts, Plan, Recipe,
+    Refusals,
+};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
-use crate::base::options::ClientOptions;
+use crate::base::options::{ClientOptions, LockOptions};
 pub use crate::keepalive::AtomicUptime;
 pub use crate::machine::{
     Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
+    pause_error,
 };
 pub use crate::memory::call::{ScriptHost, run_call, run_call_strays};
 pub use crate::memory::pings::run_ping;
@@ -23,11 +27,14 @@ pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
+pub use crate::recipes::lock_set::plan as plan_set;
+pub use crate::recipes::semaphore::places::plan as plan_places;
+pub use crate::recipes::semaphore::recipe::plan as plan_semaphore;
 pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
+use crate::resp::Kind;
 pub use crate::resp::catalog::{SCRIPTS, script_of};
-use crate::resp::{Holders, Kind};
-use crate::session::{self, Ask, RequestObserver, SharedDirectory};
-pub use crate::session::{AttemptId, Obstacle, Orphan, RequestEvent, Stopped, Usage};
+use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
+pub use crate::session::{AttemptId, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
 pub use crate::transport::Transport;
 
@@ -79,6 +86,28 @@ impl RequestObserver for Recorder {
     }
 }
 
+/// Stands in for a waiter at the gate of a semaphore, in a world without recipes.
+struct GateWaiter {
+    gate: Arc<Names>,
+    own: HolderId,
+    times: Arc<ReservationTimes>,
+}
+
+impl Inquirer for GateWaiter {
+    fn hear(&self, response: Response) {
+        if let Response::Holders(holders) = response
+            && let Some(time) = holders.longest
+        {
+            self.times.meet(&self.gate, self.own, time);
+        }
+    }
+}
+
+/// Returns the mode that these options ask for.
+pub fn mode_of(options: &LockOptions) -> Mode {
+    options.mode
+}
+
 /// A client's directory for one server.
 #[derive(Default)]
 pub struct Directory {
@@ -115,6 +144,7 @@ pub struct Session<P> {
     events: Events,
     confirmed: Arc<AtomicUptime>,
     times: Arc<ReservationTimes>,
+    gate_waiters: Vec<Arc<GateWaiter>>,
 }
 
 impl<P: Transport> Session<P> {
@@ -165,7 +195,13 @@ impl<P: Transport> Session<P> {
         let login = server.access.login.get();
         let inner =
             session::Session::new(pipes, &Arc::new(server), directory, login, answer_timeout, now);
-        Ok(Self { inner, events: Arc::default(), confirmed: Arc::default(), times: times.clone() })
+        Ok(Self {
+            inner,
+            events: Arc::default(),
+            confirmed: Arc::default(),
+            times: times.clone(),
+            gate_waiters: Vec::new(),
+        })
     }
 
     /// Turns this into a shared connection.
@@ -223,11 +259,16 @@ impl<P: Transport> Session<P> {
         own: HolderId,
         now: Instant,
     ) {
-        let (names, times) = (gate.clone(), self.times.clone());
-        let then = move |holders: Holders| {
-            holders.longest.into_iter().for_each(|time| times.meet(&names, own, time));
-        };
-        self.inner.ask_holders(gate, slots, Box::new(then), now);
+        let waiter = Arc::new(GateWaiter { gate: gate.clone(), own, times: self.times.clone() });
+        let (question, inquirer) =
+            (Question::Holders(slots.into()), Arc::<GateWaiter>::downgrade(&waiter));
+        self.gate_waiters.push(waiter);
+        self.inquire(Inquiry { gate: gate.clone(), question, inquirer: Some(inquirer) }, now);
+    }
+
+    /// Sends the question of a recipe.
+    pub fn inquire(&mut self, inquiry: Inquiry, now: Instant) {
+        self.inner.inquire(inquiry, now);
     }
 
     /// Returns the reservation of the hold of this attempt.

@@ -22,7 +22,7 @@ const LAYERS: [(&str, &str); 15] = [
     ("machine", "session protocol base"),
     ("acquire", "machine keepalive session transport protocol base"),
     ("api", "acquire machine keepalive topology resp protocol base"),
-    ("recipes", "api acquire machine keepalive protocol base"),
+    ("recipes", "api acquire machine keepalive session resp protocol base"),
     ("observe", "api keepalive topology resp protocol base"),
     ("doctor", "observe api topology resp transport protocol base"),
 ];
@@ -117,6 +117,14 @@ const CLOCKS_AND_MUTEXES: [&str; 6] =
 fn the_machines_have_no_clock_no_mutex_and_no_log() {
     has_none(Path::new("machine"), &[&CLOCKS_AND_MUTEXES[..], &["Atomic", "log::"]].concat());
     has_none(Path::new("protocol"), &[&CLOCKS_AND_MUTEXES[..], &["log::"]].concat());
+}
+
+#[test]
+fn a_semaphore_has_no_clock_and_no_random_numbers_of_its_own() {
+    has_none(
+        Path::new("recipes/semaphore"),
+        &[&CLOCKS_AND_MUTEXES[..], &["base::random"]].concat(),
+    );
 }
 
 #[test]

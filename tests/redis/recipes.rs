@@ -152,11 +152,15 @@ fn a_single_attempt_behind_a_plain_lock_ends() {
     let _plain = held(client(&server.url()).lock("gpu", options("plain")));
     let mut quick = options("permit");
     quick.unavailable_timeout(ms(500)).unwrap();
+    // An offer gets past the gate. Without one, the attempt has to wait there.
+    if !server.url().starts_with("memory") {
+        client(&server.url()).semaphore("gpu", 4, quick.clone()).unwrap().try_acquire().unwrap();
+    }
     let begun = Instant::now();
     thread::scope(|scope| {
-        for take in [1, 1, 2] {
+        for (permits, take) in [(1, 1), (1, 1), (4, 2)] {
             let permit =
-                client(&server.url()).semaphore("gpu", 4, quick.take(take).unwrap().clone());
+                client(&server.url()).semaphore("gpu", permits, quick.take(take).unwrap().clone());
             scope.spawn(move || {
                 let error = failure(permit.unwrap().try_acquire());
                 assert!(

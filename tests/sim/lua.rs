@@ -83,7 +83,7 @@ fn command(data: &mut Data<'_>, name: &[u8], words: &[&[u8]]) -> Option<Reply> {
             }
             1
         }
-        (b"GET", [key]) if key.ends_with(b"-pause") => {
+        (b"GET", [key]) if key.ends_with(b"-pause") || key.ends_with(b"-permits-0-lock-line") => {
             return Some(Reply::Text(data.reservations.record(key, now).into()));
         }
         (b"SET", [key, value, only_new @ .., b"px", span]) if key.ends_with(b"fence") => {

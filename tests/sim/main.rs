@@ -10,6 +10,7 @@
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
 //! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`operator`]: many runs.
+//! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
 mod acts;
@@ -30,6 +31,7 @@ mod net;
 mod node;
 mod operator;
 mod promise;
+mod recipes;
 mod reconnect;
 mod resp;
 mod scenarios;

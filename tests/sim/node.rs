@@ -1,11 +1,12 @@
 //! One Redis node. It reads and writes RESP. It runs one command at a time, and adds to the output
 //! of each client in that order. The simulator needs no other property of Redis.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::mem::take;
 
-use portalock::simulation::{Reply, Reservations};
+use portalock::simulation::{Reply, Reservations, script_of};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
@@ -101,6 +102,10 @@ pub struct Node {
     /// The connections that have got a full list since the world last looked.
     pub full_lists: Vec<usize>,
     pub commands: u64,
+    /// How many channels it has counted, also for scripts.
+    pub counted: Cell<u64>,
+    /// The connections to which it refuses the script for offers.
+    pub without_offers: BTreeSet<usize>,
 }
 
 impl Node {
@@ -183,7 +188,7 @@ impl Node {
         let words: Vec<Name> = items.into_iter().map(text).collect();
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.commands += 1;
-        if self.refuses(conn, words[0]) {
+        if self.refuses(conn, &words) {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
         } else if self.is_loading && USE_KEYS.contains(&words[0]) {
             self.reply(conn, |out| {
@@ -202,8 +207,12 @@ impl Node {
         self.dirty.insert(conn);
     }
 
-    fn refuses(&mut self, conn: usize, command: &[u8]) -> bool {
-        match command {
+    fn refuses(&mut self, conn: usize, words: &[&[u8]]) -> bool {
+        match words[0] {
+            b"EVAL" => {
+                self.without_offers.contains(&conn)
+                    && matches!(script_of(words[1]), Some(("offers", _)))
+            }
             b"EVALSHA" => self.refuses_claims,
             b"PUBLISH" => self.refuses_message_of.take_if(|of| *of == conn).is_some(),
             _ => false,
@@ -330,6 +339,7 @@ impl Node {
     }
 
     fn counted(&self, channel: &[u8]) -> i64 {
+        self.counted.set(self.counted.get() + 1);
         let count = self.channels.get(channel).map_or(0, BTreeSet::len);
         if self.miscounts.contains(&count) { 139_858_620_478_471 } else { count as i64 }
     }

@@ -137,7 +137,7 @@ fn every_lua_file_is_known_here_and_none_calls_info() {
     }
 }
 
-/// No run has a semaphore.
+/// No run has a semaphore in a pause.
 #[test]
 fn the_size_of_a_semaphore_records_a_pause_and_does_not_wait_for_it() {
     let (keys, reservations, published) = Default::default();

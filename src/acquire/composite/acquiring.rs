@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::part::Part;
-use super::recipe::{Granted, Limit};
+use super::recipe::{Granted, Limit, Parts};
 use super::state::{Composite, Grant, Inner, State};
 use crate::acquire::lockable::Lockable;
 use crate::base::error::{Error, Result, Status};
@@ -33,7 +32,7 @@ impl Composite {
                 return Err(in_use_error());
             }
             self.alarm.start(self.clone())?;
-            inner.state = State::Acquiring(Limit::of(wait));
+            inner.state = State::Acquiring(Limit::of(wait, Instant::now()));
             inner.granted.clear();
             Ok(())
         })?;
@@ -48,13 +47,13 @@ impl Composite {
         // Unset first: every later change sets the timer again.
         self.alarm.set(None);
         match inner.state {
-            State::Acquiring(limit) => match inner.advance(limit) {
+            State::Acquiring(limit) => match inner.recipe.step(&mut inner.parts, limit) {
                 Ok(None) => {}
                 Ok(Some(granted)) => self.grant(inner, granted),
                 Err(error) => self.fail(inner, error),
             },
             State::Held => {
-                if let Some(loss) = inner.parts.iter().find_map(Part::loss) {
+                if let Some(loss) = inner.parts.loss() {
                     self.lose(inner, loss);
                 }
             }
@@ -63,9 +62,8 @@ impl Composite {
     }
 
     fn grant(&self, inner: &mut Inner, Granted { main, slots }: Granted) {
-        let token = main.and_then(|main| inner.parts[main].core.fencing_token());
-        let held = inner.parts.iter().filter(|part| part.is_granted() || part.loss().is_some());
-        let cores: Vec<_> = held.map(|part| part.core.clone()).collect();
+        let token = main.and_then(|main| inner.parts.core(main)?.fencing_token());
+        let cores = inner.parts.granted();
         let period = self.handle.options.hold_at_least;
         if !period.is_zero() {
             cores.iter().for_each(|core| _ = core.begin_period(period, true));
@@ -100,23 +98,8 @@ impl Composite {
 }
 
 impl Inner {
-    /// Gives up all parts, the first one last.
     fn restart(&mut self) {
-        self.parts.iter_mut().rev().for_each(Part::give_up);
-        self.recipe.restart();
-    }
-
-    /// Lets the recipe go on. It begins again if a part is lost on the way.
-    fn advance(&mut self, limit: Limit) -> Result<Option<Granted>> {
-        loop {
-            let granted = self.recipe.advance(&mut self.parts, limit)?;
-            let Some(loss) = self.parts.iter().find_map(Part::loss) else { return Ok(granted) };
-            if limit.is_over() {
-                let text = format!("a lock was lost during the acquire: {}", loss.message);
-                return Err(Error::new(Status::Disconnected, text));
-            }
-            self.restart();
-        }
+        self.recipe.reset(&mut self.parts);
     }
 }
 

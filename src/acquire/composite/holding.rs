@@ -3,11 +3,12 @@
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use super::part::loss_of_whole;
-use super::state::{Composite, Grant, State};
+use super::parts::loss_of_whole;
+use super::state::{Composite, Grant, Inner, State};
 use crate::acquire::callbacks::{AcquiredCallback, Retired};
 use crate::acquire::driver::{Caller, Progress, drive, finish};
 use crate::acquire::handle::Handle;
+use crate::acquire::lingering::Lingering;
 use crate::acquire::lock_core::LockCore;
 use crate::acquire::lockable::Lockable;
 use crate::base::error::{Result, Status};
@@ -110,9 +111,15 @@ impl Lockable for Composite {
         }
     }
 
-    fn parts(self: Arc<Self>) -> Vec<Arc<LockCore>> {
-        let all = || lock(&self.inner).parts.iter().map(|part| part.core.clone()).collect();
+    fn parts(&self) -> Vec<Arc<LockCore>> {
+        let all = || lock(&self.inner).parts.cores().cloned().collect();
         self.held().map_or_else(all, |grant| grant.cores.clone())
+    }
+
+    fn report_parts_to(&self, lingering: &Arc<Lingering>) {
+        let parts = &mut lock(&self.inner).parts;
+        parts.cores().for_each(|core| lingering.add(core));
+        parts.lingering = Arc::downgrade(lingering);
     }
 
     fn fencing_token(&self) -> Option<u64> {
@@ -134,10 +141,14 @@ impl Lockable for Composite {
     }
 
     /// Releases all parts, and only then waits for the server.
-    fn release(&self, only: Option<HoldId>, how: Release) -> Result<()> {
+    fn end_hold(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         let grant = self.begin_release(only, how)?;
         let sent: Vec<_> =
             grant.cores.iter().rev().map(|core| (core, send_release(core, how))).collect();
+        {
+            let Inner { recipe, parts, .. } = &mut *lock(&self.inner);
+            recipe.released(parts);
+        }
         let ended =
             sent.into_iter().map(|(core, job)| job?.map_or(Ok(()), |job| finish(core, job)));
         // All parts have to end, also after an error.

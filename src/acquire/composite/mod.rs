@@ -5,10 +5,11 @@
 
 mod acquiring;
 mod holding;
-mod part;
-mod recipe;
+mod mailbox;
+mod parts;
+pub(crate) mod recipe;
+pub(crate) mod refusals;
 mod state;
 
-pub(crate) use part::{Count, Part, Question};
-pub(crate) use recipe::{Granted, Limit, Recipe};
+pub(crate) use mailbox::Mailbox;
 pub(crate) use state::Composite;

@@ -1,19 +1,16 @@
 //! The data of a composite.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use super::part::Part;
-use super::recipe::{Limit, Recipe};
+use super::parts::BuiltParts;
+use super::recipe::{Limit, Plan, Recipe};
 use crate::acquire::alarm::Alarm;
-use crate::acquire::events::EventQueue;
 use crate::acquire::handle::Handle;
 use crate::acquire::lock_core::LockCore;
+use crate::base::error::Result;
 use crate::base::loss::Loss;
-use crate::base::options::LockOptions;
 use crate::keepalive::Pool;
 use crate::machine::HoldId;
-use crate::protocol::Names;
 
 /// A lock object that is made of several ordinary locks.
 pub(crate) struct Composite {
@@ -29,7 +26,7 @@ pub(crate) struct Composite {
 pub(super) struct Inner {
     pub(super) state: State,
     pub(super) recipe: Box<dyn Recipe>,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: BuiltParts,
     /// The parts of the latest acquire's grant, also after its end, with the numbers of their holds.
     pub(super) granted: Vec<(Arc<LockCore>, HoldId)>,
 }
@@ -52,25 +49,23 @@ pub(super) struct Grant {
 }
 
 impl Composite {
-    /// Makes a composite whose recipe gets a part for each of `parts`, in their order.
+    /// Makes a composite, and builds its first so many parts at once.
     pub(crate) fn new(
-        (pool, events): (&Arc<Pool>, &Arc<EventQueue>),
-        name: &str,
-        options: LockOptions,
-        recipe: impl Recipe + 'static,
-        parts: Vec<(Names, LockOptions)>,
-    ) -> Arc<Self> {
-        let handle = Arc::new(Handle::new(name, options, pool, events.clone()));
-        let alarm = Arc::default();
-        let part = |(names, mut options): (Names, LockOptions)| {
-            // Only a hold of the whole is kept, and not the parts of an acquire that fails.
-            (options.expects_periods, options.hold_at_least) =
-                (options.has_periods(), Duration::ZERO);
-            let handle = handle.part(pool.name_in(names.channel()), options);
-            Part::new(LockCore::new(pool.clone(), handle, names), &alarm)
-        };
-        let (recipe, parts) = (Box::new(recipe), parts.into_iter().map(part).collect());
-        let inner = Mutex::new(Inner { state: State::Idle, recipe, parts, granted: Vec::new() });
-        Arc::new(Self { handle, alarm, inner, grant: Mutex::default() })
+        pool: &Arc<Pool>,
+        handle: Handle,
+        plan: Plan,
+        built: usize,
+    ) -> Result<Arc<Self>> {
+        let (handle, alarm) = (Arc::new(handle), Arc::<Alarm>::default());
+        let mut parts =
+            BuiltParts::new(pool.clone(), handle.clone(), alarm.clone(), plan.blueprint);
+        parts.build(built)?;
+        let inner = Mutex::new(Inner {
+            state: State::Idle,
+            recipe: plan.recipe,
+            parts,
+            granted: Vec::new(),
+        });
+        Ok(Arc::new(Self { handle, alarm, inner, grant: Mutex::default() }))
     }
 }

@@ -8,7 +8,7 @@ use super::caller::Reader;
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
 use crate::protocol::{Entry, HolderId, Names, Stop, Terms};
-use crate::session::{Ask, AttemptId, Counted, HoldersKnown, Membership, Session, Stopped};
+use crate::session::{Ask, AttemptId, Inquiry, Membership, Session, Stopped};
 use crate::transport::Stream;
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
@@ -113,14 +113,9 @@ impl Connection {
         self.send(Session::fetch_directory);
     }
 
-    /// Asks which of these channels have subscribers.
-    pub(crate) fn count_channels(&self, names: &Names, channels: &[String], then: Counted) {
-        self.send(|session, now| session.count(names, channels, then, now));
-    }
-
-    /// Asks for the holders of the semaphore of which this lock is a part.
-    pub(crate) fn ask_holders(&self, names: &Names, slots: &[Names], then: HoldersKnown) {
-        self.send(|session, now| session.ask_holders(names, slots, then, now));
+    /// Sends the question of a semaphore.
+    pub(crate) fn inquire(&self, inquiry: Inquiry) {
+        self.send(|session, now| session.inquire(inquiry, now));
     }
 
     /// Lets the hold of this attempt go by shorter times.

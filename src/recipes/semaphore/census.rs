@@ -1,40 +1,188 @@
-//! Which channels of a semaphore have members.
+//! Counts which locks of a semaphore are in use, without joining them.
 
+use std::time::{Duration, Instant};
+
+use super::demand::Demand;
+use crate::acquire::{Limit, Mailbox, Parts};
 use crate::base::error::{Error, Result, Status};
+use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
+use crate::session::{Counts, Question, Response};
 
-/// What one count says.
+/// The time before a count that the server has refused is repeated.
+const AFTER_REFUSAL: Duration = Duration::from_millis(250);
+
+/// What a census covers, beside the queue and the own number of permits.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Scope {
+    /// The members of the slots.
+    pub(super) slots: bool,
+    /// Also the periods and reservations of the slots. If there are some, that takes a second round trip.
+    pub(super) entries: bool,
+    /// The numbers of permits that other clients have. They are most of the cost.
+    pub(super) sizes: bool,
+}
+
+/// What a census has found.
+#[derive(Default)]
 pub(super) struct Census {
-    /// The slots without members.
+    /// The slots that look free.
     pub(super) free: Vec<usize>,
     pub(super) has_queue: bool,
-    /// Whether a client is known to have the same number of permits.
-    pub(super) knows_own_size: bool,
-    /// For each number of permits, whether a client has it. Empty unless the census is full: they are most of its cost.
-    sizes: Vec<bool>,
+    /// Whether slots have members, and whether any client has the same number of permits.
+    pub(super) has_members: bool,
+    pub(super) has_own_size: bool,
+    /// Another number of permits that some client has.
+    pub(super) other_size: Option<u32>,
 }
 
 impl Census {
-    /// How many channels lie between the slots and the sizes.
-    pub(super) const BESIDE: usize = 3;
+    /// Refuses an acquire that needs no more than this count to be refused.
+    pub(super) fn refuse_again(&self, demand: &Demand, limit: Limit, now: Instant) -> Result<()> {
+        if self.free.len() < demand.take() && demand.repeats_refusal(limit, now) {
+            return Err(Error::new(Status::Locked, "other holders have them"));
+        }
+        Ok(())
+    }
+}
 
-    pub(super) fn read(followed: &[bool], permits: usize) -> Result<Self> {
-        let Some((slots, [gate, line, own, sizes @ ..])) = followed.split_at_checked(permits)
-        else {
-            return Err(Error::new(Status::Server, "the server has not counted all channels"));
+/// A census on its way. It uses the connection of a part, and is repeated if that gets another one.
+pub(super) struct Counting {
+    part: usize,
+    scope: Scope,
+    mailbox: Option<Mailbox>,
+    /// When the server has to have answered, and when it may be asked again after a refusal.
+    answer_by: Option<Instant>,
+    rests_until: Option<Instant>,
+    /// The result of the first round trip, while the second one asks which slots have the entries.
+    partial: Option<Census>,
+}
+
+impl Counting {
+    pub(super) fn new(part: usize, scope: Scope) -> Self {
+        Self { part, scope, mailbox: None, answer_by: None, rests_until: None, partial: None }
+    }
+
+    /// Gives the server its whole time again.
+    pub(super) fn postpone(&mut self) {
+        self.answer_by = None;
+    }
+
+    /// Goes on. Fails if the server has had its time, and the limit of the acquire is over too.
+    pub(super) fn advance(
+        &mut self,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+        limit: Limit,
+    ) -> Result<Option<Census>> {
+        let now = parts.now();
+        match self.mailbox.as_ref().and_then(Mailbox::take) {
+            Some(Response::Counts(counts)) => {
+                (self.mailbox, self.answer_by) = (None, None);
+                if let Some(census) = self.read(demand, counts)? {
+                    return Ok(Some(census));
+                }
+            }
+            // While a cluster moves a hash slot, it refuses commands with several keys. The locks themselves find the entries.
+            Some(Response::Refused(_)) if self.scope.entries => {
+                (self.mailbox, self.partial, self.scope.entries) = (None, None, false);
+            }
+            Some(Response::Refused(error)) if limit.is_over(now) || !error.is_retryable() => {
+                return Err(error);
+            }
+            Some(_) => (self.mailbox, self.rests_until) = (None, Some(now + AFTER_REFUSAL)),
+            None => {}
+        }
+        if let Some(connection) = parts.connection(self.part)
+            && self.mailbox.as_ref().is_none_or(|asked| asked.connection != connection)
+            && self.rests_until.is_none_or(|time| parts.is_due(time))
+        {
+            let question = self.question(demand);
+            self.mailbox.insert(Mailbox::new(parts, connection)).ask(
+                parts,
+                &demand.plain,
+                question,
+            );
+        }
+        let answer_by = *self.answer_by.get_or_insert(now + demand.patience());
+        let is_late = match limit {
+            Limit::Once => parts.is_due(answer_by),
+            Limit::Until(end) => parts.is_due(answer_by.max(end)),
+            Limit::None => false,
         };
-        let free = (0..permits).filter(|slot| !slots[*slot]).collect();
-        Ok(Self { free, has_queue: *gate || *line, knows_own_size: *own, sizes: sizes.to_vec() })
+        if is_late {
+            return Err(Error::new(Status::Unresponsive, "the server does not answer"));
+        }
+        Ok(None)
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        !self.sizes.is_empty()
+    fn question(&self, demand: &Demand) -> Question {
+        let (plain, slots) = (&*demand.plain, (0..demand.shape.slots()).map(Role::Slot));
+        let (mut channels, mut keys) = (Vec::new(), Vec::new());
+        if let Some(census) = &self.partial {
+            keys.extend(
+                census.free.iter().map(|slot| vec![Role::Slot(*slot as u32).key_under(plain)]),
+            );
+            return Question::Count { channels, keys };
+        }
+        if self.scope.sizes {
+            channels.extend(
+                (1..=MAX_PERMITS)
+                    .map(|size| Role::Size(Shape::Semaphore(size)).channel_under(plain)),
+            );
+        }
+        channels.push(plain.line().to_string());
+        channels
+            .extend([Role::Plain, Role::Size(demand.shape)].map(|role| role.channel_under(plain)));
+        if self.scope.slots {
+            channels.extend(slots.clone().map(|slot| slot.channel_under(plain)));
+        }
+        if self.scope.entries {
+            keys.push(slots.map(|slot| slot.key_under(plain)).collect());
+        }
+        Question::Count { channels, keys }
     }
 
-    /// Another number of permits that some client has.
-    pub(super) fn other_size(&self, own: usize) -> Option<usize> {
-        (1..)
-            .zip(&self.sizes)
-            .find(|(size, is_read)| **is_read && *size != own)
-            .map(|(size, _)| size)
+    /// Reads the answer to [`question`](Self::question). `None` if another one is needed.
+    fn read(
+        &mut self,
+        demand: &Demand,
+        Counts { followed, existing }: Counts,
+    ) -> Result<Option<Census>> {
+        if let Some(mut census) = self.partial.take() {
+            let mut entries = existing.into_iter();
+            census.free.retain(|_| entries.next() == Some(0));
+            return Ok(Some(census));
+        }
+        let (mut census, mut followed) = (Census::default(), followed.into_iter());
+        let mut next = || {
+            followed.next().ok_or_else(|| {
+                Error::new(Status::Server, "the server has not counted all channels")
+            })
+        };
+        if self.scope.sizes {
+            for size in 1..=MAX_PERMITS {
+                if next()? && size != demand.shape.slots() {
+                    census.other_size.get_or_insert(size);
+                }
+            }
+        }
+        let (line, plain) = (next()?, next()?);
+        (census.has_queue, census.has_own_size) = (line || plain, next()?);
+        if self.scope.slots {
+            for slot in 0..demand.permits() {
+                let is_used = next()? || plain && demand.shape.holds_plain_with(slot as u32);
+                census.free.extend((!is_used).then_some(slot));
+            }
+            census.has_members = census.free.len() < demand.permits();
+        }
+        match existing[..] {
+            [entries] if entries == demand.permits() => census.free.clear(),
+            [entries] if entries > 0 && !census.free.is_empty() => {
+                self.partial = Some(census);
+                return Ok(None);
+            }
+            _ => {}
+        }
+        Ok(Some(census))
     }
 }

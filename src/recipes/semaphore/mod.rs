@@ -1,8 +1,13 @@
-//! Semaphores. Start with [`recipe`]. [`places`] is the kind for job queues.
+//! Semaphores. Start with [`recipe`]. [`places`] is the kind for job queues. `docs/internals/recipes.md` has the rules.
 
 mod census;
+mod demand;
 mod gathering;
-mod lookout;
-mod places;
-mod recipe;
+mod lobby;
+mod offers;
+pub(crate) mod places;
+mod queue;
+pub(crate) mod recipe;
+mod reservations;
+mod trial;
 mod turn;

@@ -4,21 +4,16 @@
 //! is taken, so waiters queue at the slots. Holders read a size under another name: a semaphore's would make those clients fail.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use super::gathering::{Gathering, Slots, of_whole};
-use super::recipe::check_permits;
-use crate::acquire::{Composite, Count, Granted, Limit, Part, Recipe};
+use super::census::{Counting, Scope};
+use super::demand::{Demand, SIZE};
+use super::gathering::Gathering;
+use crate::acquire::{Granted, Limit, Parts, Plan, Recipe, Refusals};
 use crate::api::{Client, Lock};
-use crate::base::error::{Error, Result};
+use crate::base::error::Result;
 use crate::base::options::LockOptions;
-use crate::base::random::unique_id;
-use crate::protocol::Mode;
-use crate::protocol::shape::{Shape, slots_under};
-
-/// The parts. One place needs no size.
-const LOCK: usize = 0;
-const SLOTS: usize = 1;
+use crate::protocol::Names;
+use crate::protocol::shape::Shape;
 
 impl Client {
     /// Makes a lock object for one of 1 to [`MAX_PERMITS`](crate::MAX_PERMITS) places, for job queues. It is a
@@ -31,104 +26,84 @@ impl Client {
     /// As [`semaphore`](Self::semaphore). `take` has to be 1.
     pub fn places(&self, name: &str, places: u32, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
-        check_permits(places, &options)?;
-        options.check()?;
-        let plain = self.names_of(name)?;
-        let unfenced = options.clone().fencing(false).fencing_clock(false).clone();
-        let (of_lock, of_slots) =
-            if places == 1 { (&options, &unfenced) } else { (&unfenced, &options) };
-        let mut parts = vec![(plain.clone(), of_lock.clone())];
-        parts.extend(
-            slots_under(&plain, places)
-                .map_err(Error::invalid)?
-                .into_iter()
-                .map(|slot| (slot, of_slots.clone())),
-        );
-        let counted = parts.iter().map(|(names, _)| names.channel().to_owned()).collect();
-        if let Some(size) = Shape::Places(places).size() {
-            let size = Arc::new(size.under(&plain).map_err(Error::invalid)?);
-            parts.push(((*size).clone(), unfenced.clone().mode(Mode::Shared).clone()));
-            if options.reconnect {
-                parts =
-                    parts.into_iter().map(|(names, its)| (names.with_size(&size), its)).collect();
-            }
-        }
-        let (places, patience) = (places as usize, options.unavailable_timeout);
-        let recipe =
-            Places { name: name.to_owned(), places, counted, patience, step: Step::Arriving };
-        let client = (self.sharing_pool(), &self.events);
-        Ok(Lock::new(Composite::new(client, name, options, recipe, parts), &self.lingering))
+        let plan =
+            plan(name, self.names_of(name)?, places, options.clone(), self.refusals.clone())?;
+        self.composite(self.sharing_pool(), name, options, plan, 0)
     }
 }
 
+/// Checks the settings of a job's places, and returns their plan.
+pub fn plan(
+    name: &str,
+    plain: Names,
+    places: u32,
+    options: LockOptions,
+    refusals: Arc<Refusals>,
+) -> Result<Plan> {
+    let demand = Demand::new(name, Shape::Places(places), plain, options, refusals)?;
+    demand.options.check()?;
+    let recipe = Places { demand: demand.clone(), step: Step::Arriving };
+    Ok(Plan::new(recipe, move |part| demand.part(part)))
+}
+
 struct Places {
-    name: String,
-    places: usize,
-    /// The channels of the lock and of the slots.
-    counted: Vec<String>,
-    /// How long the server has for a count.
-    patience: Duration,
+    demand: Arc<Demand>,
     step: Step,
 }
 
 enum Step {
     Arriving,
-    /// It waits for a count until this time.
-    Counting(Count, Instant),
+    Counting(Counting),
     Gathering(Gathering),
 }
 
 impl Recipe for Places {
-    fn restart(&mut self) {
+    fn restart(&mut self, _: &mut dyn Parts) {
         self.step = Step::Arriving;
     }
 
-    fn advance(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<Granted>> {
-        let slot = match self.places {
-            1 => self.search(parts, limit)?,
-            _ => self.search(parts, limit).map_err(|error| of_whole(error, &self.name, 1))?,
-        };
-        Ok(slot.map(|slot| match self.places {
-            1 => Granted { main: Some(LOCK), slots: Vec::new() },
-            _ => Granted { main: Some(SLOTS + slot), slots: vec![slot as u32] },
+    fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
+        let slot =
+            self.search(parts, limit).map_err(|error| self.demand.fail(error, parts.now()))?;
+        Ok(slot.map(|slot| Granted {
+            main: Some(self.demand.main_part(slot)),
+            slots: Vec::from_iter(self.demand.shape.size().map(|_| slot as u32)),
         }))
     }
 }
 
 impl Places {
-    fn search(&mut self, parts: &mut [Part], limit: Limit) -> Result<Option<usize>> {
-        let (lock, rest) = parts.split_at_mut(SLOTS);
-        let (slots, size) = rest.split_at_mut(self.places);
+    fn search(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<usize>> {
+        let demand = &*self.demand;
         loop {
-            self.step = match (&mut self.step, size.first_mut()) {
-                (Step::Gathering(gathering), _) => {
-                    let slots = Slots { parts: slots, lock: lock.first_mut() };
-                    return Ok(gathering.advance(slots, limit)?.map(|held| held[0]));
+            self.step = match &mut self.step {
+                Step::Arriving if demand.shape.size().is_none() => {
+                    Step::Gathering(Gathering::new(demand, Vec::new()))
                 }
-                (_, None) => self.gathering(&[]),
-                (Step::Arriving, Some(size)) => match size.acquire(limit.rest())? {
-                    true => {
-                        Step::Counting(size.count(&self.counted), Instant::now() + self.patience)
+                Step::Arriving if !limit.acquire(parts, SIZE)? => return Ok(None),
+                Step::Arriving => {
+                    let entries =
+                        demand.options.has_periods() || demand.repeats_refusal(limit, parts.now());
+                    Step::Counting(Counting::new(
+                        SIZE,
+                        Scope { slots: true, entries, sizes: false },
+                    ))
+                }
+                Step::Counting(counting) => {
+                    let Some(mut census) = counting.advance(demand, parts, limit)? else {
+                        return Ok(None);
+                    };
+                    census.refuse_again(demand, limit, parts.now())?;
+                    // It prefers the lowest slot. After that it chooses by chance, so that a crowd spreads.
+                    if let [_, rest @ ..] = &mut census.free[..] {
+                        rest.rotate_left(parts.random() as usize % rest.len().max(1));
                     }
-                    false => return Ok(None),
-                },
-                (Step::Counting(count, until), Some(size)) => match count.take() {
-                    None if !size.is_due(*until) => return Ok(None),
-                    // Without a count it asks for all slots.
-                    used => self.gathering(&used.unwrap_or_default()),
-                },
+                    Step::Gathering(Gathering::new(demand, census.free))
+                }
+                Step::Gathering(gathering) => {
+                    return Ok(gathering.advance(demand, parts, limit)?.map(|held| held[0]));
+                }
             };
         }
-    }
-
-    /// Prefers the lowest slot. After that it chooses by chance, so that a crowd spreads.
-    fn gathering(&self, used: &[bool]) -> Step {
-        let is_free = |part: usize| used.get(part) == Some(&false);
-        let looks_free = |slot: &usize| is_free(SLOTS + slot) && (*slot > 0 || is_free(LOCK));
-        let mut free: Vec<_> = (0..self.places).filter(looks_free).collect();
-        if let [_, rest @ ..] = &mut free[..] {
-            rest.rotate_left(unique_id() as usize % rest.len().max(1));
-        }
-        Step::Gathering(Gathering::new(1, self.places, free))
     }
 }

@@ -3,8 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::lookout::Lookout;
-use crate::acquire::{Count, Part};
+use super::census::{Counting, Scope};
+use super::demand::{BUSY_GATE, Demand};
+use super::reservations::Reservations;
+use crate::acquire::{Limit, Parts};
 use crate::base::error::{Error, Result, Status};
 
 /// The time between two counts of the slots.
@@ -17,14 +19,11 @@ const LONGEST: usize = 60;
 
 /// The wait for the turn.
 pub(super) struct Turn {
-    /// How many slots it needs.
-    take: usize,
-    patience: Duration,
-    /// It counts the slots at `next`, or waits for this count until then.
-    count: Option<Count>,
-    next: Instant,
-    /// Which slots were in use.
-    seen: Vec<bool>,
+    counting: Counting,
+    /// When that count begins.
+    counts_at: Instant,
+    /// Which slots were free. `None` before the first count.
+    seen: Option<Vec<usize>>,
     /// When that has last changed.
     moved: Instant,
     /// The most waiters that were ahead since then.
@@ -32,61 +31,62 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    pub(super) fn new(take: usize, patience: Duration) -> Self {
-        let now = Instant::now();
-        Self { take, patience, count: None, next: now, seen: Vec::new(), moved: now, ahead: 0 }
+    pub(super) fn new(counts_at: Instant) -> Self {
+        let counting = Counting::new(BUSY_GATE, Scope { slots: true, ..Scope::default() });
+        Self { counting, counts_at, seen: None, moved: counts_at, ahead: 0 }
     }
 
-    /// Goes on waiting at the gate. `slots` are their channels. Fails if the acquire has to end.
+    /// Goes on waiting at the gate. `is_full` says that the free slots are offered to others. Fails if the acquire has to end,
+    /// and returns `true` once a count has let it stay.
     pub(super) fn wait(
         &mut self,
-        gate: &Part,
-        slots: &[String],
-        lookout: Option<&mut Lookout>,
-    ) -> Result<()> {
-        if let Some(used) = self.count.as_ref().and_then(Count::take) {
-            self.judge(used, gate, lookout)?;
-            (self.count, self.next) = (None, Instant::now() + COUNT_EVERY);
+        is_full: bool,
+        reservations: Option<&mut Reservations>,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+    ) -> Result<bool> {
+        if is_full && reservations.is_none() {
+            return Err(others_wait());
         }
-        if gate.is_due(self.next) {
-            if self.count.is_some() {
-                return Err(no_answer());
+        if parts.is_due(self.counts_at)
+            && let Some(census) = self.counting.advance(demand, parts, Limit::Once)?
+        {
+            let is_crowded = is_full || census.free.len() < demand.take();
+            let is_paused =
+                reservations.as_ref().is_some_and(|all| all.pause(BUSY_GATE, parts).is_some());
+            if reservations
+                .map_or(is_crowded, |all| all.are_all_held(is_crowded, BUSY_GATE, demand, parts))
+            {
+                return Err(others_wait());
             }
-            (self.count, self.next) = (Some(gate.count(slots)), Instant::now() + self.patience);
-            gate.is_due(self.next);
+            if self.seen.as_ref() != Some(&census.free) || is_crowded || is_paused {
+                (self.seen, self.moved, self.ahead) = (Some(census.free), parts.now(), 0);
+            }
+            self.check_movement(demand, parts)?;
+            self.counts_at = parts.now() + COUNT_EVERY;
+            parts.wake_at(self.counts_at);
         }
-        Ok(())
+        Ok(self.seen.is_some())
     }
 
-    fn judge(
-        &mut self,
-        used: Vec<bool>,
-        gate: &Part,
-        mut lookout: Option<&mut Lookout>,
-    ) -> Result<()> {
-        let is_crowded = used.iter().filter(|is_used| !**is_used).count() < self.take;
-        let are_held = |it: &mut &mut Lookout| it.are_all_held(is_crowded, gate, self.patience * 2);
-        if lookout.as_mut().map_or(is_crowded, are_held) {
-            return Err(Error::new(Status::Locked, "others wait for one"));
-        }
-        if used != self.seen || is_crowded || lookout.is_some_and(|it| it.pause(gate).is_some()) {
-            (self.seen, self.moved, self.ahead) = (used, Instant::now(), 0);
-        }
-        self.ahead = self.ahead.max(gate.ahead());
-        let (times, why) = match gate.is_queued() {
-            true => (
+    fn check_movement(&mut self, demand: &Demand, parts: &dyn Parts) -> Result<()> {
+        let gate = parts.progress(BUSY_GATE);
+        self.ahead = self.ahead.max(gate.ahead);
+        let (times, why) = if gate.is_queued {
+            (
                 STANDSTILL.saturating_add(self.ahead),
                 "a plain lock has this name, or a waiter needs other slots",
-            ),
-            false => (LONGEST, "a waiter does not answer"),
+            )
+        } else {
+            (LONGEST, "a waiter does not answer")
         };
-        if self.moved.elapsed() > self.patience * times.min(LONGEST) as u32 {
+        if parts.now() - self.moved > demand.patience() * times.min(LONGEST) as u32 {
             return Err(Error::new(Status::Locked, format!("its queue does not move: {why}")));
         }
         Ok(())
     }
 }
 
-pub(super) fn no_answer() -> Error {
-    Error::new(Status::Unresponsive, "the server does not answer")
+fn others_wait() -> Error {
+    Error::new(Status::Locked, "others wait for one")
 }

@@ -54,7 +54,7 @@ fn exclusion_holds_for_a_waiter_behind_others_at_a_semaphore() {
         assert!(wait_until(LONG, || server.members("gpu") == ahead));
     }
     // The second waiter answers this question after it has read the entries.
-    assert_eq!(census(&url, "gpu"), (1, 1));
+    assert_eq!(census(&url, "gpu"), (0, 2));
     proxy.hold();
     server.restart();
     is_told_first(&losses, &granted);

@@ -1,0 +1,49 @@
+//! Where a connection leaves the responses for a recipe.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+
+use super::recipe::{ConnectionId, Parts};
+use crate::base::mutex::lock;
+use crate::protocol::Names;
+use crate::session::{Inquirer, Inquiry, Question, Response};
+
+/// The questions of a recipe on one connection. Dropping it withdraws those that are not sent yet.
+pub(crate) struct Mailbox {
+    pub(crate) connection: ConnectionId,
+    inbox: Arc<Inbox>,
+}
+
+struct Inbox {
+    responses: Mutex<VecDeque<Response>>,
+    waker: Waker,
+}
+
+impl Mailbox {
+    pub(crate) fn new(parts: &dyn Parts, connection: ConnectionId) -> Self {
+        Self {
+            connection,
+            inbox: Arc::new(Inbox { responses: Mutex::default(), waker: parts.waker() }),
+        }
+    }
+
+    pub(crate) fn ask(&self, parts: &mut dyn Parts, gate: &Arc<Names>, question: Question) {
+        let inquirer = Arc::<Inbox>::downgrade(&self.inbox);
+        parts.send(
+            self.connection,
+            Inquiry { gate: gate.clone(), question, inquirer: Some(inquirer) },
+        );
+    }
+
+    pub(crate) fn take(&self) -> Option<Response> {
+        lock(&self.inbox.responses).pop_front()
+    }
+}
+
+impl Inquirer for Inbox {
+    fn hear(&self, response: Response) {
+        lock(&self.responses).push_back(response);
+        self.waker.wake_by_ref();
+    }
+}

@@ -1,0 +1,104 @@
+//! While nobody waits, clients look for a free slot side by side. That stores nothing on the server.
+
+use super::census::{Census, Counting, Scope};
+use super::demand::{Demand, LOBBY};
+use super::queue::Entrance;
+use super::trial::{Outcome, Trial};
+use crate::acquire::{Limit, Parts};
+use crate::base::error::Result;
+
+/// How many slots a client tries before it queues.
+const MOST_TRIES: usize = 16;
+
+/// How a client leaves the lobby.
+pub(super) enum Exit {
+    /// It holds this slot.
+    Seated(usize),
+    Queued(Entrance),
+}
+
+pub(super) struct Lobby {
+    step: Step,
+    /// The slots that looked free, and were not.
+    tried: Vec<usize>,
+    has_counted_sizes: bool,
+}
+
+enum Step {
+    Arriving,
+    Counting(Counting),
+    Trying(Trial),
+}
+
+impl Lobby {
+    pub(super) fn new() -> Self {
+        Self { step: Step::Arriving, tried: Vec::new(), has_counted_sizes: false }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+        limit: Limit,
+    ) -> Result<Option<Exit>> {
+        let has_joined = limit.acquire(parts, LOBBY)?;
+        loop {
+            match &mut self.step {
+                Step::Arriving => {
+                    let entries = demand.options.has_periods()
+                        || !self.tried.is_empty()
+                        || demand.repeats_refusal(limit, parts.now());
+                    let scope = Scope { slots: true, entries, sizes: self.has_counted_sizes };
+                    self.step = Step::Counting(Counting::new(LOBBY, scope));
+                }
+                Step::Counting(counting) => {
+                    // The first count travels with the join, which has its own time limit.
+                    if !has_joined {
+                        counting.postpone();
+                    }
+                    let Some(census) = counting.advance(demand, parts, limit)? else {
+                        return Ok(None);
+                    };
+                    census.refuse_again(demand, limit, parts.now())?;
+                    if let Some(exit) = self.choose(census, demand, parts) {
+                        return Ok(Some(exit));
+                    }
+                }
+                Step::Trying(trial) => match trial.advance(demand, parts, limit)? {
+                    None => return Ok(None),
+                    Some(Outcome::Held) => return Ok(Some(Exit::Seated(trial.slot))),
+                    Some(Outcome::OtherSize) => {
+                        return Ok(Some(Exit::Queued(Entrance::AfterYielding)));
+                    }
+                    Some(Outcome::Taken) => {
+                        self.tried.push(trial.slot);
+                        self.step = Step::Arriving;
+                    }
+                },
+            }
+        }
+    }
+
+    /// Chooses the lowest slot at first. After that it chooses by chance, so that a crowd spreads.
+    fn choose(&mut self, census: Census, demand: &Demand, parts: &mut dyn Parts) -> Option<Exit> {
+        let Census { mut free, has_queue, has_members, has_own_size, other_size } = census;
+        let needs_sizes =
+            has_members && !has_own_size && !demand.options.resizable && !self.has_counted_sizes;
+        free.retain(|slot| !self.tried.contains(slot));
+        if has_queue || other_size.is_some() || free.is_empty() || self.tried.len() >= MOST_TRIES {
+            let is_in_doubt = needs_sizes || other_size.is_some();
+            return Some(Exit::Queued(if is_in_doubt {
+                Entrance::WithoutOffers
+            } else {
+                Entrance::ForOffers
+            }));
+        }
+        if needs_sizes {
+            (self.has_counted_sizes, self.step) = (true, Step::Arriving);
+        } else {
+            let chance = if self.tried.is_empty() { 0 } else { parts.random() as usize };
+            self.step = Step::Trying(Trial::new(free[chance % free.len()], !has_own_size));
+        }
+        None
+    }
+}

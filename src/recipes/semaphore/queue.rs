@@ -1,0 +1,238 @@
+//! A waiter for permits. It queues at the gate, and takes an offer if one comes. Otherwise it looks for slots itself when it
+//! holds the gate. So only one client at a time holds some slots while it waits for more.
+
+use std::time::Instant;
+
+use super::census::{Census, Counting, Scope};
+use super::demand::{BUSY_GATE, Demand, PLAIN, SIZE};
+use super::gathering::Gathering;
+use super::offers::Offers;
+use super::reservations::Reservations;
+use super::trial::{Outcome, SizeCheck, Trial};
+use super::turn::Turn;
+use crate::acquire::{Limit, Parts};
+use crate::base::error::{Error, Result, Status};
+
+/// How a client comes into the queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Entrance {
+    ForOffers,
+    /// It needs several slots, or its number of permits is in doubt. Reading a wrong size, however briefly, would make clients
+    /// with the right one fail.
+    WithoutOffers,
+    /// It has given up a slot for such a doubt, and may have refused another client before. One of the two has to get that slot.
+    AfterYielding,
+}
+
+pub(super) struct Queue {
+    /// From when on a mere count can refuse it.
+    refusable_at: Instant,
+    step: Step,
+    offers: Offers,
+    /// Whether it knows that it has to wait. Until then a ticket would be a needless write.
+    needs_ticket: bool,
+    /// Whether it has had a ticket. Later waiters then probably have one too.
+    pub(super) had_ticket: bool,
+    /// Only for an acquire that does not wait for a permit, and has met others at the gate.
+    turn: Option<Turn>,
+    /// `None` without the option `reconnect`.
+    reservations: Option<Reservations>,
+    /// Until when it waits for an offer as the holder of the gate.
+    offered_by: Option<Instant>,
+    size: SizeCheck,
+}
+
+enum Step {
+    /// It waits for the gate, or for an offer.
+    Waiting,
+    Offered(Trial),
+    /// In the next two steps it holds the gate.
+    Counting(Counting),
+    Gathering(Gathering),
+    /// It holds these slots, and checks the size.
+    Seated(Vec<usize>),
+    Done(Vec<usize>),
+}
+
+impl Queue {
+    pub(super) fn new(entrance: Entrance, demand: &Demand, limit: Limit, now: Instant) -> Self {
+        let takes_offers = entrance == Entrance::ForOffers;
+        Self {
+            refusable_at: if entrance == Entrance::AfterYielding {
+                now + demand.patience()
+            } else {
+                now
+            },
+            step: Step::Waiting,
+            offers: Offers::new(takes_offers, demand, now),
+            needs_ticket: takes_offers && !demand.is_try(limit),
+            had_ticket: false,
+            turn: None,
+            reservations: demand.options.reconnect.then(Reservations::default),
+            offered_by: None,
+            size: SizeCheck::Joining,
+        }
+    }
+
+    /// Goes on, and returns the slots when they are held.
+    pub(super) fn advance(
+        &mut self,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+        limit: Limit,
+    ) -> Result<Option<Vec<usize>>> {
+        while let Some(step) =
+            self.next(demand, parts, limit).map_err(|error| self.explain(error, parts))?
+        {
+            self.step = step;
+        }
+        let Step::Done(slots) = &self.step else { return Ok(None) };
+        Ok(Some(slots.clone()))
+    }
+
+    /// Gives up the gate and the ticket.
+    pub(super) fn leave(&mut self, demand: &Demand, parts: &mut dyn Parts) {
+        let has_blocked = match self.step {
+            Step::Waiting => self.offers.offer().is_some(),
+            Step::Done(_) => false,
+            _ => true,
+        };
+        self.had_ticket |= self.offers.has_ticket();
+        self.offers.leave(has_blocked, demand, parts);
+        parts.give_up(self.gate());
+    }
+
+    fn gate(&self) -> usize {
+        if self.turn.is_some() { BUSY_GATE } else { PLAIN }
+    }
+
+    /// The next step, if the present one is done.
+    fn next(
+        &mut self,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+        limit: Limit,
+    ) -> Result<Option<Step>> {
+        let is_queued = !matches!(self.step, Step::Seated(_) | Step::Done(_));
+        let holds_gate = is_queued && self.acquire_gate(parts, limit)?;
+        if is_queued && self.needs_ticket {
+            self.offers.attend(self.gate(), holds_gate, demand, parts);
+        }
+        if let Step::Gathering(_) | Step::Seated(_) = self.step {
+            self.size.advance(false, demand, parts, limit)?;
+        }
+        Ok(match (&mut self.step, &self.size) {
+            // The census at the gate decides who is wrong.
+            (_, SizeCheck::Disputed) => {
+                parts.give_up_from(SIZE);
+                self.size = SizeCheck::Joining;
+                Some(Step::Waiting)
+            }
+            (Step::Waiting, _) => match self.offers.offer() {
+                Some(slot) if self.offers.takes_offers() => {
+                    Some(Step::Offered(Trial::new(slot, false)))
+                }
+                _ if holds_gate => self.lead(demand, parts, limit),
+                _ => self.follow(demand, parts)?,
+            },
+            (Step::Offered(trial), _) => trial.advance(demand, parts, limit)?.map(|outcome| {
+                match outcome {
+                    Outcome::Held => return Step::Done(vec![trial.slot]),
+                    Outcome::Taken => self.offers.decline(parts.now()),
+                    Outcome::OtherSize => self.offers.refrain(demand, parts),
+                }
+                Step::Waiting
+            }),
+            (Step::Counting(counting), _) => match counting.advance(demand, parts, limit)? {
+                Some(census) => Some(self.gather(census, demand, limit, parts.now())?),
+                None => None,
+            },
+            (Step::Gathering(gathering), _) => {
+                gathering.advance(demand, parts, limit)?.map(Step::Seated)
+            }
+            // The gate stays shut until the next one there can see the number of permits.
+            (Step::Seated(_), SizeCheck::Joining) | (Step::Done(_), _) => None,
+            (Step::Seated(slots), size) => {
+                let done = matches!(size, SizeCheck::Agreed).then(|| Step::Done(slots.clone()));
+                self.leave(demand, parts);
+                done
+            }
+        })
+    }
+
+    fn acquire_gate(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<bool> {
+        if self.turn.is_none() {
+            match limit.acquire(parts, PLAIN) {
+                // Others at the gate do not mean that no permit is free.
+                Err(error) if error.status() == Status::Locked => {
+                    self.turn = Some(Turn::new(self.refusable_at))
+                }
+                is_held => return is_held,
+            }
+        }
+        if limit == Limit::Once { Limit::None } else { limit }.acquire(parts, BUSY_GATE)
+    }
+
+    /// Waits while another client holds the gate.
+    fn follow(&mut self, demand: &Demand, parts: &mut dyn Parts) -> Result<Option<Step>> {
+        let gate = self.gate();
+        if let Some(reservations) = &mut self.reservations {
+            reservations.attend(gate, demand, parts);
+        }
+        let has_to_wait = match &mut self.turn {
+            Some(turn) => {
+                turn.wait(self.offers.is_full(), self.reservations.as_mut(), demand, parts)?
+            }
+            None => parts.progress(gate).is_queued,
+        };
+        let draws_now = has_to_wait && !std::mem::replace(&mut self.needs_ticket, true);
+        Ok(draws_now.then_some(Step::Waiting))
+    }
+
+    /// Decides when the holder of the gate stops waiting for an offer. Only at the slots does it find silent holders, so a short
+    /// acquire spends most of its time there.
+    fn lead(&mut self, demand: &Demand, parts: &mut dyn Parts, limit: Limit) -> Option<Step> {
+        let now = parts.now();
+        let time = limit.bounded(now + demand.patience() * 4).saturating_duration_since(now) / 4;
+        let offered_by = *self.offered_by.get_or_insert(now + time);
+        let is_refused = demand.is_try(limit) && self.offers.is_full();
+        if self.offers.is_promising() && !is_refused && !parts.is_due(offered_by) {
+            return None;
+        }
+        self.offers.refrain(demand, parts);
+        let scope = Scope { slots: true, entries: true, sizes: !demand.options.resizable };
+        Some(Step::Counting(Counting::new(self.gate(), scope)))
+    }
+
+    fn gather(
+        &mut self,
+        mut census: Census,
+        demand: &Demand,
+        limit: Limit,
+        now: Instant,
+    ) -> Result<Step> {
+        if let Some(other) = census.other_size {
+            let (name, own) = (&demand.name, demand.permits());
+            return Err(Error::invalid(format!(
+                "semaphore {name:?} has {other} permits for its holders, but {own} here"
+            )));
+        }
+        census.refuse_again(demand, limit, now)?;
+        self.needs_ticket |= census.free.len() < demand.take() && !demand.is_try(limit);
+        // An offer may have crossed the count. The other free slots are then probably offered to others.
+        census.free.sort_by_key(|slot| Some(*slot) != self.offers.offer());
+        Ok(Step::Gathering(Gathering::new(demand, census.free)))
+    }
+
+    /// Names the pause, if that is why the time is up.
+    fn explain(&self, error: Error, parts: &mut dyn Parts) -> Error {
+        match (&self.step, &self.reservations) {
+            (Step::Waiting | Step::Offered(_), Some(reservations))
+                if error.status() == Status::Timeout =>
+            {
+                reservations.pause(self.gate(), parts).unwrap_or(error)
+            }
+            _ => error,
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! What a waiter at the gate of a semaphore with reservations learns of the slots: the times of their holders, and a pause.
+
+use std::time::{Duration, Instant};
+
+use super::demand::Demand;
+use crate::acquire::{Mailbox, Parts};
+use crate::base::error::Error;
+use crate::protocol::shape::slots_under;
+use crate::session::{Question, Response};
+
+/// The time between two questions of the first waiters.
+const EVERY: Duration = Duration::from_secs(1);
+/// It grows by that for so many waiters ahead. So a long queue costs the server little more than a short one.
+const WAITERS: usize = 4;
+
+/// The questions of one wait at the gate.
+#[derive(Default)]
+pub(super) struct Reservations {
+    mailbox: Option<Mailbox>,
+    asked: Option<Instant>,
+    latest: Option<Answer>,
+    /// Since when all slots have had members.
+    crowded_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct Answer {
+    /// When its question was sent.
+    asked: Instant,
+    is_full: bool,
+    /// The end of the latest pause that this wait has seen.
+    pause_ends: Option<Instant>,
+}
+
+impl Reservations {
+    /// Reads an answer, and asks again when that is due. `gate` is the part that waits.
+    pub(super) fn attend(&mut self, gate: usize, demand: &Demand, parts: &mut dyn Parts) {
+        let response = self.mailbox.as_ref().and_then(Mailbox::take);
+        if let Some((asked, Response::Holders(holders))) = self.asked.zip(response) {
+            if let Some(time) = holders.longest {
+                parts.meet_holder(gate, time);
+            }
+            let pause_ends = if holders.pause.is_zero() {
+                self.latest.and_then(|latest| latest.pause_ends).map(|end| end.min(asked))
+            } else {
+                Some(parts.now() + holders.pause)
+            };
+            self.latest =
+                Some(Answer { asked, is_full: holders.held >= demand.permits(), pause_ends });
+            self.pause(gate, parts);
+        }
+        let gap = EVERY.saturating_mul(
+            u32::try_from(parts.progress(gate).ahead / WAITERS + 1).unwrap_or(u32::MAX),
+        );
+        if self.asked.is_none_or(|asked| parts.is_due(asked + gap)) {
+            self.ask(gate, demand, parts);
+            parts.wake_at(parts.now() + gap);
+        }
+    }
+
+    fn ask(&mut self, gate: usize, demand: &Demand, parts: &mut dyn Parts) {
+        if let Some(connection) = parts.connection(gate)
+            && let Ok(slots) = slots_under(&demand.plain, demand.shape.slots())
+        {
+            self.asked = Some(parts.now());
+            self.mailbox.insert(Mailbox::new(parts, connection)).ask(
+                parts,
+                &demand.plain,
+                Question::Holders(slots),
+            );
+        }
+    }
+
+    /// Takes a count of the slots, and returns whether all permits are held. Members of a slot need not hold it: in a pause
+    /// the first waiter is a member of all, and needs some time to leave them. Holders may also have no reservation.
+    pub(super) fn are_all_held(
+        &mut self,
+        is_crowded: bool,
+        gate: usize,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+    ) -> bool {
+        let (now, patience) = (parts.now(), demand.patience() * 2);
+        if !is_crowded {
+            self.crowded_since = None;
+            return false;
+        }
+        let since = *self.crowded_since.get_or_insert(now);
+        if self.asked < Some(since) {
+            self.ask(gate, demand, parts);
+        }
+        self.latest.filter(|answer| since <= answer.asked || answer.is_full).is_some_and(|answer| {
+            answer.is_full || since.max(answer.pause_ends.unwrap_or(since)) + patience < now
+        })
+    }
+
+    /// The error for the pause, while that is the reason for the wait.
+    pub(super) fn pause(&self, gate: usize, parts: &mut dyn Parts) -> Option<Error> {
+        let end = self.latest.filter(|answer| !answer.is_full)?.pause_ends?;
+        (parts.now() < end).then(|| parts.report_pause(gate, end))
+    }
+}

@@ -1,0 +1,100 @@
+//! The commands of a semaphore's offers, and their replies. `offers.lua` says what they do.
+
+use super::answer::{Expect, Said};
+use super::commands::{Commands, words};
+use super::writer::Word;
+use crate::base::lua::lua;
+use crate::protocol::shape::Role;
+use crate::protocol::{Name, Names};
+
+pub(super) const OFFERS: &str = lua!("offers.lua");
+
+/// The high bits of the tokens of the waiters' channels. No ping and no ticket of a line has them.
+const TOKENS: u128 = 1 << 96;
+
+/// What a client does in the queue for offers.
+#[derive(Clone, Copy, Debug)]
+pub enum OfferStep {
+    /// It draws a ticket.
+    Draw,
+    /// It begins to wait with this ticket, or asks for another offer.
+    Enter { ticket: u64, takes_offers: bool },
+    /// It has the free slots offered, and asks for the place of this ticket. A client without one passes 0.
+    Serve(u64),
+    /// It keeps its place, but takes no more offers.
+    Refrain(u64),
+    /// It gives up its ticket, and its offer.
+    Leave(u64),
+}
+
+/// The channel of a ticket. The one with the size 0 gets the offers.
+pub(crate) fn offer_channel(lobby: &Names, ticket: u64, size: u32) -> Name<'_> {
+    lobby.token_channel(TOKENS | u128::from(size) << 64 | u128::from(ticket))
+}
+
+impl Commands {
+    /// Adds a step for the semaphore with this gate and lobby.
+    pub(crate) fn offer_step(
+        &mut self,
+        gate: &Names,
+        lobby: &Names,
+        permits: u32,
+        step: OfferStep,
+    ) {
+        let channels = |ticket| [0, permits].map(|size| offer_channel(lobby, ticket, size));
+        let (word, ticket, slots) = match step {
+            OfferStep::Draw => ("draw", 0, 0),
+            OfferStep::Enter { ticket, takes_offers } => {
+                self.subscribe(&channels(ticket)[..=usize::from(takes_offers)]);
+                ("enter", ticket, permits)
+            }
+            OfferStep::Serve(ticket) => ("serve", ticket, permits),
+            OfferStep::Refrain(ticket) => return self.leave_line(&channels(ticket)[1..], false),
+            OfferStep::Leave(ticket) => return self.leave_line(&channels(ticket), false),
+        };
+        let keys: Vec<_> = (0..slots).map(|slot| Role::Slot(slot).key_under(gate)).collect();
+        // The script appends 8 digits for the size, and 16 for the ticket.
+        let (script, channel) = (self.script(OFFERS), offer_channel(lobby, 0, 0).to_string());
+        let eval = [
+            words!["EVAL", &*script, u64::from(slots) + 1, lobby.ticket_key()],
+            &Vec::from_iter(keys.iter().map(|key| Word::from(key.as_str())))[..],
+            words![&channel[..channel.len() - 24], word, ticket],
+        ];
+        self.push(Expect::Question, &eval.concat());
+    }
+}
+
+/// What a waiter learns from the queue.
+#[derive(Clone, Copy, Debug)]
+pub enum OfferNews {
+    /// Its ticket.
+    Drawn(u64),
+    /// About how many waiters come first, and whether no slot is left for this one.
+    Place { ahead: u64, is_full: bool },
+    /// A slot that looks free, and is offered to nobody else.
+    Offer(usize),
+    /// The queue does not know its ticket, or cannot be used now.
+    Unknown,
+    /// This user may not use the queue, or the server cannot run its script.
+    Forbidden,
+}
+
+impl OfferNews {
+    pub(crate) fn of_reply(reply: &Said) -> Self {
+        match reply {
+            Said::Items(items) => match items[..] {
+                [Said::Number(ticket @ 1..)] => Self::Drawn(ticket.unsigned_abs()),
+                [Said::Number(ahead), Said::Number(full)] => {
+                    Self::Place { ahead: ahead.unsigned_abs(), is_full: full == 1 }
+                }
+                _ => Self::Unknown,
+            },
+            Said::Refused { code, .. } if code == "NOPERM" || code == "ERR" => Self::Forbidden,
+            _ => Self::Unknown,
+        }
+    }
+
+    pub(crate) fn of_message(payload: &[u8]) -> Option<Self> {
+        str::from_utf8(payload).ok()?.parse().ok().map(Self::Offer)
+    }
+}

@@ -1,0 +1,211 @@
+//! What semaphores ask on a shared connection, beside the protocol of their locks. Only a window of these questions is in
+//! flight, so that pongs and health checks wait behind few bytes. A refusal concerns only the one who has asked.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use crate::base::error::{Error, Result};
+use crate::protocol::{Name, Names};
+use crate::resp::{
+    Answer, Commands, Holders, OfferNews, OfferStep, Owner, RespStream, Said, offer_channel,
+};
+use crate::transport::Transport;
+
+/// How many inquiries are in flight before further ones wait.
+const WINDOW: usize = 128;
+/// With RESP2, a subscription takes round trips of its own, for which all later commands wait.
+const OFFER_STEPS_WITH_RESP2: usize = 4;
+/// The first serial number of an inquiry. Memberships have lower ones.
+const SERIALS: u64 = 1 << 63;
+
+/// What a semaphore asks.
+pub enum Question {
+    /// Which of the channels have subscribers, and how many keys of each group exist.
+    Count { channels: Vec<String>, keys: Vec<Vec<String>> },
+    /// What the entries of so many slots say of their holders, and whether the semaphore pauses.
+    Holders(Vec<Names>),
+    /// A step in the queue for offers.
+    Offers { lobby: Arc<Names>, permits: u32, step: OfferStep },
+}
+
+/// The answer to a [`Question::Count`]. A user who may not ask for keys finds none.
+#[derive(Default)]
+pub struct Counts {
+    pub(crate) followed: Vec<bool>,
+    pub(crate) existing: Vec<usize>,
+}
+
+/// The answer to a question, or an offer. None comes if the connection ends.
+pub enum Response {
+    Counts(Counts),
+    Holders(Holders),
+    Offers(OfferNews),
+    Refused(Error),
+}
+
+/// Gets responses. It is called while the connection's mutex is locked.
+pub trait Inquirer: Send + Sync {
+    fn hear(&self, response: Response);
+}
+
+/// A question about the semaphore with this gate.
+pub struct Inquiry {
+    pub(crate) gate: Arc<Names>,
+    pub(crate) question: Question,
+    /// `None` if nobody needs the answer. A question whose inquirer has gone is not sent any more.
+    pub(crate) inquirer: Option<Weak<dyn Inquirer>>,
+}
+
+struct Sent {
+    serial: u64,
+    inquirer: Option<Weak<dyn Inquirer>>,
+    /// Its part of the window.
+    weight: usize,
+    owed: usize,
+    answers: Vec<Result<Answer>>,
+    read: fn(Vec<bool>, Vec<Said>) -> Response,
+}
+
+/// The inquiries of one connection.
+#[derive(Default)]
+pub(super) struct Inquiries {
+    waiting: VecDeque<Inquiry>,
+    sent: VecDeque<Sent>,
+    in_flight: usize,
+    latest: u64,
+    /// The waiters for offers, by their channels.
+    listeners: HashMap<Vec<u8>, Weak<dyn Inquirer>>,
+}
+
+impl Inquiries {
+    pub(super) fn add<T: Transport>(
+        &mut self,
+        inquiry: Inquiry,
+        stream: &mut RespStream<T>,
+        now: Instant,
+    ) {
+        if self.waiting.len() == self.waiting.capacity() {
+            // While the server stalls, acquires come and give up.
+            self.waiting.retain(Inquiry::is_wanted);
+            self.waiting.reserve(self.waiting.len());
+        }
+        self.waiting.push_back(inquiry);
+        self.fill_window(stream, now);
+    }
+
+    fn fill_window<T: Transport>(&mut self, stream: &mut RespStream<T>, now: Instant) {
+        while self.in_flight < WINDOW
+            && let Some(inquiry) = self.waiting.pop_front()
+        {
+            if inquiry.is_wanted() {
+                self.send(inquiry, stream, now);
+            }
+        }
+    }
+
+    fn send<T: Transport>(&mut self, inquiry: Inquiry, stream: &mut RespStream<T>, now: Instant) {
+        let Inquiry { gate, question, inquirer } = inquiry;
+        let (mut commands, mut weight) = (Commands::of(&gate), 1);
+        let read: fn(Vec<bool>, Vec<Said>) -> Response = match question {
+            Question::Count { channels, keys } => {
+                if !channels.is_empty() {
+                    commands.which(&Vec::from_iter(channels.iter().map(Name::from)));
+                }
+                for group in &keys {
+                    commands.ask_existing(group);
+                }
+                |followed, said| {
+                    let number =
+                        |said: Said| said.text().and_then(|text| text.parse().ok()).unwrap_or(0);
+                    Response::Counts(Counts {
+                        followed,
+                        existing: said.into_iter().map(number).collect(),
+                    })
+                }
+            }
+            Question::Holders(slots) => {
+                commands.ask_holders(&gate, &slots);
+                |_, said| Response::Holders(Holders::read(said))
+            }
+            Question::Offers { lobby, permits, step } => {
+                commands.offer_step(&gate, &lobby, permits, step);
+                let channel = |ticket| offer_channel(&lobby, ticket, 0).to_string().into_bytes();
+                match (step, &inquirer) {
+                    (OfferStep::Enter { ticket, .. }, Some(waiter)) => {
+                        self.listeners.insert(channel(ticket), waiter.clone())
+                    }
+                    (OfferStep::Leave(ticket), _) => self.listeners.remove(&channel(ticket)),
+                    _ => None,
+                };
+                if stream.transports().count() > 1 {
+                    weight = WINDOW / OFFER_STEPS_WITH_RESP2;
+                }
+                |_, said| {
+                    Response::Offers(said.first().map_or(OfferNews::Unknown, OfferNews::of_reply))
+                }
+            }
+        };
+        (self.latest, self.in_flight) = (self.latest + 1, self.in_flight + weight);
+        let (serial, owed) = (SERIALS + self.latest, commands.replies());
+        self.sent.push_back(Sent { serial, inquirer, weight, owed, answers: Vec::new(), read });
+        stream.queue(&mut commands, now, Some(&Owner { names: gate, serial }));
+    }
+
+    /// Whether a reply for this owner belongs to an inquiry.
+    pub(super) fn owns(owner: &Owner) -> bool {
+        owner.serial >= SERIALS
+    }
+
+    pub(super) fn answered<T: Transport>(
+        &mut self,
+        owner: &Owner,
+        answer: Result<Answer>,
+        stream: &mut RespStream<T>,
+        now: Instant,
+    ) {
+        // In a cluster, a refused end of a subscription has two replies.
+        let Some(sent) = self.sent.front_mut().filter(|sent| sent.serial == owner.serial) else {
+            return;
+        };
+        sent.answers.push(answer);
+        if sent.answers.len() < sent.owed {
+            return;
+        }
+        let Some(sent) = self.sent.pop_front() else { return };
+        self.in_flight -= sent.weight;
+        if let Some(inquirer) = sent.inquirer.as_ref().and_then(Weak::upgrade) {
+            inquirer.hear(sent.response().unwrap_or_else(Response::Refused));
+        }
+        self.fill_window(stream, now);
+    }
+
+    /// Passes on an offer. Returns `false` for the messages of other channels.
+    pub(super) fn received(&self, channel: &[u8], payload: &[u8]) -> bool {
+        let Some(listener) = self.listeners.get(channel) else { return false };
+        if let Some((waiter, offer)) = listener.upgrade().zip(OfferNews::of_message(payload)) {
+            waiter.hear(Response::Offers(offer));
+        }
+        true
+    }
+}
+
+impl Inquiry {
+    fn is_wanted(&self) -> bool {
+        self.inquirer.as_ref().is_none_or(|inquirer| inquirer.strong_count() > 0)
+    }
+}
+
+impl Sent {
+    fn response(self) -> Result<Response> {
+        let (mut followed, mut said) = (Vec::new(), Vec::new());
+        for answer in self.answers {
+            match answer? {
+                Answer::Followed(all) => followed = all,
+                Answer::Said(one) => said.push(one),
+                _ => {}
+            }
+        }
+        Ok((self.read)(followed, said))
+    }
+}

@@ -1,0 +1,185 @@
+//! Semaphores, places and sets, with the library's recipes and its Lua script for offers.
+//!
+//! [`plan`] says what is simulated, [`world`] and [`threads`] run it, and [`judge`] checks the limit, the order, progress, and
+//! that each refusal was true.
+
+mod judge;
+mod plan;
+mod threads;
+mod world;
+
+use std::ops::Range;
+
+use portalock::Wait;
+use portalock::simulation::SCRIPTS;
+
+use self::plan::{Fault, Kind, Plan, Role};
+use self::world::World;
+use crate::agenda::{MS, Moment, SECOND};
+use crate::runs::setting;
+use crate::scripts::Engine;
+
+const SEEDS: u64 = 150;
+const WORK: Moment = 200 * MS;
+
+/// Runs a plan until its end, but not until the last waiters are served.
+fn run(plan: Plan) -> World {
+    let mut world = World::new(plan);
+    world.run_until(world.plan.end);
+    assert_eq!(world.judge.violation, None, "seed {}", world.plan.seed);
+    world
+}
+
+fn crowd(threads: usize, permits: u32) -> impl Iterator<Item = Role> {
+    (0..threads).map(move |thread| Role::busy(thread % 8, permits, WORK))
+}
+
+/// The mean number of permits in use.
+fn in_use(world: &World, time: Range<Moment>) -> f64 {
+    let counts = &world.judge.in_use[(time.start / MS) as usize..(time.end / MS) as usize];
+    counts.iter().sum::<usize>() as f64 / counts.len() as f64
+}
+
+/// `PORTALOCK_SIM_SEED` prints the trace of one seed, and `PORTALOCK_SIM_RECIPES` sets their number.
+#[test]
+fn recipes_keep_their_promises() {
+    let all = 1..=setting("PORTALOCK_SIM_RECIPES").unwrap_or(SEEDS);
+    let (mut grants, mut refusals, mut violations) = (0, 0, Vec::new());
+    for seed in setting("PORTALOCK_SIM_SEED").map_or(all, |seed| seed..=seed) {
+        let world = World::new(Plan::draw(seed)).run();
+        world.trace(|| format!("{:?}", world.plan));
+        (grants, refusals) = (grants + world.judge.grants.len(), refusals + world.judge.refusals);
+        violations.extend(world.judge.violation.map(|what| format!("seed {seed}: {what}")));
+    }
+    assert!(violations.is_empty(), "{violations:#?}");
+    assert!(grants > 0 && refusals > 0 || setting("PORTALOCK_SIM_SEED").is_some());
+}
+
+#[test]
+fn permits_stay_in_use_under_demand() {
+    for permits in [16, 64] {
+        let world = run(Plan::calm(crowd(2 * permits as usize, permits), 3 * SECOND));
+        let share = in_use(&world, SECOND..3 * SECOND) / f64::from(permits);
+        assert!(share > 0.75, "{share} of {permits}");
+    }
+}
+
+#[test]
+fn the_queue_of_a_stall_does_not_sustain_itself() {
+    for stall in [
+        Fault::StallWork(2 * SECOND),
+        Fault::StallServer(2 * SECOND),
+        Fault::StallServer(6 * SECOND),
+    ] {
+        let roles = (0..).zip(crowd(256, 64)).map(|(at, role)| Role {
+            think: 24 * WORK,
+            starts: at * 20 * MS,
+            ..role
+        });
+        let (Fault::StallWork(time) | Fault::StallServer(time)) = stall else { unreachable!() };
+        let world =
+            run(Plan { faults: vec![(SECOND, stall)], ..Plan::calm(roles, time + 6 * SECOND) });
+        let late = world.judge.grants.iter().filter(|grant| grant.at > time + 4 * SECOND);
+        let mut waits: Vec<_> = late.map(|grant| grant.waited).collect();
+        waits.sort_unstable();
+        assert!(waits[waits.len() / 2] <= 60 * MS, "{stall:?}: {waits:?}");
+    }
+}
+
+#[test]
+fn a_grant_costs_the_same_with_any_number_of_waiters() {
+    let cost = |waiters| {
+        let mut world = World::new(Plan::calm(crowd(waiters, 16), 9 * SECOND));
+        world.run_until(2 * SECOND);
+        let before = (world.node.commands, world.node.counted.get(), world.judge.grants.len());
+        world.run_until(4 * SECOND);
+        let grants = (world.judge.grants.len() - before.2) as u64;
+        assert!(
+            world.judge.violation.is_none() && grants > 100,
+            "{:?}, {grants} grants",
+            world.judge.violation
+        );
+        [world.node.commands - before.0, world.node.counted.get() - before.1]
+            .map(|count| count / grants)
+    };
+    let (few, many) = (cost(50), cost(setting("PORTALOCK_SIM_WAITERS").unwrap_or(1_000) as usize));
+    println!("commands and counted channels: {few:?}, {many:?}");
+    assert!(many[0] < few[0] * 5 / 4 && many[1] < few[1] * 5 / 4);
+}
+
+/// Host 7 has one thread, which begins to wait at 1 s. It fails at some moment on its way to a permit.
+#[test]
+fn a_waiter_that_dies_or_stalls_delays_one_slot() {
+    for at in (1_030..1_300).step_by(30) {
+        for fault in [Fault::Stop(7, 60 * SECOND), Fault::Crash(7)] {
+            let roles = crowd(36, 16)
+                .filter(|role| role.host != 7)
+                .chain([Role { starts: SECOND, ..Role::busy(7, 16, WORK) }]);
+            let world =
+                run(Plan { faults: vec![(at * MS, fault)], ..Plan::calm(roles, 2_500 * MS) });
+            let used = in_use(&world, 1_500 * MS..2_500 * MS);
+            assert!(used > 11.0, "{fault:?} at {at} ms: {used}");
+        }
+    }
+}
+
+#[test]
+fn clients_with_and_without_offers_both_get_their_turns() {
+    let world = run(Plan { without_offers: 4, ..Plan::calm(crowd(32, 16), 5 * SECOND) });
+    for thread in 0..32 {
+        let turns = world.judge.grants.iter().filter(|grant| grant.thread == thread).count();
+        assert!(turns >= 3, "thread {thread} had {turns}");
+    }
+}
+
+/// A rate limit of 100 has six permits left, or a semaphore is new. One more client than that tries at the same time.
+#[test]
+fn simultaneous_attempts_get_all_free_permits() {
+    for seed in 1..=40 {
+        let (permits, free) = [(100, 6), (1, 1), (2, 2), (6, 6)][seed as usize / 2 % 4];
+        let once = |host| Role {
+            wait: Wait::Once,
+            think: 1 << 50,
+            starts: SECOND,
+            ..Role::busy(host, permits, MS)
+        };
+        let used =
+            Role { kind: Kind::Semaphore { permits, take: permits - free }, starts: 0, ..once(7) };
+        let roles = (0..=free as usize).map(once).chain((free < permits).then_some(used));
+        let distances = (0..8).map(|host| (1 + host * seed % 7 * (seed % 3)) * MS).collect();
+        let world = run(Plan {
+            seed: seed / 8 * 2 + seed % 2 * 100,
+            distances,
+            period: 600 * SECOND,
+            ..Plan::calm(roles, 4 * SECOND)
+        });
+        let granted = world.judge.grants.iter().filter(|grant| grant.at > SECOND).count();
+        assert_eq!((granted, world.judge.refusals), (free as usize, 1), "seed {seed}");
+    }
+}
+
+/// None of these faults breaks the limit, because offers are only advice.
+#[test]
+fn the_judge_finds_faults_of_the_script() {
+    for (right, wrong, verdict) in [
+        ("if counts[at] and not", "if counts[at + 1] and not", "order"),
+        ("head = math.min(head, own)", "head = own", "order"),
+        ("is_full and own >= head", "true", "refusal"),
+    ] {
+        assert!(SCRIPTS.iter().any(|(_, script)| script.contains(right)), "{right}");
+        let is_found = |plan: Plan| {
+            let violation = World::new(Plan { engine: Engine::Mutant(right, wrong), ..plan })
+                .run()
+                .judge
+                .violation;
+            assert!(
+                !violation.as_ref().is_some_and(|what| what.starts_with("limit")),
+                "{violation:?}"
+            );
+            violation.is_some_and(|what| what.starts_with(verdict))
+        };
+        let mut plans =
+            (1..1_000).map(Plan::draw).filter(|plan| plan.faults.is_empty() && plan.seed % 6 > 1);
+        assert!(plans.any(is_found), "{wrong}");
+    }
+}
