@@ -12,6 +12,7 @@ mod languages;
 mod pairs;
 mod recipes;
 mod server;
+mod services;
 mod uses;
 
 use crate::process::{Server, Worker};
@@ -31,7 +32,7 @@ fn all_locks() -> impl Iterator<Item = &'static str> {
 
 type Steps = &'static [fn(&mut Bench)];
 
-pub const SECTIONS: [(&str, Steps); 12] = [
+pub const SECTIONS: [(&str, Steps); 13] = [
     ("faults", &[Bench::faults]),
     ("pairs", &[Bench::pairs, Bench::round_trips, Bench::cold]),
     ("baseline", &[Bench::baseline]),
@@ -42,6 +43,7 @@ pub const SECTIONS: [(&str, Steps); 12] = [
     ("distance", &[Bench::distance]),
     ("crowds", &[Bench::rushes, Bench::readers]),
     ("recipes", &[Bench::free_permit, Bench::busy_permits, Bench::watchers, Bench::list]),
+    ("services", &[Bench::semaphores_under_demand, Bench::service]),
     ("server", &[Bench::commands_of_pairs, Bench::costs_of_hand_overs]),
     ("uses", &[Bench::uses_at_rest, Bench::uses_at_work]),
 ];

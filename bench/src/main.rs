@@ -4,6 +4,8 @@ mod acquires;
 mod chart;
 mod cores;
 mod crowd;
+#[path = "../../tests/support/dice.rs"]
+mod dice;
 mod faults;
 mod figures;
 #[path = "../../tests/support/meter.rs"]

@@ -2,11 +2,11 @@
 -- limit the holders. `docs/internals/recipes.md` has the rules.
 --
 -- The first key has the queue: its first ticket ever, the first one without an offer, the latest one, and the open offers. The
--- other keys have the entries of the slots.
+-- other keys have the entries of the slots that it looks at, from the slot `from` on.
 --
 -- The step `draw` returns a new ticket. `enter` and `serve` return how many tickets come before the caller's, and 1 if no slot is
 -- left for it. They return nothing if the queue does not know that ticket.
-local stem, step, own, permits = ARGV[1], ARGV[2], ARGV[3] + 0, #KEYS - 1
+local stem, step, own, permits, from = ARGV[1], ARGV[2], ARGV[3] + 0, ARGV[4], ARGV[5] + 0
 local OFFER_MS, KEY_MS, MOST_SKIPPED = 2000, 86400000, 1024
 local call, format = redis.call, string.format
 
@@ -36,43 +36,43 @@ end
 
 local is_known = own >= math.max(first, head - MOST_SKIPPED) and own <= last
 -- The queue may have passed a ticket whose waiter had not subscribed yet, or could not use its offer.
-if step == 'enter' and is_known then head = math.min(head, own) end
+if step == 'enter' and is_known then
+  head = math.min(head, own)
+  local at = open:find(format('%016x,', own), 1, true)
+  if at then open = open:sub(1, at - 9) .. open:match('^[^;]*;?(.*)', at) end
+end
 
 -- Each waiter follows the channel of its ticket with the size 0. While it takes offers, it also follows that with its own size.
-local function channel(ticket, size) return stem .. format('%08x%016x', size, ticket) end
+local ANY_SIZE, own_size = '00000000', format('%08x', permits)
 
-local function followed(channels)
-  local counts, all = #channels > 0 and call('PUBSUB', 'NUMSUB', unpack(channels)), {}
-  for i = 1, #channels do all[i] = counts[2 * i] > 0 end
-  return all
-end
+local function count(channels) return #channels > 0 and call('PUBSUB', 'NUMSUB', unpack(channels)) or {} end
 
-local offers, channels, has_offer, is_offered = {}, {}, {}, {}
-for text, ticket, size, slot, made in open:gmatch('((%d+),(%d+),(%d+),(%d+);)') do
-  if math.abs(now - made) < OFFER_MS and not (step == 'enter' and ticket + 0 == own) then
-    offers[#offers + 1], channels[#channels + 1] = {text, ticket + 0, slot + 0}, channel(ticket, size)
-  end
-end
-open = ''
-for i, stands in ipairs(followed(channels)) do
-  if stands then open, has_offer[offers[i][2]], is_offered[offers[i][3]] = open .. offers[i][1], true, true end
-end
-
--- Returns the lowest slot without a member, an entry or an offer.
-local vacant, entries
-local function free_slot()
-  if not vacant then
-    local slots, keys = {}, {}
-    for i = 1, permits do slots[i] = KEYS[i + 1]:sub(1, -#'-lock-hold' - 1) end
-    vacant = {}
-    for i, is_used in ipairs(followed(slots)) do
-      if not is_used and not is_offered[i - 1] then vacant[#vacant + 1], keys[#keys + 1] = i - 1, KEYS[i + 1] end
+-- Keeps the offers that still stand, and finds the slots without a member or an offer.
+local offers, has_offer, vacant, entries = {}, {}
+local function look()
+  local recent, channels, is_offered, keys = {}, {}, {}, {}
+  for text, waiter, slot, made in open:gmatch('((%x+),(%d+),(%d+);)') do
+    if math.abs(now - made) < OFFER_MS then
+      recent[#recent + 1], channels[#channels + 1] = {text, waiter:sub(9), slot + 0}, stem .. waiter
     end
-    entries = #keys > 0 and call('EXISTS', unpack(keys)) or 0
   end
+  for i = 2, #KEYS do channels[#channels + 1] = KEYS[i]:sub(1, -#'-lock-hold' - 1) end
+  local counts = count(channels)
+  for i, offer in ipairs(recent) do
+    if counts[2 * i] > 0 then offers[#offers + 1], has_offer[offer[2]], is_offered[offer[3]] = offer[1], true, true end
+  end
+  vacant = {}
+  for i = #KEYS, 2, -1 do
+    if counts[2 * (#recent + i - 1)] == 0 and not is_offered[from + i - 2] then vacant[#vacant + 1], keys[#keys + 1] = i, KEYS[i] end
+  end
+  open, entries = '', #keys > 0 and call('EXISTS', unpack(keys)) or 0
+end
+
+-- Returns the lowest of those slots that has no entry.
+local function free_slot()
   while #vacant > entries do
-    local slot = table.remove(vacant, 1)
-    if entries == 0 or call('EXISTS', KEYS[slot + 2]) == 0 then return slot end
+    local i = table.remove(vacant)
+    if entries == 0 or call('EXISTS', KEYS[i]) == 0 then return from + i - 2 end
     entries = entries - 1
   end
 end
@@ -81,23 +81,31 @@ local new, is_full, counts, at = {}, false, {}, 1
 for _ = 1, MOST_SKIPPED do
   if head > last then break end
   if at > #counts then
-    channels = {}
-    for ticket = head, math.min(last, head + #counts + 3) do
-      channels[#channels + 1], channels[#channels + 2] = channel(ticket, 0), channel(ticket, permits)
+    local channels = {}
+    for number = head, math.min(last, head + #counts / 2 + 1) do
+      local ticket = format('%016x', number)
+      channels[#channels + 1], channels[#channels + 2] = stem .. ANY_SIZE .. ticket, stem .. own_size .. ticket
     end
-    counts, at = followed(channels), 1
+    counts, at = count(channels), 1
   end
-  if counts[at] and not has_offer[head] then
-    -- This waiter needs other slots, or looks for itself. Nobody passes it.
-    if not counts[at + 1] then break end
-    local slot = free_slot()
-    is_full = not slot
-    if is_full then break end
-    new[#new + 1], open = {channel(head, 0), slot}, open .. format('%.0f,%d,%d,%.0f;', head, permits, slot, now)
+  local channel, ticket = counts[at], counts[at]:sub(-16)
+  if counts[at + 1] > 0 then
+    -- The look is most of the cost, and an arrival frees no slot for those before it.
+    if step == 'enter' and head < own then break end
+    if not vacant then look() end
+    if not has_offer[ticket] then
+      -- This waiter needs other slots, or looks for itself. Nobody passes it.
+      if counts[at + 3] == 0 then break end
+      local slot = free_slot()
+      is_full = not slot
+      if is_full then break end
+      new[#new + 1], offers[#offers + 1] = {channel, slot}, format('%s%s,%d,%.0f;', own_size, ticket, slot, now)
+    end
   end
-  head, at = head + 1, at + 2
+  head, at = head + 1, at + 4
 end
 -- A server that refuses to store the offers must not repeat them with each call.
+open = open .. table.concat(offers)
 save()
 for _, offer in ipairs(new) do call('PUBLISH', unpack(offer)) end
 return is_known and {math.max(own - head, 0), is_full and own >= head and 1 or 0} or {}

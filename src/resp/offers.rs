@@ -21,6 +21,8 @@ pub enum OfferStep {
     Enter { ticket: u64, takes_offers: bool },
     /// It has the free slots offered, and asks for the place of this ticket. A client without one passes 0.
     Serve(u64),
+    /// It has this slot offered, which it has just released.
+    Pass(u32),
     /// It keeps its place, but takes no more offers.
     Refrain(u64),
     /// It gives up its ticket, and its offer.
@@ -43,22 +45,29 @@ impl Commands {
     ) {
         let channels = |ticket| [0, permits].map(|size| offer_channel(lobby, ticket, size));
         let (word, ticket, slots) = match step {
-            OfferStep::Draw => ("draw", 0, 0),
+            OfferStep::Draw => ("draw", 0, 0..0),
             OfferStep::Enter { ticket, takes_offers } => {
                 self.subscribe(&channels(ticket)[..=usize::from(takes_offers)]);
-                ("enter", ticket, permits)
+                ("enter", ticket, 0..permits)
             }
-            OfferStep::Serve(ticket) => ("serve", ticket, permits),
+            OfferStep::Serve(ticket) => ("serve", ticket, 0..permits),
+            OfferStep::Pass(slot) => ("serve", 0, slot..slot + 1),
             OfferStep::Refrain(ticket) => return self.leave_line(&channels(ticket)[1..], false),
             OfferStep::Leave(ticket) => return self.leave_line(&channels(ticket), false),
         };
-        let keys: Vec<_> = (0..slots).map(|slot| Role::Slot(slot).key_under(gate)).collect();
+        let keys: Vec<_> = slots.clone().map(|slot| Role::Slot(slot).key_under(gate)).collect();
         // The script appends 8 digits for the size, and 16 for the ticket.
         let (script, channel) = (self.script(OFFERS), offer_channel(lobby, 0, 0).to_string());
         let eval = [
-            words!["EVAL", &*script, u64::from(slots) + 1, lobby.ticket_key()],
+            words!["EVAL", &*script, keys.len() as u64 + 1, lobby.ticket_key()],
             &Vec::from_iter(keys.iter().map(|key| Word::from(key.as_str())))[..],
-            words![&channel[..channel.len() - 24], word, ticket],
+            words![
+                &channel[..channel.len() - 24],
+                word,
+                ticket,
+                u64::from(permits),
+                u64::from(slots.start)
+            ],
         ];
         self.push(Expect::Question, &eval.concat());
     }

@@ -98,7 +98,7 @@ fn writing_runs(script: &str) -> &'static [&'static str] {
         "draw_ticket" => &["1 key"],
         "note" => &["1 key there noted 600 500"],
         "offer_turn" => &["1 key there turn 60 4"],
-        "offers" => &["1 key stem draw 0"],
+        "offers" => &["1 key stem draw 0 2 0"],
         "period" => &["1 key 60000 {}"],
         "reserve" => &[
             "5 key other portalock-master portalock-master record new 01 {} exclusive 60000 0 ab sure 0 0 0",

@@ -20,6 +20,7 @@ mod choosing;
 mod clocks;
 mod commands;
 mod concepts;
+mod contract;
 mod counts;
 mod crash;
 mod crowds;

@@ -5,6 +5,7 @@ mod elections;
 mod evictions;
 mod faults;
 mod observing;
+mod offers;
 mod places;
 mod races;
 mod reconnect;

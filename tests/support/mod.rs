@@ -4,6 +4,7 @@
 #[cfg(feature = "command")]
 pub mod assets;
 pub mod cluster;
+pub mod contract;
 pub mod crowd;
 pub mod cut_off;
 pub mod dice;
@@ -14,6 +15,7 @@ pub mod memory;
 pub mod meter;
 pub mod netns;
 pub mod network;
+pub mod offers;
 pub mod overlap;
 pub mod peers;
 pub mod periods;

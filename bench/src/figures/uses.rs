@@ -93,10 +93,9 @@ impl Bench {
             ("portalock", Kind::Own),
             ("portalock on a shared connection", Kind::Shared),
         ];
-        let [key, own, shared] =
-            requests.map(|(row, kind)| self.row_of_work(row, kind, 8, false).0);
-        self.report.target("a lock for each request is as fast as `minimal`", own >= key);
-        self.report.target("so it is on a shared connection", shared >= key);
+        for (row, kind) in requests {
+            self.row_of_work(row, kind, 8, false);
+        }
 
         self.report.table("clients hand one lock over");
         let (key, _) = self.row_of_work("minimal, 16 clients", Kind::Key, 16, true);

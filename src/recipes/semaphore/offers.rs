@@ -20,6 +20,8 @@ const FIRST_CALLS: usize = 10;
 /// call that finds them at the same place.
 const OTHERS_CALL_EVERY: Duration = Duration::from_secs(1);
 const MOST_DOUBLINGS: u32 = 6;
+/// At how many slots the script looks for a release, on average.
+const SLOTS_PER_RELEASE: usize = 8;
 /// For how long a client does without offers after the server has forbidden them.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(60);
 
@@ -34,9 +36,16 @@ impl OfferQueue {
         Some(Self { lobby: Arc::new(Role::Lobby.under(&demand.plain).ok()?), connection })
     }
 
-    /// Has the free slots offered.
-    pub(super) fn serve(&self, demand: &Demand, parts: &mut dyn Parts) {
-        self.tell(OfferStep::Serve(0), demand, parts);
+    /// Has the slots of a release offered, of which this is the first. Some releases have all free slots offered, because not all
+    /// holders make this call.
+    pub(super) fn pass(&self, slot: u32, demand: &Demand, parts: &mut dyn Parts) {
+        let is_for_all =
+            demand.take() > 1 || parts.random() as usize % demand.permits() < SLOTS_PER_RELEASE;
+        self.tell(
+            if is_for_all { OfferStep::Serve(0) } else { OfferStep::Pass(slot) },
+            demand,
+            parts,
+        );
     }
 
     fn question(&self, step: OfferStep, demand: &Demand) -> Question {
@@ -59,7 +68,7 @@ pub(super) struct Offers {
     /// Whether it has to do without a ticket.
     is_off: bool,
     ticket: Option<Ticket>,
-    /// How many more calls it makes as the holder of the gate.
+    /// How many more eager calls it makes.
     calls_left: usize,
     /// How many offers it could not use.
     declined: u32,
@@ -97,11 +106,12 @@ impl Offers {
         }
     }
 
-    /// Reads the news, and makes the call that is due. `gate` is the part whose connection it uses.
+    /// Reads the news, and makes the call that is due. `gate` is the part whose connection it uses. The holder of the gate
+    /// `is_eager`, and so is an acquire that does not wait.
     pub(super) fn attend(
         &mut self,
         gate: usize,
-        holds_gate: bool,
+        is_eager: bool,
         demand: &Demand,
         parts: &mut dyn Parts,
     ) {
@@ -124,13 +134,13 @@ impl Offers {
             }
         } else if self.takes_offers && ticket.offer.is_none() && self.calls_left > 0 {
             let place = ticket.ahead.min(3_600) as u32 + 1;
-            let gap = if holds_gate {
+            let gap = if is_eager {
                 FIRST_CALLS_EVERY
             } else {
                 OTHERS_CALL_EVERY * (place << ticket.stays)
             };
             if parts.is_due(answered_at + gap) {
-                self.calls_left -= usize::from(holds_gate);
+                self.calls_left -= usize::from(is_eager);
                 ticket.call(OfferStep::Serve(number), demand, parts);
             }
         }
@@ -155,7 +165,7 @@ impl Offers {
                     };
                     (ticket.answered_at, ticket.ahead, ticket.is_full) =
                         (Some(now), ahead, is_full);
-                    if is_full {
+                    if is_full || ahead > 0 {
                         parts.note_wait();
                     }
                 }
@@ -215,7 +225,7 @@ impl Offers {
         let Some(Ticket { queue, number: Some(number), .. }) = self.ticket.take() else { return };
         queue.tell(OfferStep::Leave(number), demand, parts);
         if has_blocked {
-            queue.serve(demand, parts);
+            queue.tell(OfferStep::Serve(0), demand, parts);
         }
     }
 }

@@ -116,7 +116,7 @@ impl Queue {
         let is_queued = !matches!(self.step, Step::Seated(_) | Step::Done(_));
         let holds_gate = is_queued && self.acquire_gate(parts, limit)?;
         if is_queued && self.needs_ticket {
-            self.offers.attend(self.gate(), holds_gate, demand, parts);
+            self.offers.attend(self.gate(), holds_gate || demand.is_try(limit), demand, parts);
         }
         if let Step::Gathering(_) | Step::Seated(_) = self.step {
             self.size.advance(false, demand, parts, limit)?;

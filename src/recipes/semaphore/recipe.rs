@@ -62,7 +62,7 @@ enum Step {
     Lobby(Lobby),
     Queue(Box<Queue>),
     /// It holds after a wait. So others probably wait too, and its release has its slot offered to them.
-    Holding(OfferQueue),
+    Holding(OfferQueue, u32),
 }
 
 impl Recipe for Semaphore {
@@ -84,8 +84,8 @@ impl Recipe for Semaphore {
             if queue.had_ticket
                 && let Some(connection) = parts.connection(main)
             {
-                self.step =
-                    OfferQueue::new(&self.demand, connection).map_or(Step::Idle, Step::Holding);
+                self.step = OfferQueue::new(&self.demand, connection)
+                    .map_or(Step::Idle, |offers| Step::Holding(offers, slots[0] as u32));
             }
         }
         Ok(Some(Granted {
@@ -95,8 +95,8 @@ impl Recipe for Semaphore {
     }
 
     fn released(&mut self, parts: &mut dyn Parts) {
-        if let Step::Holding(offers) = &self.step {
-            offers.serve(&self.demand, parts);
+        if let Step::Holding(offers, slot) = &self.step {
+            offers.pass(*slot, &self.demand, parts);
         }
     }
 }

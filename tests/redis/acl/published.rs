@@ -3,6 +3,7 @@
 use portalock::{Client, ClientOptions, LockOptions};
 
 use super::{RULES, Setup, documented_user, failed_steps, is_grant, user_in};
+use crate::support::offers::check_offers;
 use crate::support::recipes::check_all;
 use crate::{LONG, ms, wait};
 
@@ -50,6 +51,7 @@ fn the_rules_of_the_page_contain_all_tested_parts() {
 fn the_rule_of_the_page_allows_recipes_and_all_options_together() {
     let setup = Setup::new(&user_in(PAGE, "portalock"));
     let url = Setup::url(&setup.server, "portalock");
+    check_offers(&url, &setup.server);
     check_all(&url);
 
     let mut sharing = ClientOptions::new();

@@ -162,7 +162,7 @@ fn simultaneous_attempts_get_all_free_permits() {
 #[test]
 fn the_judge_finds_faults_of_the_script() {
     for (right, wrong, verdict) in [
-        ("if counts[at] and not", "if counts[at + 1] and not", "order"),
+        ("if counts[at + 1] > 0", "if counts[at + 3] > 0", "order"),
         ("head = math.min(head, own)", "head = own", "order"),
         ("is_full and own >= head", "true", "refusal"),
     ] {
