@@ -84,7 +84,7 @@ impl Lock {
     #[doc(hidden)]
     pub fn await_removals(&self) -> Result<()> {
         let until = Instant::now() + Duration::from_secs(2);
-        let parts = self.core.clone().parts();
+        let parts = self.core.parts();
         let outcomes = parts.iter().map(|part| part.await_removals(until));
         // All parts get their time, also after an error.
         outcomes.reduce(Result::and).unwrap_or(Ok(()))
