@@ -35,7 +35,6 @@ type clientCore struct {
 	ready   *os.File
 	threads clientThreads
 	lastTag atomic.Uintptr
-	recent  recentReleases
 
 	mu      sync.Mutex
 	handle  *C.pl_client
@@ -173,7 +172,7 @@ func (c *Client) Ping(ctx context.Context) (time.Duration, error) {
 }
 
 // Holders returns the holders and waiters of a lock: holders first, then waiters in their order. It uses a
-// connection of its own, and changes nothing.
+// connection of its own, which the client keeps for the next question, and changes nothing.
 //
 // It fails with [ErrUnclear] if some members do not answer. The lock may then be held. Holders waits 1 s for
 // the answers, or most of the time until the deadline of ctx.
@@ -196,13 +195,9 @@ func (c *Client) NewMutex(name string, options ...MutexOption) (*Mutex, error) {
 	defer C.free(unsafe.Pointer(text))
 	c.core.threads.brief.enter()
 	defer c.core.threads.brief.leave()
-	mutex, err := c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lock_new(k, text, o, l, e)
 	})
-	if err == nil {
-		mutex.core.observe = (*Client).Holders
-	}
-	return mutex, err
 }
 
 func (c *Client) newMutex(options []MutexOption, construct constructor) (*Mutex, error) {

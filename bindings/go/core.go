@@ -37,8 +37,6 @@ type mutexCore struct {
 	timeout time.Duration
 	tally   tally
 	rules   releaseRules
-	// nil for a set.
-	observe observer
 	// Full from the start of an attempt until the attempt has failed or its lock is released.
 	gate chan struct{}
 	// shut is closed by Close, and freed when the handle is gone.
@@ -77,8 +75,6 @@ type holding struct {
 	over chan struct{}
 	err  error
 	id   C.pl_hold
-	// The holder id of its reservation, if Shutdown can look for that.
-	reservedBy string
 	// True if the end of WithLock releases it.
 	scoped bool
 	// True if the program was told that the lock is not held. After a pause of the process the hold may still go on.
@@ -202,7 +198,7 @@ func (c *mutexCore) grant(a *attempt) {
 
 // hold records that the lock is held from now on.
 func (c *mutexCore) hold(scoped bool) *holding {
-	c.held = &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped, reservedBy: c.reservedBy()}
+	c.held = &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped}
 	return c.held
 }
 
@@ -277,7 +273,6 @@ func (c *mutexCore) unlock(own *holding, unused bool) error {
 	} else {
 		err = c.release(handle, held.id)
 	}
-	c.noteRelease(held.reservedBy)
 	mustFree, err := c.endRelease(held, err)
 	if mustFree {
 		c.unconfirmed = err
@@ -348,13 +343,10 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	}
 	c.handle, c.held, c.attempt = nil, nil, nil
 	close(c.shut)
-	if c.releasing != nil {
-		// The release may still wait for a thread. A free would release too, but give no period back, and have no result.
-		if c.rules.hasPeriod || c.client.shuttingDown() != nil {
-			c.kept = handle
-			return func() {}, false
-		}
-		c.noteRelease(c.releasing.reservedBy)
+	// The release may still wait for a thread. A free would release too, but give no period back, and have no result.
+	if c.releasing != nil && (c.rules.hasPeriod || c.client.shuttingDown() != nil) {
+		c.kept = handle
+		return func() {}, false
 	}
 	if held != nil {
 		held.end(c.closedError())
@@ -393,9 +385,7 @@ func (c *mutexCore) free(handle *C.pl_lock, held *holding) {
 	case held == nil:
 	case held.unused.Load():
 		c.unconfirmed = c.releaseUnused(handle, held.id)
-	case ctx == nil:
-		c.noteRelease(held.reservedBy)
-	default:
+	case ctx != nil:
 		c.unconfirmed = c.confirmRelease(ctx, handle, held)
 	}
 	c.client.threads.brief.enter()

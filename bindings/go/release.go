@@ -108,9 +108,5 @@ func (c *mutexCore) releaseUnused(handle *C.pl_lock, hold C.pl_hold) error {
 	limit.enter()
 	defer limit.leave()
 	var e *C.pl_error
-	err := failure(C.pl_hold_release_unused(handle, hold, &e), e)
-	if err == nil {
-		c.noteRelease("")
-	}
-	return err
+	return failure(C.pl_hold_release_unused(handle, hold, &e), e)
 }

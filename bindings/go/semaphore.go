@@ -59,16 +59,7 @@ func (s *Semaphore) newMutex(ctx context.Context) (*Mutex, error) {
 	construct := func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_semaphore_new(k, text, C.uint32_t(s.permits), o, l, e)
 	}
-	mutex, err := s.client.newMutex(s.options, construct)
-	if err == nil {
-		mutex.core.observe = (*Client).permitHolders
-	}
-	return mutex, err
-}
-
-func (c *Client) permitHolders(ctx context.Context, name string) ([]Holder, error) {
-	permits, err := c.Permits(ctx, name)
-	return permits.Holders, err
+	return s.client.newMutex(s.options, construct)
 }
 
 // Acquire waits for a permit. The errors are those of [Mutex.Lock], and [ErrInvalid] if holders have another number

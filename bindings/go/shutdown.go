@@ -15,12 +15,10 @@ import (
 // the release of their locks. So the next holder starts at once, also with [WithReconnect]. A lock of [Mutex.Lock] or
 // [Semaphore.Acquire] has no such function, and is released at once.
 //
-// Shutdown also waits for releases that have begun. After those of the last session timeout, the server has to answer a
-// ping. With [WithReconnect], it also has to show that the latest 16 are done, except for lock sets and periods. That
-// covers the earlier ones on the same connections.
+// Shutdown also waits for earlier releases that the server has not confirmed yet, unless [Client.Close] came first.
 //
 // If ctx ends first, Shutdown returns its error, and a function that still runs keeps its lock until it returns. It
-// also fails with [ErrLost], as [Client.Holders] does, and with [ErrTimeout] if ctx has no deadline and a confirmation takes
+// also fails with [ErrLost], and with [ErrTimeout] if ctx has no deadline and a confirmation takes
 // 5 s. In each case the client is closed. Do not call it from a function under a lock: it would wait for itself.
 func (c *Client) Shutdown(ctx context.Context) error {
 	runtime.SetFinalizer(c, nil)
@@ -53,7 +51,20 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	if first != nil {
 		return first
 	}
-	return c.confirmEarlierReleases(ctx)
+	return k.flush(ctx)
+}
+
+// flush waits for the releases that did not wait for the server themselves.
+func (k *clientCore) flush(ctx context.Context) error {
+	handle, closed := k.use()
+	if closed != nil {
+		return nil
+	}
+	_, err := ask(ctx, k.threads.releases, "shutdown", 5*time.Second, k.shut, func(patience time.Duration) (struct{}, error) {
+		var e *C.pl_error
+		return struct{}{}, failure(C.pl_client_flush(handle, milliseconds(patience), &e), e)
+	})
+	return err
 }
 
 // shuttingDown returns the context of Shutdown; nil before that.

@@ -56,7 +56,7 @@ func shutdownTimesOut(t *testing.T, client *Client) {
 	ctx, stop := context.WithTimeout(background, 100*time.Millisecond)
 	defer stop()
 	err := client.Shutdown(ctx)
-	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrTimeout) && !errors.Is(err, ErrUnresponsive) {
+	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrTimeout) {
 		t.Fatal(err)
 	}
 }

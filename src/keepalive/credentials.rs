@@ -70,6 +70,11 @@ impl Credentials {
         Ok(credentials)
     }
 
+    /// All connections of the client's locks.
+    pub(super) fn connections(&self) -> Vec<Arc<Connection>> {
+        lock(&self.connections).iter().filter_map(Weak::upgrade).collect()
+    }
+
     /// Ends the thread. Does not wait for it.
     pub(super) fn end(&self) {
         lock(&self.readings).is_over = true;
@@ -92,11 +97,7 @@ impl Credentials {
     /// Sets the login of new connections, and sends it on the open ones.
     pub(crate) fn set(&self, login: Login) {
         self.target.login().set(login);
-        let connections = lock(&self.connections).clone();
-        connections
-            .iter()
-            .filter_map(Weak::upgrade)
-            .for_each(|connection| connection.log_in_again());
+        self.connections().iter().for_each(|connection| connection.log_in_again());
     }
 
     /// Begins a call that may have to log in.

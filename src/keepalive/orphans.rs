@@ -67,6 +67,10 @@ impl Orphans {
         waiting.get_or_insert_default().push(removal);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.waiting).is_none()
+    }
+
     fn run(&self) {
         let mut patience = PATIENCE.0;
         while let Some(batch) = self.next_batch() {

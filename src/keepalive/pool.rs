@@ -137,6 +137,25 @@ impl Pool {
         &self.orphans
     }
 
+    /// Waits until each connection of the client has had all its answers, and no entry waits for its removal. This polls, so that
+    /// releases need not wake anybody.
+    pub(crate) fn flush(&self, timeout: Duration) -> Result<()> {
+        let (until, mut busy) = (Instant::now() + timeout, self.credentials.connections());
+        loop {
+            busy.retain(|connection| connection.owes_answers());
+            if busy.is_empty() && self.orphans.is_empty() {
+                return Ok(());
+            }
+            if until <= Instant::now() {
+                return Err(Error::new(
+                    Status::Timeout,
+                    "the server has not confirmed all releases in time",
+                ));
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
     /// Notes that a new master pauses until this time. Returns `true` only for the first acquire that meets the pause.
     pub(crate) fn note_pause(&self, until: Instant) -> bool {
         // Each reply puts the end of one pause a little differently.

@@ -183,7 +183,12 @@ impl<T: Transport> Session<T> {
 
     /// Whether no lock uses the connection and the server owes no answer.
     pub(crate) fn is_idle(&self) -> bool {
-        self.has_no_locks() && self.stream.as_ref().map_or(true, RespStream::is_quiet)
+        self.has_no_locks() && self.is_quiet()
+    }
+
+    /// Whether the server has answered all commands, or the connection has ended.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.stream.as_ref().map_or(true, RespStream::is_quiet)
     }
 
     /// The confirmed time, by the clock of [`note_uptime`](Self::note_uptime). Without that, from the session's start.

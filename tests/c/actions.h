@@ -445,6 +445,7 @@ static void ping(uint64_t *dice)
     int64_t rtt;
     ONE_OF(ALWAYS | NETWORK | MAY(PL_TIMEOUT),
            pl_client_ping(any_client(dice), soon(dice), &rtt, &error));
+    ONE_OF(ALWAYS | MAY(PL_TIMEOUT), pl_client_flush(any_client(dice), soon(dice), &error));
 }
 
 static void set_credentials(uint64_t *dice)

@@ -94,6 +94,12 @@ impl Connection {
         is_fresh
     }
 
+    /// Reads what has arrived, and returns whether the server still owes answers.
+    pub(in crate::keepalive) fn owes_answers(&self) -> bool {
+        self.catch_up(Duration::MAX);
+        !self.lock().session.is_quiet()
+    }
+
     /// Lets the session send commands whose answers have to be read at once.
     fn send(&self, send: impl FnOnce(&mut Session<Stream>, Instant)) {
         let mut core = self.lock();

@@ -202,9 +202,10 @@ impl Judge {
             .copied()
             .filter(|(thread, _)| !is_excused(self, *thread))
             .collect();
-        // Clients with a wrong number of permits, and those that crash or give up, take slots for a moment without a grant.
-        let is_steady = self.plan.faults.is_empty()
-            && !(0..self.plan.roles.len()).any(|other| self.is_other_size(0, other));
+        // Clients with a wrong number of permits, and those that crash, take slots for a moment without a grant.
+        let is_steady =
+            self.plan.faults.iter().all(|(_, fault)| matches!(fault, Fault::StallWork(_)))
+                && !(0..self.plan.roles.len()).any(|other| self.is_other_size(0, other));
         if is_steady
             && let Some((thread, at)) = self.doubtful.iter().find(|(_, at)| at + self.slack() < now)
         {

@@ -158,13 +158,36 @@ fn simultaneous_attempts_get_all_free_permits() {
     }
 }
 
+/// All 32 permits come free at 1 s. Eight clients wait, and another one makes an attempt while they are served.
+fn attempts_behind_a_queue(seed: u64) -> Plan {
+    let all = Role {
+        kind: Kind::Semaphore { permits: 32, take: 32 },
+        think: 1 << 50,
+        ..Role::busy(0, 32, MS)
+    };
+    let waiters = crowd(8, 32).map(|role| Role { starts: 500 * MS, think: 1 << 50, ..role });
+    let attempt =
+        Role { wait: Wait::Once, starts: SECOND + seed * 8 * MS, ..Role::busy(1, 32, WORK) };
+    let roles = waiters.chain([all, attempt]);
+    Plan { seed, faults: vec![(0, Fault::StallWork(SECOND))], ..Plan::calm(roles, 2 * SECOND) }
+}
+
+#[test]
+fn an_attempt_behind_a_queue_gets_a_permit_that_is_left() {
+    for seed in 0..10 {
+        assert!(
+            run(attempts_behind_a_queue(seed)).judge.grants.iter().any(|grant| grant.thread == 9)
+        );
+    }
+}
+
 /// None of these faults breaks the limit, because offers are only advice.
 #[test]
 fn the_judge_finds_faults_of_the_script() {
     for (right, wrong, verdict) in [
         ("if counts[at + 1] > 0", "if counts[at + 3] > 0", "order"),
         ("head = math.min(head, own)", "head = own", "order"),
-        ("is_full and own >= head", "true", "refusal"),
+        ("while #vacant > entries do", "while false do", "refusal"),
     ] {
         assert!(SCRIPTS.iter().any(|(_, script)| script.contains(right)), "{right}");
         let is_found = |plan: Plan| {
@@ -178,8 +201,8 @@ fn the_judge_finds_faults_of_the_script() {
             );
             violation.is_some_and(|what| what.starts_with(verdict))
         };
-        let mut plans =
+        let plans =
             (1..1_000).map(Plan::draw).filter(|plan| plan.faults.is_empty() && plan.seed % 6 > 1);
-        assert!(plans.any(is_found), "{wrong}");
+        assert!((0..10).map(attempts_behind_a_queue).chain(plans).any(is_found), "{wrong}");
     }
 }
