@@ -945,6 +945,22 @@ pl_status pl_client_ping(const struct pl_client *client,
                          struct pl_error **error);
 
 /**
+ * Waits until the server has answered all that the client's locks have sent, and until their leftover reservations are
+ * removed. Call it before the program exits, after releases that did not wait for the server. Blocks.
+ *
+ * @param client      the client
+ * @param timeout_ms  how long to wait, in milliseconds: 0 to 31622400000 (a year)
+ * @param error       receives the error; may be `NULL`
+ * @retval PL_OK       no release is on its way
+ * @retval PL_TIMEOUT  the server has not answered in time, or other threads keep a connection busy
+ * @retval PL_INVALID  an argument is not valid
+ * @retval PL_FORKED   a parent of this process made the client
+ */
+pl_status pl_client_flush(const struct pl_client *client,
+                          int64_t timeout_ms,
+                          struct pl_error **error);
+
+/**
  * Frees a client. Ignores `NULL` and a client that was freed before.
  *
  * The locks of the client continue to work, and keep the connections that they need. But there are no more
