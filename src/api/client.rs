@@ -277,17 +277,18 @@ impl Client {
             let is_reached = Cell::new(false);
             let login = self.target().login().revision();
             let talk_on = |mut dialogue: Dialogue| {
+                let begun = Instant::now();
                 let outcome = talk(&mut dialogue);
                 is_reached.set(dialogue.is_logged_in());
                 if let (Some(kept), Ok(_)) = (kept, &outcome)
                     && let Some(idle) = dialogue.into_idle()
                 {
-                    kept.keep(idle, login);
+                    kept.keep(idle, login, begun.elapsed());
                 }
                 outcome
             };
             if let Some(kept) = kept
-                && let Some(idle) = kept.take(address, login)
+                && let Some(idle) = kept.take(address, login, share / 2)
             {
                 let mut dialogue = idle.resume(&server, until);
                 // The network may have dropped it in silence. A new connection then needs time too.

@@ -170,6 +170,11 @@ impl Answers {
         self.entries.iter().map(|entry| &entry.statement)
     }
 
+    /// The holders that have begun the periods.
+    pub(super) fn period_holders(&self) -> impl Iterator<Item = Holder> {
+        self.entries().filter(|entry| entry.is_period()).map(Statement::holder)
+    }
+
     /// The holders that have an entry, and have not answered. Readers on a shared connection count once.
     pub(super) fn away(&self) -> Vec<&Statement> {
         if self.entries.is_empty() {

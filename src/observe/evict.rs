@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::answers::{Answers, Statement};
+use super::answers::Answers;
 use super::ask::{Observer, accepted};
 use super::eviction::{ANSWER_WITHIN, Evicted, Eviction};
 use super::find::{Found, inner_locks};
@@ -147,26 +147,43 @@ impl Observer<'_> {
         timeout: Duration,
     ) -> Result<Evicted> {
         // The periods are read first: later ones belong to the next holders.
-        let counts = Vec::from_iter(companions.iter().map(|one| (&one.names, Reach::Server)));
+        let locks = [names].into_iter().chain(companions.iter().map(|one| &one.names));
+        let counts = Vec::from_iter(locks.map(|names| (names, Reach::Server)));
         let before = self.ping_all(&counts, Duration::ZERO)?;
         before.iter().try_for_each(Answers::check_entries)?;
-        let mut evicted = Eviction::begin(self, names, timeout).run()?;
-        let named = evicted.holders.clone();
-        let is_among = |all: &[Holder], one: &Holder| all.iter().any(|other| one.may_be(other));
-        for (companion, answers) in companions.iter().zip(before) {
-            let mut periods =
-                answers.entries().filter(|one| one.is_period()).map(Statement::holder);
-            if !periods.any(|holder| companion.is_for_all || is_among(&evicted.holders, &holder)) {
+        let mut outcome = Eviction::begin(self, names, timeout).run(|_| true);
+        let named = match &outcome {
+            Ok(evicted) => evicted.holders.clone(),
+            // Its periods have ended all the same, and no later call could tell that the others belong to them.
+            Err(error) if error.status() == Status::Unclear => before[0].period_holders().collect(),
+            Err(_) => return outcome,
+        };
+        let is_named = |one: &Holder| named.iter().any(|other| one.may_be(other));
+        for (companion, answers) in companions.iter().zip(&before[1..]) {
+            let Some(holder) =
+                answers.period_holders().find(|one| companion.is_for_all || is_named(one))
+            else {
                 continue;
-            }
+            };
+            // The period may have run out during a reap, and the next holder may have begun.
+            let lasts = |now: &Answers| {
+                now.period_holders()
+                    .any(|one| (&one.id, one.since_ms) == (&holder.id, holder.since_ms))
+            };
             // It is not enough to remove the entry: a lock that lingers also stays subscribed.
             self.allow(timeout);
             let Evicted { holders, reaped, .. } =
-                Eviction::begin(self, &companion.names, timeout).run()?;
-            let is_new = |one: &Holder| companion.is_for_all && !is_among(&named, one);
-            evicted.holders.extend(holders.into_iter().filter(is_new));
-            evicted.reaped += reaped;
+                match Eviction::begin(self, &companion.names, timeout).run(lasts) {
+                    Ok(ended) => ended,
+                    failure => return outcome.and(failure),
+                };
+            if let Ok(evicted) = &mut outcome {
+                evicted.holders.extend(
+                    holders.into_iter().filter(|one| companion.is_for_all && !is_named(one)),
+                );
+                evicted.reaped += reaped;
+            }
         }
-        Ok(evicted)
+        outcome
     }
 }

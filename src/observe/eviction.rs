@@ -74,9 +74,13 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Self { observer, names, timeout, begun, first, asked, pending, evicted }
     }
 
-    pub(super) fn run(mut self) -> Result<Evicted> {
+    /// Ends the holds, unless the answers at the beginning show that these are not the ones that are meant.
+    pub(super) fn run(mut self, is_meant: impl Fn(&Answers) -> bool) -> Result<Evicted> {
         self.listen(self.first, ANSWER_WITHIN.min(self.timeout / 4))?;
         self.before().check_entries()?;
+        if !is_meant(self.before()) {
+            return Ok(self.evicted);
+        }
         let periods = self.end_periods()?;
         self.tell_holders()?;
         if !self.before().is_complete() && !self.has_ended_a_writer() {
@@ -104,8 +108,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
 
     /// Ends the periods of `hold_at_least`, and returns the holders that have begun them.
     fn end_periods(&mut self) -> Result<Vec<Holder>> {
-        let periods = self.before().entries().filter(|entry| entry.is_period());
-        let holders: Vec<_> = periods.map(Statement::holder).collect();
+        let holders: Vec<_> = self.before().period_holders().collect();
         for mode in holders.iter().filter_map(|holder| holder.mode) {
             let mut commands = Commands::of(self.names);
             commands.end_period(self.names, mode);

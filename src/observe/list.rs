@@ -17,7 +17,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::glob;
 use crate::base::options::{MAX_SPAN, check_length};
 use crate::base::random::unique_id;
-use crate::protocol::shape::{Role, Shape};
+use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
 use crate::resp::{Dialogue, Said, rule};
 use crate::topology;
@@ -118,6 +118,17 @@ impl Inner {
         )
     }
 
+    /// Whether clients read a size, but have left the slots that were in use when the channels were listed.
+    fn has_moved(&self, asked: &BTreeMap<String, Asked>) -> bool {
+        let of = |channel| asked.get(channel).map(|lock| &lock.answers);
+        self.sizes.iter().filter_map(|(_, size)| of(size)).any(|size| size.channel.asked > 0)
+            && self
+                .slots
+                .values()
+                .filter_map(of)
+                .all(|slot| slot.first_holder().is_none() && slot.silent() == 0)
+    }
+
     fn channels(&self, shape: Shape) -> impl Iterator<Item = &String> {
         let sizes = self.sizes.iter().filter(move |(size, _)| size.slots() <= shape.slots());
         self.slots.range(..shape.slots()).map(|(_, slot)| slot).chain(sizes.map(|(_, size)| size))
@@ -212,7 +223,18 @@ impl Client {
             }
             wanted.extend(is_wanted.then_some(names));
         }
-        let asked = observer.ask_all(&wanted, timeout, with_pauses)?;
+        let mut asked = observer.ask_all(&wanted, timeout, with_pauses)?;
+        wanted.clear();
+        for (plain, inner) in wholes.iter_mut().filter(|(plain, _)| fits(plain)) {
+            if inner.has_moved(&asked) {
+                let (names, shape) =
+                    (self.names_of(self.pool.name_in(plain))?, inner.shape(plain, &asked));
+                let slots = slots_under(&names, shape.slots()).unwrap_or_default();
+                inner.slots.extend((0..).zip(slots.iter().map(|slot| slot.channel().to_owned())));
+                wanted.extend(slots);
+            }
+        }
+        asked.extend(observer.ask_all(&wanted, timeout, with_pauses)?);
         self.join(&asked, &wholes, fits)
     }
 

@@ -73,6 +73,12 @@ impl Report {
         match text {
             NOBODY => Self::Nobody,
             SILENCE => Self::Silence,
+            // Up to version 0.4.0, a watcher takes the first waiter of a semaphore for a leader.
+            pong if serde_json::from_str::<Value>(pong)
+                .is_ok_and(|fields| fields["gate"] == true) =>
+            {
+                Self::Nobody
+            }
             pong => Self::Leader(Box::new(Leader::read(pong))),
         }
     }

@@ -114,3 +114,37 @@ fn a_holder_with_a_reservation_that_stands_still_is_reaped() {
     proxy.hold();
     assert_eq!(client(&server.url()).evict("job", ms(2_000)).unwrap().reaped, 1);
 }
+
+#[test]
+fn the_next_holder_of_a_place_stays_if_the_period_runs_out_during_the_eviction() {
+    let server = Server::with(&[]);
+    let proxy = Proxy::before(server.port());
+    let place = |url: &str, period, timeout| {
+        let mut options = options("job");
+        options.hold_at_least(period).unwrap().session_timeout(timeout).unwrap();
+        client(url).places("job", 1, options)
+    };
+    let stopped = held(place(&proxy.url(), ms(2_000), ms(3_000)));
+    stopped.verify(LONG).unwrap();
+    let next = place(&server.url(), LONG, LONG).unwrap();
+    next.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+    proxy.hold();
+    client(&far_from(&server, ms(50)).url()).evict("job", LONG).unwrap();
+    assert!(wait_until(LONG, || next.is_held()));
+    next.verify(LONG).unwrap();
+}
+
+#[test]
+fn an_eviction_that_fails_leaves_no_half_of_a_period() {
+    let server = settled();
+    let proxy = Proxy::before(server.port());
+    let mut options = options("job");
+    options.reconnect(true).hold_at_least(LONG * 10).unwrap().session_timeout(ms(6_000)).unwrap();
+    let away = held(client(&proxy.url()).places("job", 1, options.clone()));
+    away.verify(LONG).unwrap();
+    proxy.hold();
+    server.run::<()>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+    let client = client(&server.url());
+    assert_eq!(status(client.evict("job", LONG)), Status::Unclear);
+    held(client.places("job", 1, options));
+}
