@@ -12,7 +12,7 @@ use crate::base::error::{Error, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::protocol::hold::{self, End, Ending, Failure, Look, Output};
 use crate::protocol::wire::{self, HolderInfo};
-use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, State, Tokens};
+use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, Phase, State, Tokens};
 use crate::resp::{ClaimArguments, Commands, ListedEntry, RespStream};
 use crate::transport::Transport;
 
@@ -59,6 +59,8 @@ struct Reserved {
     deferred_until: Option<Instant>,
     /// How many waiters come first, while the acquire must not know that yet.
     untold_place: Option<usize>,
+    /// Whether its early claim waits for the answer to a join that could not be sent at once.
+    is_claim_put_off: bool,
 }
 
 /// The question which entries block the grant.
@@ -125,8 +127,13 @@ impl Request {
         if let Some(comeback) = comeback {
             self.since = Since::new(comeback.since);
         }
-        self.reserved =
-            Some(Box::new(Reserved { entry, comeback, deferred_until: None, untold_place: None }));
+        self.reserved = Some(Box::new(Reserved {
+            entry,
+            comeback,
+            deferred_until: None,
+            untold_place: None,
+            is_claim_put_off: false,
+        }));
         self
     }
 
@@ -158,9 +165,19 @@ impl Request {
         self.reserved.as_ref()?.deferred_until
     }
 
+    /// Notes whether its early claim has yet to be sent, and returns the earlier value.
+    pub(super) fn put_off_claim(&mut self, yes: bool) -> bool {
+        self.reserved
+            .as_mut()
+            .is_some_and(|reserved| std::mem::replace(&mut reserved.is_claim_put_off, yes))
+    }
+
     /// Whether the server has yet to say if it pauses.
     pub(super) fn is_undecided(&self, now: Instant) -> bool {
-        self.hold.awaits_verdict() && self.deferred_until().is_none_or(|until| until <= now)
+        let is_put_off = self.hold.phase() == Phase::Joining
+            && self.reserved.as_ref().is_some_and(|reserved| reserved.is_claim_put_off);
+        (is_put_off || self.hold.awaits_verdict())
+            && self.deferred_until().is_none_or(|until| until <= now)
     }
 
     /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later: a single

@@ -29,6 +29,8 @@ impl Membership {
         self.tell_phase(now, stream);
         if self.usage == Usage::Reserving && stream.has_room() {
             self.tell(None, hold::Input::Starts, now, stream);
+        } else if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
+            self.request.put_off_claim(true);
         }
         self.carry_out(Urgency::Deferrable(Deferrable::Join), now, stream);
     }
@@ -151,6 +153,13 @@ impl Membership {
             && self.phase() == Phase::Held
         {
             self.joined = Some(now);
+        }
+        // Other members may only wait for the end of a pause. A member that is alone claims with its grant.
+        if let Answer::Joined { members, line, .. } = answer
+            && self.request.put_off_claim(false)
+            && (members > 1 || line > 0)
+        {
+            self.tell(None, hold::Input::Starts, now, stream);
         }
         Some(match answer {
             // In a cluster, the slot has just moved away. With two connections, the other one reports that.
