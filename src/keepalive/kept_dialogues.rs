@@ -20,6 +20,8 @@ struct Kept {
     /// The revision of the login that it has used.
     login: u32,
     since: Instant,
+    /// How long its latest question has taken.
+    took: Duration,
 }
 
 impl KeptDialogues {
@@ -27,22 +29,29 @@ impl KeptDialogues {
         Self { all: Mutex::default(), most: options.pool_size, idle_timeout: options.idle_timeout }
     }
 
-    pub(crate) fn take(&self, address: &Address, login: u32) -> Option<IdleDialogue> {
+    /// Returns a connection that can be expected to answer `within` this time. A slower one is closed.
+    pub(crate) fn take(
+        &self,
+        address: &Address,
+        login: u32,
+        within: Duration,
+    ) -> Option<IdleDialogue> {
         let mut all = lock(&self.all);
         let is_recent =
             |kept: &Kept| self.idle_timeout.is_zero() || kept.since.elapsed() < self.idle_timeout;
         all.retain(|kept| kept.login == login && is_recent(kept));
         let at = all.iter().position(|kept| kept.dialogue.address() == address)?;
-        Some(all.remove(at).dialogue)
+        let kept = all.remove(at);
+        (kept.took < within).then_some(kept.dialogue)
     }
 
     pub(crate) fn clear(&self) {
         lock(&self.all).clear();
     }
 
-    pub(crate) fn keep(&self, dialogue: IdleDialogue, login: u32) {
+    pub(crate) fn keep(&self, dialogue: IdleDialogue, login: u32, took: Duration) {
         let mut all = lock(&self.all);
-        all.insert(0, Kept { dialogue, login, since: Instant::now() });
+        all.insert(0, Kept { dialogue, login, since: Instant::now(), took });
         all.truncate(self.most);
     }
 }

@@ -7,12 +7,23 @@
 -- The step `draw` returns a new ticket. `enter` and `serve` return how many tickets come before the caller's, and 1 if no slot is
 -- left for it. They return nothing if the queue does not know that ticket.
 local stem, step, own, permits, from = ARGV[1], ARGV[2], ARGV[3] + 0, ARGV[4], ARGV[5] + 0
-local OFFER_MS, KEY_MS, MOST_SKIPPED = 2000, 86400000, 1024
+local OFFER_MS, KEY_MS, MOST_SKIPPED, WIDEST_GAP = 2000, 86400000, 1024, 16
 local call, format = redis.call, string.format
+
+-- Each waiter follows the channel of its ticket with the size 0. While it takes offers, it also follows that with its own size.
+local ANY_SIZE, own_size = '00000000', format('%08x', permits)
 
 local time, stored = call('TIME'), call('GET', KEYS[1]) or ''
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local first, head, last, open = stored:match('^(%d+) (%d+) (%d+) (.*)')
+-- Those behind a ticket of a lost queue have to draw again too. They call seldom, and all newcomers would pass them.
+if own > 0 and not (first and own >= first + 0) then
+  local told = own
+  for number = own + 1, own + MOST_SKIPPED do
+    if call('PUBLISH', stem .. ANY_SIZE .. format('%016x', number), 'lost') > 0 then told = number end
+    if number - told > WIDEST_GAP then break end
+  end
+end
 if first then
   first, head, last = first + 0, head + 0, last + 0
 elseif step == 'draw' then
@@ -41,9 +52,6 @@ if step == 'enter' and is_known then
   local at = open:find(format('%016x,', own), 1, true)
   if at then open = open:sub(1, at - 9) .. open:match('^[^;]*;?(.*)', at) end
 end
-
--- Each waiter follows the channel of its ticket with the size 0. While it takes offers, it also follows that with its own size.
-local ANY_SIZE, own_size = '00000000', format('%08x', permits)
 
 local function count(channels) return #channels > 0 and call('PUBSUB', 'NUMSUB', unpack(channels)) or {} end
 

@@ -104,6 +104,9 @@ impl OfferNews {
     }
 
     pub(crate) fn of_message(payload: &[u8]) -> Option<Self> {
-        str::from_utf8(payload).ok()?.parse().ok().map(Self::Offer)
+        match str::from_utf8(payload).ok()? {
+            "lost" => Some(Self::Unknown),
+            slot => slot.parse().ok().map(Self::Offer),
+        }
     }
 }

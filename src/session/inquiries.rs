@@ -2,6 +2,7 @@
 //! flight, so that pongs and health checks wait behind few bytes. A refusal concerns only the one who has asked.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -21,12 +22,49 @@ const SERIALS: u64 = 1 << 63;
 
 /// What a semaphore asks.
 pub enum Question {
-    /// Which of the channels have subscribers, and how many keys of each group exist.
-    Count { channels: Vec<String>, keys: Vec<Vec<String>> },
+    /// Which of the channels have subscribers, and how many keys of each group exist. Any number of acquires can count
+    /// before they have a slot or the gate, so such a count `is_of_crowd`.
+    Count { channels: Vec<String>, keys: Vec<Vec<String>>, is_of_crowd: bool },
     /// What the entries of so many slots say of their holders, and whether the semaphore pauses.
     Holders(Vec<Names>),
     /// A step in the queue for offers.
     Offers { lobby: Arc<Names>, permits: u32, step: OfferStep },
+}
+
+/// Which questions are sent first. In one queue, a crowd that arrives would keep all earlier waiters from their permits.
+#[derive(Clone, Copy)]
+enum Priority {
+    /// It leads to a grant, or ends something that has begun.
+    Begun,
+    Crowd,
+    /// The acquire can do without it.
+    Optional,
+}
+
+impl Question {
+    fn priority(&self) -> Priority {
+        match self {
+            Self::Offers { step: OfferStep::Draw | OfferStep::Serve(1..), .. } => {
+                Priority::Optional
+            }
+            Self::Count { is_of_crowd: true, .. } | Self::Holders(_) => Priority::Crowd,
+            Self::Count { .. } | Self::Offers { .. } => Priority::Begun,
+        }
+    }
+}
+
+/// Shows a question that waits for the window whether the server answers those before it.
+pub struct Backlog {
+    answered: Arc<AtomicU64>,
+    seen: u64,
+}
+
+impl Backlog {
+    /// Whether the server has answered any since the last call.
+    pub(crate) fn moves(&mut self) -> bool {
+        let answered = self.answered.load(Ordering::Relaxed);
+        std::mem::replace(&mut self.seen, answered) != answered
+    }
 }
 
 /// The answer to a [`Question::Count`]. A user who may not ask for keys finds none.
@@ -47,6 +85,8 @@ pub enum Response {
 /// Gets responses. It is called while the connection's mutex is locked.
 pub trait Inquirer: Send + Sync {
     fn hear(&self, response: Response);
+    /// Its question cannot be sent yet.
+    fn wait_for(&self, _: Backlog) {}
 }
 
 /// A question about the semaphore with this gate.
@@ -70,7 +110,9 @@ struct Sent {
 /// The inquiries of one connection.
 #[derive(Default)]
 pub(super) struct Inquiries {
-    waiting: VecDeque<Inquiry>,
+    /// By their priority.
+    waiting: [VecDeque<Inquiry>; 3],
+    answered: Arc<AtomicU64>,
     sent: VecDeque<Sent>,
     in_flight: usize,
     latest: u64,
@@ -85,18 +127,25 @@ impl Inquiries {
         stream: &mut RespStream<T>,
         now: Instant,
     ) {
-        if self.waiting.len() == self.waiting.capacity() {
-            // While the server stalls, acquires come and give up.
-            self.waiting.retain(Inquiry::is_wanted);
-            self.waiting.reserve(self.waiting.len());
+        if self.in_flight < WINDOW {
+            return self.send(inquiry, stream, now);
         }
-        self.waiting.push_back(inquiry);
-        self.fill_window(stream, now);
+        if let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade) {
+            let seen = self.answered.load(Ordering::Relaxed);
+            inquirer.wait_for(Backlog { answered: self.answered.clone(), seen });
+        }
+        let waiting = &mut self.waiting[inquiry.question.priority() as usize];
+        if waiting.len() == waiting.capacity() {
+            // While the server stalls, acquires come and give up.
+            waiting.retain(Inquiry::is_wanted);
+            waiting.reserve(waiting.len());
+        }
+        waiting.push_back(inquiry);
     }
 
     fn fill_window<T: Transport>(&mut self, stream: &mut RespStream<T>, now: Instant) {
         while self.in_flight < WINDOW
-            && let Some(inquiry) = self.waiting.pop_front()
+            && let Some(inquiry) = self.waiting.iter_mut().find_map(VecDeque::pop_front)
         {
             if inquiry.is_wanted() {
                 self.send(inquiry, stream, now);
@@ -108,7 +157,7 @@ impl Inquiries {
         let Inquiry { gate, question, inquirer } = inquiry;
         let (mut commands, mut weight) = (Commands::of(&gate), 1);
         let read: fn(Vec<bool>, Vec<Said>) -> Response = match question {
-            Question::Count { channels, keys } => {
+            Question::Count { channels, keys, .. } => {
                 if !channels.is_empty() {
                     commands.which(&Vec::from_iter(channels.iter().map(Name::from)));
                 }
@@ -140,6 +189,9 @@ impl Inquiries {
                 };
                 if stream.transports().count() > 1 {
                     weight = WINDOW / OFFER_STEPS_WITH_RESP2;
+                } else if let OfferStep::Leave(_) | OfferStep::Refrain(_) = step {
+                    // They are short, and each ticket has only one of them.
+                    weight = 0;
                 }
                 |_, said| {
                     Response::Offers(said.first().map_or(OfferNews::Unknown, OfferNews::of_reply))
@@ -174,6 +226,7 @@ impl Inquiries {
         }
         let Some(sent) = self.sent.pop_front() else { return };
         self.in_flight -= sent.weight;
+        self.answered.fetch_add(1, Ordering::Relaxed);
         if let Some(inquirer) = sent.inquirer.as_ref().and_then(Weak::upgrade) {
             inquirer.hear(sent.response().unwrap_or_else(Response::Refused));
         }

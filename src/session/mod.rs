@@ -36,7 +36,7 @@ pub(crate) use directory::{Directory, SharedDirectory};
 pub use events::{AttemptId, Obstacle, Orphan, RequestEvent};
 pub(crate) use events::{Eviction, RequestObserver};
 pub use inquiries::Inquiry;
-pub(crate) use inquiries::{Counts, Inquirer, Question, Response};
+pub(crate) use inquiries::{Backlog, Counts, Inquirer, Question, Response};
 pub(crate) use membership::Membership;
 pub(crate) use request::{Ended, Request};
 pub(crate) use session::Session;

@@ -7,7 +7,7 @@ use std::task::Waker;
 use super::recipe::{ConnectionId, Parts};
 use crate::base::mutex::lock;
 use crate::protocol::Names;
-use crate::session::{Inquirer, Inquiry, Question, Response};
+use crate::session::{Backlog, Inquirer, Inquiry, Question, Response};
 
 /// The questions of a recipe on one connection. Dropping it withdraws those that are not sent yet.
 pub(crate) struct Mailbox {
@@ -17,6 +17,8 @@ pub(crate) struct Mailbox {
 
 struct Inbox {
     responses: Mutex<VecDeque<Response>>,
+    /// What its latest question has had to wait for.
+    backlog: Mutex<Option<Backlog>>,
     waker: Waker,
 }
 
@@ -24,16 +26,31 @@ impl Mailbox {
     pub(crate) fn new(parts: &dyn Parts, connection: ConnectionId) -> Self {
         Self {
             connection,
-            inbox: Arc::new(Inbox { responses: Mutex::default(), waker: parts.waker() }),
+            inbox: Arc::new(Inbox {
+                responses: Mutex::default(),
+                backlog: Mutex::default(),
+                waker: parts.waker(),
+            }),
         }
     }
 
     pub(crate) fn ask(&self, parts: &mut dyn Parts, gate: &Arc<Names>, question: Question) {
+        *lock(&self.inbox.backlog) = None;
         let inquirer = Arc::<Inbox>::downgrade(&self.inbox);
         parts.send(
             self.connection,
             Inquiry { gate: gate.clone(), question, inquirer: Some(inquirer) },
         );
+    }
+
+    /// Whether its latest question could not be sent at once.
+    pub(crate) fn is_delayed(&self) -> bool {
+        lock(&self.inbox.backlog).is_some()
+    }
+
+    /// Whether that question is delayed, and the server has answered others since the last call.
+    pub(crate) fn moves_up(&self) -> bool {
+        lock(&self.inbox.backlog).as_mut().is_some_and(Backlog::moves)
     }
 
     pub(crate) fn take(&self) -> Option<Response> {
@@ -45,5 +62,9 @@ impl Inquirer for Inbox {
     fn hear(&self, response: Response) {
         lock(&self.responses).push_back(response);
         self.waker.wake_by_ref();
+    }
+
+    fn wait_for(&self, backlog: Backlog) {
+        *lock(&self.backlog) = Some(backlog);
     }
 }

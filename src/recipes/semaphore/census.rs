@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::demand::Demand;
+use super::demand::{Demand, PLAIN};
 use crate::acquire::{Limit, Mailbox, Parts};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
@@ -103,10 +103,15 @@ impl Counting {
                 question,
             );
         }
+        if self.answer_by.is_some_and(|time| time <= now)
+            && self.mailbox.as_ref().is_some_and(Mailbox::moves_up)
+        {
+            self.postpone();
+        }
         let answer_by = *self.answer_by.get_or_insert(now + demand.patience());
         let is_late = match limit {
             Limit::Once => parts.is_due(answer_by),
-            Limit::Until(end) => parts.is_due(answer_by.max(end)),
+            Limit::Until(end) => parts.is_due(answer_by) && parts.is_due(end),
             Limit::None => false,
         };
         if is_late {
@@ -118,11 +123,12 @@ impl Counting {
     fn question(&self, demand: &Demand) -> Question {
         let (plain, slots) = (&*demand.plain, (0..demand.shape.slots()).map(Role::Slot));
         let (mut channels, mut keys) = (Vec::new(), Vec::new());
+        let is_of_crowd = self.scope.slots && self.part != PLAIN;
         if let Some(census) = &self.partial {
             keys.extend(
                 census.free.iter().map(|slot| vec![Role::Slot(*slot as u32).key_under(plain)]),
             );
-            return Question::Count { channels, keys };
+            return Question::Count { channels, keys, is_of_crowd };
         }
         if self.scope.sizes {
             channels.extend(
@@ -139,7 +145,7 @@ impl Counting {
         if self.scope.entries {
             keys.push(slots.map(|slot| slot.key_under(plain)).collect());
         }
-        Question::Count { channels, keys }
+        Question::Count { channels, keys, is_of_crowd }
     }
 
     /// Reads the answer to [`question`](Self::question). `None` if another one is needed.

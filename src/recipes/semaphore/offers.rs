@@ -68,6 +68,9 @@ pub(super) struct Offers {
     /// Whether it has to do without a ticket.
     is_off: bool,
     ticket: Option<Ticket>,
+    /// How many of its tickets the server has lost or refused, and when it draws the next one.
+    lost: u32,
+    draws_at: Instant,
     /// How many more eager calls it makes.
     calls_left: usize,
     /// How many offers it could not use.
@@ -101,6 +104,8 @@ impl Offers {
             takes_offers,
             is_off,
             ticket: None,
+            lost: 0,
+            draws_at: now,
             calls_left: demand.permits().min(FIRST_CALLS),
             declined: 0,
         }
@@ -116,7 +121,8 @@ impl Offers {
         parts: &mut dyn Parts,
     ) {
         self.read(demand, parts);
-        let connection = if self.is_off { None } else { parts.connection(gate) };
+        let connection =
+            if self.is_off || !parts.is_due(self.draws_at) { None } else { parts.connection(gate) };
         if connection != self.ticket.as_ref().map(|ticket| ticket.queue.connection) {
             self.leave(false, demand, parts);
             self.ticket = connection.and_then(|connection| Ticket::draw(demand, parts, connection));
@@ -173,7 +179,11 @@ impl Offers {
                     demand.refusals.note(Refused::Offers, now, now + FORBIDDEN_FOR);
                     self.is_off = true;
                 }
-                _ => self.is_off = true,
+                _ => {
+                    self.draws_at = now + back_off(OTHERS_CALL_EVERY, self.lost);
+                    self.lost += 1;
+                    return self.leave(false, demand, parts);
+                }
             }
         }
     }
@@ -198,14 +208,16 @@ impl Offers {
 
     /// Whether the holder of the gate had better wait for an offer than look for itself.
     pub(super) fn is_promising(&self) -> bool {
-        let may_hear = |ticket: &Ticket| self.calls_left > 0 || ticket.answered_at.is_none();
+        let may_hear = |ticket: &Ticket| {
+            (self.calls_left > 0 || ticket.answered_at.is_none()) && !ticket.mailbox.is_delayed()
+        };
         self.takes_offers && self.declined < 2 && self.ticket.as_ref().is_some_and(may_hear)
     }
 
     /// Asks for another offer. In a pause the same slot comes again and again, so each request waits longer.
     pub(super) fn decline(&mut self, now: Instant) {
         if let Some(ticket) = &mut self.ticket {
-            let delay = FIRST_CALLS_EVERY * ((1 << self.declined.min(MOST_DOUBLINGS)) - 1);
+            let delay = back_off(FIRST_CALLS_EVERY, self.declined);
             (ticket.offer, ticket.is_full, ticket.enters_at) = (None, false, Some(now + delay));
             self.declined += 1;
         }
@@ -228,6 +240,11 @@ impl Offers {
             queue.tell(OfferStep::Serve(0), demand, parts);
         }
     }
+}
+
+/// The delay after so many earlier failures. The first one costs no time.
+fn back_off(unit: Duration, failures: u32) -> Duration {
+    unit * ((1 << failures.min(MOST_DOUBLINGS)) - 1)
 }
 
 impl Ticket {

@@ -120,3 +120,51 @@ fn of_two_sets_that_refuse_each_other_one_is_granted() {
     });
     assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "{outcomes:?}");
 }
+
+#[test]
+fn single_attempts_behind_many_counts_do_not_blame_the_server() {
+    let server = Server::with(&[]);
+    let proxy = far_from(&server, FAR);
+    let (client, (ends, ended)) = (client(&proxy.url()), std::sync::mpsc::channel());
+    let options = LockOptions::new().session_timeout(LONG).unwrap().clone();
+    let permits = Vec::from_iter(
+        (0..800)
+            .map(|number| client.semaphore(&format!("gpu-{number}"), 2, options.clone()).unwrap()),
+    );
+    for permit in &permits {
+        let ends = ends.clone();
+        permit
+            .start_acquire(None, Wait::Once, Some(Box::new(move |end| _ = ends.send(end.clone()))))
+            .unwrap();
+    }
+    for _ in &permits {
+        ended.recv_timeout(LONG).unwrap().unwrap();
+    }
+}
+
+#[test]
+fn a_kept_connection_leaves_a_question_its_whole_time() {
+    let server = Server::with(&[]);
+    let proxy = far_from(&server, FAR * 10);
+    let client = client(&proxy.url());
+    for _ in 0..2 {
+        assert!(client.holders("job", FAR * 19).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn the_list_shows_a_semaphore_whose_holder_changes_its_slot_meanwhile() {
+    let server = Server::with(&[]);
+    let network = Network::to(&server.tcp_url(), &[server.port()]);
+    let [first, second] =
+        [(); 2].map(|()| client(&server.url()).semaphore("gpu", 2, LockOptions::new()).unwrap());
+    first.acquire(Wait::For(LONG)).unwrap();
+    network.on_data(move |_, data| {
+        if data.contains("PUBLISH") && first.is_held() {
+            second.acquire(Wait::For(LONG)).unwrap();
+            first.release_wait(LONG).unwrap();
+        }
+    });
+    let locks = client(&network.url).list("gpu", LONG).unwrap();
+    assert_eq!(Vec::from_iter(locks.iter().map(|lock| lock.holders.len())), [1]);
+}

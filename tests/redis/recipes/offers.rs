@@ -80,3 +80,18 @@ fn a_repeated_refusal_takes_few_commands_and_hides_no_free_permit() {
         attempt().unwrap();
     }
 }
+
+#[test]
+fn all_waiters_of_a_lost_queue_draw_again() {
+    let server = Server::start();
+    let queue = full_queue(&server.url(), &server);
+    server.run::<()>(&["DEL", KEY]);
+    let drawn = || {
+        let stored: String = server.run::<Option<_>>(&["GET", KEY])?;
+        let numbers: Vec<usize> = stored.split(' ').take(3).flat_map(str::parse).collect();
+        Some(numbers[2] + 1 - numbers[0])
+    };
+    // The first one waits at the slots by now, and needs no ticket.
+    assert!(wait_until(LONG, || drawn() >= Some(queue.1.len() - 1)));
+    serve_all(queue);
+}
