@@ -32,7 +32,8 @@ impl Contender {
         let Some(Probe::Open(open)) = self.waiting_mut().map(|waiting| &mut waiting.probe) else {
             return;
         };
-        match open.echoed {
+        // If the server has counted the receivers and the echo has not come since, it has lost the echo.
+        match open.echoed || open.expected.is_some() {
             true => self.ask_again(now),
             // The server has not even delivered the ping. Another ping would only wait behind it.
             false => open.at = now,
@@ -209,6 +210,9 @@ impl Contender {
         };
         open.expected = Some(others);
         open.members = members;
+        if !open.echoed {
+            open.at = now;
+        }
         let unclear = members < receivers && !open.is_complete();
         if unclear && precision == Precision::Plain {
             // There are pattern subscribers, or a member has left between the two commands. Only an

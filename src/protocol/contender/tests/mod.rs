@@ -161,6 +161,17 @@ fn a_lone_member_pings_if_it_has_received_a_ping() {
     assert!(matches!(bench.on(joined(1, 0))[..], [Output::TakeSeat, Output::Ask { .. }]));
 }
 
+#[test]
+fn a_ping_whose_echo_is_lost_is_repeated() {
+    let mut bench = Bench::new(Mode::Exclusive);
+    bench.on(joined(2, 0));
+    assert_eq!(bench.on(Input::Timer(Timer::AskAgain)), []);
+    bench.on(Input::Asked { number: 0, count: Count::Beside { receivers: 2, members: 2 } });
+    assert_eq!(bench.on(Input::Timer(Timer::AskAgain)), [asks(1, false, true)]);
+    bench.run_ping(1, 1);
+    assert_eq!(bench.pong(1, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
+}
+
 /// Garbage on the response channel must not count as the answer of the holder.
 #[test]
 fn a_pong_before_the_echo_does_not_count() {
