@@ -11,6 +11,7 @@ use super::options;
 pub fn are_not_refused(url: &str) {
     let mut options = options();
     options.session_timeout(Duration::from_secs(3_600)).unwrap();
+    options.unavailable_timeout(Duration::from_secs(10)).unwrap();
     for places in 0..3 {
         let locks = [(); 8].map(|()| {
             let client = Client::new(url, ClientOptions::new()).unwrap();
