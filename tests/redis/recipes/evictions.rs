@@ -139,12 +139,14 @@ fn an_eviction_that_fails_leaves_no_half_of_a_period() {
     let server = settled();
     let proxy = Proxy::before(server.port());
     let mut options = options("job");
-    options.reconnect(true).hold_at_least(LONG * 10).unwrap().session_timeout(ms(6_000)).unwrap();
-    let away = held(client(&proxy.url()).places("job", 1, options.clone()));
+    options.reconnect(true).hold_at_least(LONG * 10).unwrap().session_timeout(LONG * 2).unwrap();
+    let away = held(client(&proxy.url()).places("job", 1, options));
     away.verify(LONG).unwrap();
     proxy.hold();
     server.run::<()>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
     let client = client(&server.url());
     assert_eq!(status(client.evict("job", LONG)), Status::Unclear);
-    held(client.places("job", 1, options));
+    let periods = client.list("*", LONG).unwrap().into_iter().flat_map(|lock| lock.periods);
+    assert_eq!(Vec::from_iter(periods), [None, None]);
+    proxy.resume();
 }
