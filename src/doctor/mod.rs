@@ -19,5 +19,6 @@ mod scripts;
 mod seen;
 mod sentinels;
 mod settings;
+mod trial;
 
 pub use finding::{Finding, Severity};

@@ -95,6 +95,10 @@ pub(crate) enum Expect {
     Followed,
     /// To any question. Every reply is accepted.
     Question,
+    /// To a step in the queue of a semaphore. It is read like the reply to a question.
+    Offers,
+    /// To the message by which a connection tests whether its own messages come back intact.
+    EchoTest,
     /// To a write that only the master of a slot executes.
     MasterCheck,
     /// The next ticket of the line.

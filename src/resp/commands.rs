@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
 use super::cluster_node::NodeQuestions;
+use super::echo::TEST_MESSAGE;
 use super::hello::Product;
 use super::hidden_sentinels::SENTINELS_CHANNEL;
 use super::login::Login;
@@ -448,6 +449,11 @@ impl Commands {
         self.checks += 1;
         self.guard();
         self.publish(Expect::Publish, response, payload);
+    }
+
+    /// Publishes the test message on a channel that only this connection follows. It has to be the last command.
+    pub(crate) fn test_echo(&mut self, own: Name<'_>) {
+        self.publish(Expect::EchoTest, own, TEST_MESSAGE);
     }
 
     /// Asks a question that has nothing to do with locks. Every reply is accepted.

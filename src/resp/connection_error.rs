@@ -2,6 +2,7 @@
 
 use std::io;
 
+use super::echo::GARBLING_SETTING;
 use super::server::Server;
 use crate::base::descriptors;
 use crate::base::error::{Error, Status};
@@ -17,6 +18,8 @@ pub(crate) enum ConnectionError {
     /// The server sent something that is not RESP, or not an answer to the command. `true` if it has sent no valid
     /// reply before.
     Garbage(bool),
+    /// The server garbled a message that the connection published to itself. The next connection uses RESP2.
+    GarbledEcho,
     /// The server refused a command that has to succeed.
     Refused(Error),
     /// The server is not the master of the lock's slot, or does not know whether it is.
@@ -50,6 +53,10 @@ impl ConnectionError {
             }
             Self::Refused(error) if server.was_found() => server.name_in(error),
             Self::Refused(error) | Self::Demoted(error) => error.clone(),
+            Self::GarbledEcho => {
+                let text = format!("{server} garbled a message; set {GARBLING_SETTING} to 0 there");
+                Error::new(Status::Disconnected, text)
+            }
             Self::Garbage(true) => {
                 Error::new(Status::NotRedis, format!("{server} is not a Redis server{hint}"))
             }

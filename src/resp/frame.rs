@@ -5,6 +5,7 @@ use std::sync::Arc;
 use redis::Value;
 
 use super::answer::Answer;
+use super::echo::TEST_MESSAGE;
 use super::usual::Outcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
@@ -84,10 +85,11 @@ impl Frame {
         })
     }
 
-    /// Reads a message: its channel and its payload. `None` if it is none.
+    /// Reads a message: its channel and its payload. `None` if it is malformed, or concerns no lock.
     pub(super) fn of_message(data: impl IntoIterator<Item = Value>) -> Option<Self> {
         let mut data = data.into_iter();
         match (data.next(), data.next()) {
+            (_, Some(Value::BulkString(payload))) if payload == TEST_MESSAGE => None,
             (Some(Value::BulkString(channel)), Some(Value::BulkString(payload))) => {
                 // The message itself stays: an unreadable pong counts as a holder, but a silent member would be reaped.
                 let payload = if payload.len() > MAX_PAYLOAD { Vec::new() } else { payload };

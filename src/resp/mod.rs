@@ -20,6 +20,7 @@ mod connection_error;
 mod counting;
 mod dial;
 mod dialogue;
+mod echo;
 mod entries;
 mod fencing;
 mod fixed_server;
@@ -62,8 +63,8 @@ pub(crate) use connection_error::ConnectionError;
 pub(crate) use counting::Count;
 pub(crate) use dial::dial;
 pub(crate) use dialogue::{Dialogue, IdleDialogue};
+pub(crate) use echo::GARBLING_SETTING;
 pub(crate) use fencing::DRAW_BY_CLOCK;
-
 pub(crate) use fixed_server::{has_replicas, was_replica};
 pub(crate) use frame::{Frame, Owner, Purpose};
 pub(crate) use hidden_sentinels::{DEMOTED_WITHIN, SENTINELS_CHANNEL};

@@ -69,7 +69,7 @@ impl Commands {
                 u64::from(slots.start)
             ],
         ];
-        self.push(Expect::Question, &eval.concat());
+        self.push(Expect::Offers, &eval.concat());
     }
 }
 

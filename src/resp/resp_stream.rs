@@ -13,6 +13,7 @@ use super::backlog::{Backlog, Deferrable, Deferred};
 use super::commands::Commands;
 use super::connection_error::ConnectionError;
 use super::counting::Counting;
+use super::echo::EchoTest;
 use super::frame::{Frame, Owner, Purpose};
 use super::framed::Framed;
 use super::hello::{self, Product};
@@ -64,6 +65,7 @@ pub(crate) struct RespStream<T> {
     node: Option<Node>,
     role: RoleWatch,
     naming: Naming,
+    echo: EchoTest,
     product: Product,
     database: i64,
     client_id: Option<u64>,
@@ -120,6 +122,7 @@ impl<T: Transport> RespStream<T> {
             node: server.node(),
             role: RoleWatch::new(server, now),
             naming: Naming::default(),
+            echo: EchoTest::default(),
             product: Product::default(),
             database: current.db,
             client_id: None,
@@ -263,6 +266,16 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
+    /// Whether the next join has to be followed by [`Commands::test_echo`].
+    pub(crate) fn needs_echo_test(&self) -> bool {
+        self.second.is_none() && self.echo.is_due()
+    }
+
+    /// Whether the server may still turn out to garble the health checks of a holder.
+    pub(crate) fn delays_grants(&self) -> bool {
+        self.echo.delays_grants()
+    }
+
     /// Whether a join would be sent at once.
     pub(crate) fn has_room(&self) -> bool {
         self.backlog.has_room()
@@ -311,6 +324,9 @@ impl<T: Transport> RespStream<T> {
             // With two transports, the message itself does not prove that the transport for channels works. This `PING`
             // does.
             commands.alive_again();
+        }
+        if commands.asked.last().is_some_and(|asked| asked.expect == Expect::EchoTest) {
+            self.echo.note_sent();
         }
         if self.expected.is_empty() {
             self.owed_since = Some(now);
@@ -524,6 +540,10 @@ impl<T: Transport> RespStream<T> {
         let Some(expect) = self.expected.front().copied() else {
             return Err(ConnectionError::Garbage(self.pending.is_some()));
         };
+        if self.echo.finds_garbling(expect, &value) {
+            self.version.learn_garbling();
+            return Err(ConnectionError::GarbledEcho);
+        }
         if expect == Expect::LoginAgain && reply::is_to_hello(&value) {
             reply::warn_of_refused_login(Status::Auth);
             self.refused(expect, now);
@@ -538,6 +558,7 @@ impl<T: Transport> RespStream<T> {
             && !matches!(
                 expect,
                 Expect::PongElsewhere
+                    | Expect::EchoTest
                     | Expect::Counts
                     | Expect::Claimed { part: ClaimPart::Anchor, .. }
             )

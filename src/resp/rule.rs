@@ -121,6 +121,8 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         | Expect::Noted
         | Expect::PongElsewhere
         | Expect::ClientId
+        | Expect::Offers
+        | Expect::EchoTest
         | Expect::Question => None,
     }
 }

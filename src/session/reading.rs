@@ -64,7 +64,8 @@ impl<T: Transport> Session<T> {
         }
         let now = clock();
         self.end_if_reapable(now);
-        if all && self.channels.has_grants() {
+        let may_grant = all && !self.stream.as_ref().is_ok_and(RespStream::delays_grants);
+        if may_grant && self.channels.has_grants() {
             while let Some(names) = self.channels.next_granted() {
                 self.change(&names, now, |channel, stream, _| channel.report_grants(now, stream));
                 self.end_if_reapable(now);

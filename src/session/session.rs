@@ -344,7 +344,9 @@ impl<T: Transport> Session<T> {
 
     pub(super) fn fail(&mut self, error: &ConnectionError) {
         let reason = match error {
-            ConnectionError::Garbage(_) | ConnectionError::Refused(_) => LossReason::Protocol,
+            ConnectionError::Garbage(_)
+            | ConnectionError::GarbledEcho
+            | ConnectionError::Refused(_) => LossReason::Protocol,
             ConnectionError::Connect(_) | ConnectionError::Closed(_) => LossReason::Disconnected,
             ConnectionError::Demoted(_) => LossReason::Demoted,
         };

@@ -31,8 +31,8 @@ pub use crate::recipes::lock_set::plan as plan_set;
 pub use crate::recipes::semaphore::places::plan as plan_places;
 pub use crate::recipes::semaphore::recipe::plan as plan_semaphore;
 pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
-use crate::resp::Kind;
 pub use crate::resp::catalog::{SCRIPTS, script_of};
+use crate::resp::{Kind, RespVersion};
 use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
 pub use crate::session::{AttemptId, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage};
 use crate::topology::Target;
@@ -145,6 +145,7 @@ pub struct Session<P> {
     confirmed: Arc<AtomicUptime>,
     times: Arc<ReservationTimes>,
     gate_waiters: Vec<Arc<GateWaiter>>,
+    version: Arc<RespVersion>,
 }
 
 impl<P: Transport> Session<P> {
@@ -192,7 +193,7 @@ impl<P: Transport> Session<P> {
             Topology::Sentinels => Kind::Master(String::new()),
             Topology::Cluster => Kind::Node(Arc::default(), vec![0]),
         };
-        let login = server.access.login.get();
+        let (login, version) = (server.access.login.get(), server.version().clone());
         let inner =
             session::Session::new(pipes, &Arc::new(server), directory, login, answer_timeout, now);
         Ok(Self {
@@ -201,7 +202,13 @@ impl<P: Transport> Session<P> {
             confirmed: Arc::default(),
             times: times.clone(),
             gate_waiters: Vec::new(),
+            version,
         })
+    }
+
+    /// Whether the client's next connections have to use RESP2, because the server garbles RESP3.
+    pub fn has_found_garbling(&self) -> bool {
+        self.version.garbles_resp3()
     }
 
     /// Turns this into a shared connection.

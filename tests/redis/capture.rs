@@ -91,6 +91,9 @@ fn mask(line: &str, key: &str, word: &str) -> String {
 
 fn with_names(line: &str, ids: &[(String, &str)]) -> String {
     let mut line = named_channels(line);
+    if let Some((before, _)) = line.split_once("{\"portalock\":") {
+        line = format!("{before}(echo test)");
+    }
     for (id, name) in ids {
         line = line.replace(id, name);
     }

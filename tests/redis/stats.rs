@@ -289,12 +289,13 @@ fn each_message_of_a_health_check_is_counted() {
         let published = || server.command_counts().get("publish").copied().unwrap_or(0) as i64;
         let (begun, before) = (published(), numbers(&client));
         lock.acquire(Wait::Default).unwrap();
-        assert!(wait_until(LONG, || published() - begun >= 3));
+        assert!(wait_until(LONG, || published() - begun >= 4));
         lock.verify(SOON).unwrap();
         lock.release_wait(LONG).unwrap();
-        // One of the messages is the `left` event.
+        // The other messages are the `left` event, and with RESP3 the test of the new connection.
+        let others = 1 + i64::from(server.connections_per_member() == 1);
         assert!(wait_until(SOON, || numbers(&client)["health_checks"] - before["health_checks"]
-            == published() - begun - 1));
+            == published() - begun - others));
         assert!(published() - begun > 3);
     });
 }

@@ -17,6 +17,8 @@ pub struct Host {
     /// The number of the process, counted from the first start.
     pub life: u32,
     pub alive: bool,
+    /// Whether one of its connections has found that the server garbles RESP3.
+    pub knows_of_garbling: bool,
     /// The events that wait until the paused process goes on.
     pub paused: Option<Vec<Event>>,
     pub paused_since: Moment,

@@ -9,7 +9,7 @@
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`operator`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`echoes`], [`operator`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
@@ -20,6 +20,7 @@ mod counters;
 #[path = "../support/dice.rs"]
 mod dice;
 mod driver;
+mod echoes;
 mod faults;
 mod flow;
 mod host;

@@ -66,6 +66,16 @@ struct Client {
     late: Vec<u8>,
 }
 
+/// What becomes of the messages that a connection publishes to itself.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Echoes {
+    #[default]
+    Intact,
+    Lost,
+    /// As in Valkey 9 with many I/O threads: the payload comes before the reply, and the rest after it.
+    Garbled,
+}
+
 #[derive(Default)]
 pub struct Node {
     clients: BTreeMap<usize, Client>,
@@ -89,6 +99,7 @@ pub struct Node {
     pub refuses_message_of: Option<usize>,
     /// Whether the reply to a publish comes before its message, as in Redis 7.2 and newer.
     pub reply_first: bool,
+    pub echoes: Echoes,
     /// `PUBSUB NUMSUB` is far too high for channels with these numbers of subscribers, as in Valkey 9.
     pub miscounts: Vec<usize>,
     /// The number of pattern subscribers. They receive all messages and never answer.
@@ -251,9 +262,12 @@ impl Node {
             [b"HELLO", version, ..] => {
                 client.is_resp3 = *version == b"3";
                 let out = &mut client.out;
-                out.extend(if client.is_resp3 { b"%2\r\n" } else { b"*4\r\n" });
+                out.extend(if client.is_resp3 { b"%3\r\n" } else { b"*6\r\n" });
                 bulk(out, b"server");
-                bulk(out, b"redis");
+                let garbles = self.echoes == Echoes::Garbled;
+                bulk(out, if garbles { b"valkey" } else { b"redis" });
+                bulk(out, if garbles { b"version" } else { b"padding" });
+                bulk(out, b"9.1.0");
                 bulk(out, if self.lists.ids == Ids::Untold { b"other" } else { b"id" });
                 int(out, conn as i64 + i64::from(self.lists.ids == Ids::Shifted));
             }
@@ -399,6 +413,14 @@ impl Node {
         let Some(members) = self.channels.get(channel) else { return self.pattern_subscribers };
         for member in members {
             let client = self.clients.get_mut(member).expect("a member must be a client");
+            if *member == sender && self.echoes != Echoes::Intact {
+                if self.echoes == Echoes::Garbled {
+                    bulk(&mut client.out, payload);
+                    client.late.extend(b">3\r\n$7\r\nmessage\r\n");
+                    bulk(&mut client.late, channel);
+                }
+                continue;
+            }
             let own = *member == sender && self.reply_first;
             let out = if own { &mut client.late } else { &mut client.out };
             push_message(out, client.is_resp3, channel, payload);

@@ -10,7 +10,7 @@ use portalock::{LockOptions, Status, Wait};
 use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
-use crate::node::Lists;
+use crate::node::{Echoes, Lists};
 
 /// The time that the first ping waits for its answers, as in `src/machine/settings.rs`.
 pub const ASK_AGAIN: Moment = 50 * MS;
@@ -30,6 +30,7 @@ pub struct Setup {
     /// The longest time that a member may be silent, for each lock.
     pub unavailable: Vec<Moment>,
     pub reply_first: bool,
+    pub echoes: Echoes,
     /// The numbers of subscribers at which the server counts too high.
     pub miscounts: Vec<usize>,
     pub lists: Lists,
@@ -119,6 +120,7 @@ impl Setup {
                 .map(|_| dice.pick(&[300 * MS, 500 * MS, SECOND]).max(patient))
                 .collect(),
             reply_first: dice.one_in(3),
+            echoes: Echoes::Intact,
             miscounts: Vec::new(),
             lists: Lists::default(),
             keeps_counters: !dice.one_in(4),
@@ -183,7 +185,7 @@ impl Setup {
     }
 
     pub fn is_calm(&self) -> bool {
-        self.faults.is_empty() && self.planned.is_empty()
+        self.faults.is_empty() && self.planned.is_empty() && self.echoes == Echoes::Intact
     }
 
     pub fn terms(&self, actor: usize) -> Terms {

@@ -9,6 +9,7 @@ use portalock::simulation::Session;
 use crate::agenda::{Event, MS, Moment, span};
 use crate::host::Line;
 use crate::net::{Conn, DOWN, End, OUTPUT_LIMIT, Packet, Plug, SEND_BUFFER, UP, WINDOW};
+use crate::node::Echoes;
 use crate::setup::WAKE;
 use crate::world::World;
 
@@ -40,7 +41,11 @@ impl World {
     /// Starts a new connection of a process, for locks with these terms or for none.
     pub fn dial(&mut self, host: usize, terms: Option<Terms>) -> usize {
         let (conn, line) = (self.conns.len(), self.hosts[host].lines.len());
-        let plugs = (self.plug(host, line), self.setup.is_resp2.then(|| self.plug(host, line)));
+        let is_resp2 = match self.setup.echoes {
+            Echoes::Garbled => self.hosts[host].knows_of_garbling,
+            Echoes::Intact | Echoes::Lost => self.setup.is_resp2,
+        };
+        let plugs = (self.plug(host, line), is_resp2.then(|| self.plug(host, line)));
         let (opened, conns) = (self.instant(host), conn..self.conns.len());
         let session = Session::new(
             plugs,
@@ -308,7 +313,9 @@ impl World {
         }
         let told = place.session.take_events();
         let watched = place.session.is_open() && !place.session.is_idle();
-        for conn in place.conns.clone() {
+        let (conns, is_garbled) = (place.conns.clone(), place.session.has_found_garbling());
+        self.hosts[host].knows_of_garbling |= is_garbled;
+        for conn in conns {
             self.pump_socket(conn, watched);
         }
         self.may_have_decided(host, line);

@@ -90,6 +90,7 @@ impl World {
         let names: Vec<_> = (0..setup.locks).map(names).collect();
         let mut node = Node::default();
         node.reply_first = setup.reply_first;
+        node.echoes = setup.echoes;
         node.lists = setup.lists;
         node.miscounts.clone_from(&setup.miscounts);
         Self {
@@ -135,6 +136,10 @@ impl World {
 
     pub fn run(mut self) -> Outcome {
         self.start();
+        self.run_on()
+    }
+
+    pub fn run_on(mut self) -> Outcome {
         while self.judge.violation.is_none() && self.is_going_on() {
             self.step();
         }

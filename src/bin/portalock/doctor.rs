@@ -1,6 +1,6 @@
 //! `portalock doctor`: checks a server for problems that endanger locks.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use portalock::{Client, Finding, LockOptions, Result, Severity, Stats, Wait};
 use serde_json::{Value, json};
@@ -8,13 +8,17 @@ use serde_json::{Value, json};
 use crate::arguments::Doctor;
 use crate::exit;
 use crate::failure::Outcome;
+use crate::logging;
 use crate::output::{plain, print, quote};
 
 /// How many times `--stats` acquires and releases its lock.
 const ROUNDS: usize = 20;
+/// The result of a trial lock that was not begun, or not finished.
+const SKIPPED: &str = "skipped";
 
 /// Prints the findings, the worst first. The exit status is that of the worst one.
 pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
+    let begun = Instant::now();
     let mut findings = client.examine(arguments.lock.as_deref(), arguments.timeout)?;
     if arguments.reconnect {
         let mut options = LockOptions::new();
@@ -25,15 +29,22 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
         let mut more = client.examine_reconnect_with(name, &options, arguments.timeout)?;
         more.retain(|finding| !findings.contains(finding));
         findings.extend(more);
-        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     }
     let usage = match arguments.stats {
         true => Some(use_a_lock(client, arguments)),
         false => None,
     };
+    let left = arguments.timeout.saturating_sub(begun.elapsed());
+    // A lock is known to fail after a danger, and may take all the time to do so.
+    let mut trial = (status(&findings) != exit::DANGER)
+        .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), left)));
+    let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
+    // A trial that could not be finished must not change the exit status.
+    findings.extend(trial.take_if(|trial| trial.severity >= Severity::Warning));
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let text = match arguments.json {
-        true => format!("{}\n", as_json(&findings, usage.as_ref())),
-        false => as_text(&findings, usage.as_ref()),
+        true => format!("{}\n", as_json(&findings, verdict, usage.as_ref())),
+        false => as_text(&findings, trial.as_ref(), usage.as_ref()),
     };
     print(&text)?;
     match usage {
@@ -89,9 +100,13 @@ fn word(severity: Severity) -> &'static str {
     }
 }
 
-fn as_text(findings: &[Finding], usage: Option<&Usage>) -> String {
-    let one = |finding: &Finding| {
-        let head = format!("{:8} {}: {}\n", word(finding.severity), finding.subject, finding.found);
+fn trial_word(trial: &Finding) -> &'static str {
+    if trial.severity == Severity::Unclear { SKIPPED } else { word(trial.severity) }
+}
+
+fn as_text(findings: &[Finding], trial: Option<&Finding>, usage: Option<&Usage>) -> String {
+    let one = |word: &str, finding: &Finding| {
+        let head = format!("{word:8} {}: {}\n", finding.subject, finding.found);
         let more = [("why", &finding.why), ("fix", &finding.fix)];
         let more = more.iter().filter(|(_, text)| !text.is_empty());
         let lines = more.map(|(what, text)| format!("         {what}: {text}\n"));
@@ -99,7 +114,9 @@ fn as_text(findings: &[Finding], usage: Option<&Usage>) -> String {
         let lines = std::iter::once(head).chain(lines);
         lines.map(|line| plain(line.trim_end()) + "\n").collect::<String>()
     };
-    findings.iter().map(one).chain(usage.map(usage_as_text)).collect()
+    let findings = findings.iter().map(|finding| one(word(finding.severity), finding));
+    let trial = trial.map(|trial| one(trial_word(trial), trial));
+    findings.chain(trial).chain(usage.map(usage_as_text)).collect()
 }
 
 fn usage_as_text(usage: &Usage) -> String {
@@ -121,7 +138,7 @@ fn numbers(stats: &Stats) -> Vec<(&'static str, u64)> {
     stats.numbers().chain(percentiles.map(|(name, percent)| (name, us(percent)))).collect()
 }
 
-fn as_json(findings: &[Finding], usage: Option<&Usage>) -> Value {
+fn as_json(findings: &[Finding], trial: &str, usage: Option<&Usage>) -> Value {
     let worst = findings.iter().map(|finding| finding.severity).max();
     let one = |finding: &Finding| {
         json!({
@@ -137,6 +154,7 @@ fn as_json(findings: &[Finding], usage: Option<&Usage>) -> Value {
     json!({
         "severity": word(worst.unwrap_or(Severity::Fine)),
         "findings": findings.iter().map(one).collect::<Vec<_>>(),
+        "trial": trial,
         "stats": usage.map(|usage| Value::from_iter(numbers(&usage.stats))),
     })
 }

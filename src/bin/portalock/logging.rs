@@ -25,6 +25,15 @@ pub fn start() {
     let _ = builder.try_init();
 }
 
+/// Runs `work` without the log, for a command that reports the same problems itself.
+pub fn muted<T>(work: impl FnOnce() -> T) -> T {
+    let level = log::max_level();
+    log::set_max_level(log::LevelFilter::Off);
+    let result = work();
+    log::set_max_level(level);
+    result
+}
+
 /// Passes lines on to the thread that writes them. The library's threads keep locks alive, so they must not block.
 struct Lines;
 

@@ -111,7 +111,7 @@ pub(super) fn read(
         Expect::Period(hold) => Answer::Period { hold, is_stored: true },
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
-        Expect::Question => Answer::Said(Said::of(value)),
+        Expect::Question | Expect::Offers => Answer::Said(Said::of(value)),
         Expect::Followed => Answer::Followed(followed(value).ok_or(Refusal::Nonsense)?),
         // Other servers also say "+OK", for example mail servers.
         Expect::Hello if !matches!(value, Value::Map(_)) => return Err(Refusal::Nonsense),
@@ -126,6 +126,7 @@ pub(super) fn read(
         | Expect::PongElsewhere
         | Expect::ConnectionCheck
         | Expect::BestEffort
+        | Expect::EchoTest
         | Expect::Named
         | Expect::Sentinels
         | Expect::NodeId
@@ -178,6 +179,7 @@ fn read_error(
     let status = refusal::status_of(code, words);
     match expect {
         Expect::BestEffort
+        | Expect::EchoTest
         | Expect::MemoryPolicy
         | Expect::PongElsewhere
         | Expect::Role(_)
@@ -198,7 +200,7 @@ fn read_error(
             Ok(Answer::Called(Some(counts::UNKNOWN_FRONT)))
         }
         Expect::Called => Ok(Answer::Called(None)),
-        Expect::Question => {
+        Expect::Question | Expect::Offers => {
             let (code, words) = (code.to_owned(), refusal::clean(words));
             Ok(Answer::Said(Said::Refused { code, words }))
         }

@@ -38,7 +38,9 @@ impl Membership {
             self.put_off_role(&mut commands);
         }
         let mut next = Some(first);
+        let mut has_joined = false;
         while let Some(output) = next {
+            has_joined |= matches!(output, Output::Join { .. });
             match output {
                 Output::Count(audience)
                     if self.contender.is_resolved()
@@ -63,6 +65,9 @@ impl Membership {
                 }
             }
             next = self.next_output(now);
+        }
+        if has_joined && stream.needs_echo_test() {
+            commands.test_echo(self.presence_channel());
         }
         match urgency {
             Urgency::Deferrable(kind) => stream.queue_paced(kind, &mut commands, now, &self.owner),

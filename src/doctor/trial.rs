@@ -1,0 +1,98 @@
+//! Takes a lock that nobody else uses, contends for it, and hands it over.
+
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::finding::Finding;
+use super::scripts::unused_name;
+use crate::api::Client;
+use crate::base::error::{Error, Result, Status};
+use crate::base::options::{LockOptions, MAX_SPAN, Wait};
+use crate::resp::GARBLING_SETTING;
+
+const NAME: &str = "trial";
+
+impl Client {
+    /// For the command: tries a lock whose name begins with `name`. The finding is unclear if the trial could not be finished.
+    ///
+    /// This is no part of [`examine`](Self::examine), because it starts threads, and counts in the client's statistics.
+    #[doc(hidden)]
+    pub fn try_a_lock(&self, name: Option<&str>, timeout: Duration) -> Finding {
+        let until = Instant::now() + timeout.min(MAX_SPAN);
+        let (client, unused) = (self.without_events(), unused_name(name.unwrap_or("portalock")));
+        let (done, outcome) = mpsc::channel();
+        // An acquire can outlast its timeout at a silent server, and the doctor must not.
+        let started = thread::Builder::new().spawn(move || done.send(run(&client, &unused, until)));
+        let outcome = match started {
+            Ok(_) => outcome.recv_timeout(timeout).unwrap_or_else(|_| Err(out_of_time())),
+            Err(error) => Err(Error::new(Status::Internal, format!("no thread: {error}"))),
+        };
+        let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));
+        let garbling = self.target().access().version.garbles_resp3().then(of_garbling);
+        garbling.filter(|garbling| garbling.severity > finding.severity).unwrap_or(finding)
+    }
+}
+
+/// Two writers without fencing need no key.
+fn run(client: &Client, name: &str, until: Instant) -> Result<Finding> {
+    let left = || until.saturating_duration_since(Instant::now());
+    let mut options = LockOptions::new();
+    options.label("portalock doctor")?;
+    let (holder, waiter) = (client.lock(name, options.clone())?, client.lock(name, options)?);
+    holder.acquire(Wait::For(left()))?;
+    match waiter.try_acquire() {
+        Err(error) if error.status() == Status::Locked => {}
+        Err(error) => return Err(error),
+        Ok(()) => return holder.verify(left()).map(|()| of_two_holders()),
+    }
+    let (done, granted) = mpsc::channel();
+    let tell = Box::new(move |outcome: &Result<()>| drop(done.send(outcome.clone())));
+    waiter.start_acquire(None, Wait::For(left()), Some(tell))?;
+    // The waiter joins and pings during these round trips.
+    holder.verify(left())?;
+    holder.verify(left())?;
+    holder.release()?;
+    granted.recv().map_err(|_| out_of_time())??;
+    waiter.release_wait(left())?;
+    Ok(Finding::fine(NAME, "a lock was acquired, refused to a second client, and handed over"))
+}
+
+fn out_of_time() -> Error {
+    Error::new(Status::Timeout, "it did not finish in time")
+}
+
+fn of_failure(error: &Error, is_named: bool) -> Finding {
+    let fix = match error.status() {
+        Status::NotRedis => {
+            return Finding::danger(
+                NAME,
+                error.message(),
+                "acquires fail, and holders can lose their locks",
+                "add protocol=resp2 to the URL, or connect without a proxy",
+            );
+        }
+        Status::Denied if !is_named => "name one of your locks with --lock",
+        Status::Timeout | Status::Unresponsive => "allow more time with --timeout",
+        _ => "",
+    };
+    Finding::unclear(NAME, error.message(), "", fix)
+}
+
+fn of_two_holders() -> Finding {
+    Finding::danger(
+        NAME,
+        "two connections held the same lock",
+        "the address leads to several servers, so locks do not exclude each other",
+        "use the address of one master, or a Sentinel or cluster URL",
+    )
+}
+
+fn of_garbling() -> Finding {
+    Finding::warning(
+        GARBLING_SETTING,
+        "the server garbles RESP3 messages that a connection publishes to itself",
+        "clients fall back to RESP2, which is slower and needs twice the connections; locks of portalock 0.4 and older fail",
+        &format!("set {GARBLING_SETTING} to 0, or use fewer than 7 io-threads"),
+    )
+}

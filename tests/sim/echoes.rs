@@ -1,0 +1,51 @@
+//! Servers that lose or garble the messages that a connection publishes to itself.
+
+use portalock::Wait;
+
+use crate::agenda::{MS, SECOND};
+use crate::dice::Dice;
+use crate::node::Echoes;
+use crate::scenarios::session;
+use crate::setup::{Expected, Setup};
+use crate::world::World;
+
+const SEEDS: u64 = 60;
+
+fn without_other_faults(dice: &mut Dice, echoes: Echoes) -> Setup {
+    let mut setup = Setup::draw(dice);
+    for role in &mut setup.actors {
+        (role.session, role.waits) = (Some(session(4 * SECOND, 0)), [Wait::Forever; 2]);
+    }
+    Setup { echoes, faults: Vec::new(), latency: (100, 2 * MS), spike: None, ..setup }
+}
+
+#[test]
+fn all_waiters_are_served_after_a_time_without_echoes() {
+    for seed in 1..=SEEDS {
+        let mut dice = Dice::with_seed(seed);
+        let end = dice.between(200 * MS, 2 * SECOND);
+        let mut world = World::new(without_other_faults(&mut dice, Echoes::Lost), dice);
+        world.start();
+        world.judge.trouble(None, 0, end);
+        while world.now < end {
+            world.step();
+        }
+        world.node.echoes = Echoes::Intact;
+        assert_eq!(world.run_on().violation, None, "seed {seed}");
+    }
+}
+
+/// The replies arrive in pieces. A grant before the last piece would be lost with its connection.
+#[test]
+fn no_lock_is_lost_on_a_server_that_garbles_echoes() {
+    for seed in 1..=SEEDS {
+        let mut dice = Dice::with_seed(seed);
+        let setup = without_other_faults(&mut dice, Echoes::Garbled);
+        let setup = Setup { is_resp2: true, expected: Expected::NoLoss, ..setup };
+        let mut world = World::new(setup, dice);
+        world.judge.trouble(None, 0, SECOND);
+        let outcome = world.run();
+        assert_eq!((outcome.violation, outcome.stats.losses), (None, 0), "seed {seed}");
+        assert!(outcome.stats.sections > 0, "seed {seed}");
+    }
+}
