@@ -171,6 +171,7 @@ fn of_the_line(u: &mut Unstructured) -> Result<Input> {
             let [length, seated, members] = [count(u)?, count(u)?, count(u)?].map(|n| n as u32);
             let (head, last) = (ticket(u)?, ticket(u)?);
             let called = some_ticket(u)?.map(|first| Called { head, first, last });
+            let length = (length < 1 << 22).then_some(length);
             Input::Called(Some(Front { length, seated, members, called }))
         }
     })

@@ -208,8 +208,8 @@ pub struct Counter {
 /// What a [`Call`] has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Front {
-    /// The waiters in the line.
-    pub length: u32,
+    /// The waiters in the line. `None` if the server has counted them wrongly, or refuses scripts for now.
+    pub length: Option<u32>,
     /// The seats that are taken.
     pub seated: u32,
     /// The members of the lock channel.

@@ -362,7 +362,7 @@ impl<'a> Book<'a> {
                 let [head, first, last] = [who.into(), m, t.into()].map(Ticket);
                 let called = (m > 0).then_some(Called { head, first, last });
                 Input::Called(Some(Front {
-                    length: 2,
+                    length: Some(2),
                     seated: message.n.into(),
                     members: 1,
                     called,

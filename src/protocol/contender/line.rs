@@ -27,6 +27,8 @@ const LOOK_EACH: Time = Time::from_millis(20);
 const LOOK_EVERY: Time = Time::from_secs(1);
 /// A line with more waiters is long. They can rely on each other to notice a fault.
 const SHORT: u32 = 32;
+/// A line of unknown length counts as long, but not as so long that a waiter gives up.
+const LEAST_GUESS: u32 = 40;
 /// Each call that passes over waiters goes to twice as many as the one before, up to this number.
 const WIDEST: u32 = 256;
 /// A call searches at least so many tickets below the caller's own.
@@ -261,7 +263,8 @@ impl Line {
             out.push_back(Output::Queued { ahead: *ahead });
         }
         let Some(front) = front else { return self.is_standing().then_some(Come::UNCALLED) };
-        (self.length, self.crowd) = (front.length, front.length.max(front.members));
+        self.length = front.length.unwrap_or_else(|| self.guess_length());
+        self.crowd = self.length.max(front.members);
         let is_first = front.called.is_some_and(|it| Some(it.head) > self.ticket);
         if matches!(self.place, Place::Outside)
             && self.has_counted()
@@ -275,7 +278,7 @@ impl Line {
         }
         self.slowest = self.slowest.max(now.saturating_sub(self.called_at));
         if self.is_standing() && front.called.is_some_and(|it| Some(it.last) == self.ticket) {
-            out.extend((front.length == 1).then_some(Output::MetLine(false)));
+            out.extend((self.length == 1).then_some(Output::MetLine(false)));
             return None;
         }
         let awaited =
@@ -298,6 +301,12 @@ impl Line {
             Question::Unasked | Question::Closed { .. } => self.tell(out),
         }
         None
+    }
+
+    /// Replaces a count that the server has not given. The shorter the line seems, the sooner each waiter asks the members, so
+    /// a sudden drop would make a whole crowd ask at once. The last count fades all the same, because the crowd may have gone.
+    fn guess_length(&self) -> u32 {
+        (self.length - self.length / 8).max(LEAST_GUESS)
     }
 
     /// Passes over called waiters that do not come. Returns `true` if they have come or gone.

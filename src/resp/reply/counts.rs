@@ -10,9 +10,9 @@ use crate::protocol::{Called, Front};
 const LIMIT: u64 = 1 << 22;
 /// Replaces a wrong count where it only steers the line: enough for a crowd, and too few for a waiter to pause or give up.
 const GUESS: u64 = 8;
-/// The same for a waiter in the line. The shorter the line seems, the more often each waiter looks and asks.
+/// The same for a waiter in the line.
 pub(super) const UNKNOWN_FRONT: Front =
-    Front { length: 40, seated: GUESS as u32, members: GUESS as u32, called: None };
+    Front { length: None, seated: GUESS as u32, members: GUESS as u32, called: None };
 
 /// The count, unless it is wrong.
 pub(super) fn exact(count: u64) -> Option<u64> {
@@ -34,7 +34,7 @@ pub(super) fn estimate(count: u64) -> u64 {
 pub(super) fn estimate_front(counts: [u64; 3], called: Option<Called>) -> Front {
     let [length, seated, members] = counts.map(|count| exact(count).map(|count| count as u32));
     Front {
-        length: length.unwrap_or(UNKNOWN_FRONT.length),
+        length,
         seated: seated.unwrap_or(UNKNOWN_FRONT.seated),
         members: members.unwrap_or(UNKNOWN_FRONT.members),
         called,

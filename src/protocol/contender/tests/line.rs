@@ -42,13 +42,13 @@ fn calls_as(cause: Cause, seats: u32) -> Output {
 
 /// All seats are taken.
 fn full(length: u32) -> Input {
-    Input::Called(Some(Front { length, seated: 4, members: 4, called: None }))
+    Input::Called(Some(Front { length: Some(length), seated: 4, members: 4, called: None }))
 }
 
 /// No seat is taken. The line begins with ticket 1.
 fn called(first: u64, last: u64) -> Input {
     let called = Some(Called { head: Ticket(1), first: Ticket(first), last: Ticket(last) });
-    Input::Called(Some(Front { length: 9, seated: 0, members: 0, called }))
+    Input::Called(Some(Front { length: Some(9), seated: 0, members: 0, called }))
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
         line.enter(ms(0), waiter, out);
         line.on_reply(
             ms(0),
-            Some(Front { length: WAITERS, seated: 4, members: 4, called: None }),
+            Some(Front { length: Some(WAITERS), seated: 4, members: 4, called: None }),
             out,
         );
         line.on_alive(ms(0), out);
@@ -197,6 +197,22 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
     assert!(gap(1) < 5.0, "{} s", gap(1));
     let rate: f64 = (0..WAITERS).map(|number| 1.0 / gap(number)).sum();
     assert!(rate < 4.0, "{rate} questions a second");
+}
+
+#[test]
+fn a_wrong_count_shortens_the_line_only_by_degrees() {
+    let waiter = Waiter { unavailable: ms(1_000), gives_up_at: None, jitter: 32_768 };
+    let (mut line, out) = (Line::new(4), &mut VecDeque::new());
+    line.enter(ms(0), waiter, out);
+    let mut first_question = |length| {
+        line.on_reply(ms(0), Some(Front { length, seated: 4, members: 4, called: None }), out);
+        let due = line.due(Timer::LivenessCheck).unwrap();
+        line.on_timer(ms(0), Timer::Look, out);
+        due
+    };
+    let by_true_count = first_question(Some(900));
+    let by_guesses = [None; 30].map(first_question);
+    assert!(by_guesses[0] > by_true_count / 2 && by_guesses[29] < ms(200), "{by_guesses:?}");
 }
 
 /// An acquire that knows no place does not time out.
@@ -242,7 +258,7 @@ fn a_ticket_drawn_before_the_join_keeps_its_place() {
             [Output::Call(Call { count: 0, .. }), Output::Join { .. }]
         ));
         let called = Some(Called { head: Ticket(head), first: Ticket(head), last: Ticket(head) });
-        bench.on(Input::Called(Some(Front { length: 7, seated: 4, members: 4, called })));
+        bench.on(Input::Called(Some(Front { length: Some(7), seated: 4, members: 4, called })));
         let outputs = bench.on(joined(5, 7));
         assert_eq!(outputs.contains(&Output::TakeSeat), stays);
         assert!(!outputs.contains(&Output::DrawTicket));
@@ -260,7 +276,7 @@ fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
     assert_eq!(outputs, [Output::DrawTicket]);
     assert_eq!(bench.on(Input::Drawn(Some(OWN))), [Output::EnterLine, calls_as(Cause::Entered, 6)]);
     let called = Some(Called { head: OWN, first: OWN, last: OWN });
-    let alone = Front { length: 1, seated: 0, members: 0, called };
+    let alone = Front { length: Some(1), seated: 0, members: 0, called };
     assert_eq!(bench.on(Input::Called(Some(alone))), [Output::MetLine(false)]);
     // Readers and acquires that do not wait never expect a line.
     for (mode, timing) in
