@@ -56,7 +56,7 @@ impl Fault {
         match self {
             Self::Crash => "the holder crashes".into(),
             Self::Pause(SHORT) | Self::Blip(SHORT) | Self::Stall(SHORT) => {
-                format!("holder, network or server pauses for {} s", SHORT.as_secs_f64())
+                format!("holder, network or server stalls for {} s", SHORT.as_secs_f64())
             }
             Self::Pause(span) => format!("the holder is frozen for {} s", span.as_secs_f64()),
             Self::Blip(span) => {

@@ -156,7 +156,7 @@ impl Bench {
     }
 
     pub fn semaphores_under_demand(&mut self) {
-        self.report.table("a semaphore, 10 ms away");
+        self.report.table("a semaphore, 10 ms RTT");
         for (column, subject) in
             [(OURS, Subject::Ours { shares: true }), (SORTED_SET, Subject::Polling(ms(100)))]
         {
@@ -188,7 +188,7 @@ impl Bench {
     }
 
     pub fn service(&mut self) {
-        self.report.table("a lock for each request, 1 ms away");
+        self.report.table("a lock for each request, 1 ms RTT");
         let (threads, think) = self.pick((128, ms(155)), (4, ms(5)));
         let load = Load {
             round_trip: ms(1),
