@@ -19,6 +19,8 @@ valkey-8.0  debian  bookworm-backports valkey-tools valkey-check-rdb
 valkey-8.1  debian  trixie valkey-tools valkey-check-rdb
 valkey-9.1  conda   valkey-server 9.1.0
 redict-7.3  debian  bookworm-backports redict-tools redict-check-rdb
+redis-8.8-threads   threaded  redis-8.8
+valkey-9.1-threads  threaded  valkey-9.1
 EOF
 }
 
@@ -84,6 +86,14 @@ from_debian() {
         chmod +x "$dir/server"
 }
 
+# Another cousin, with eight I/O threads.
+from_threaded() {
+    local dir=$1 other=$2
+    need_cousin "$other" || return
+    # shellcheck disable=SC2016
+    printf '#!/bin/sh\nexec "${0%%/*}/../%s/server" "$@" --io-threads 8\n' "$other" >"$dir/server" && chmod +x "$dir/server"
+}
+
 library_path() {
     find "$1" -name '*.so*' -printf '%h\n' | sort -u | paste -sd :
 }
@@ -131,36 +141,33 @@ need_cousin() {
 
 # --- The tests ------------------------------------------------------------------------------------
 
-# cousin_suite NAME SUITE: runs a suite without the tests that `tests/cousins.txt` excludes for this server.
-cousin_suite() {
-    local skip
-    mapfile -t skip < <(awk -v name="$1" -v suite="$2" \
-        '$2 == suite && index("," $1 ",", "," name ",") { print "--skip\n" $3 }' tests/cousins.txt)
-    tests "$1: tests/$2" env "PORTALOCK_SERVER=$COUSINS/$1/server" \
-        "${RUN[@]}" --test "$2" -- "${ALONE[@]}" "${skip[@]}"
+# cousin_tests STEP NAME "SUITE..." FILTER...: runs tests on a server. The log has only those that fail.
+cousin_tests() {
+    local suites
+    read -r -a suites <<<"$3"
+    tests "$1" env "PORTALOCK_SERVER=$COUSINS/$2/server" NEXTEST_STATUS_LEVEL=fail \
+        "${RUN[@]}" "${suites[@]/#/--test=}" -- "${ALONE[@]}" "${@:4}"
 }
 
-# on_cousin NAME FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.
+# on_cousin NAME WHAT FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.
 on_cousin() {
-    local step="${*:2} on $1"
+    local step="$2 on $1"
     if ! need_cousin "$1"; then
         skip "$step" "this server cannot be installed here"
         return
     fi
-    tests "$step" env "PORTALOCK_SERVER=$COUSINS/$1/server" "${RUN[@]}" --test redis -- "${ALONE[@]}" "${@:2}"
+    cousin_tests "$step" "$1" redis "${@:3}"
 }
 
 # cmd_cousins [NAME...]
 cmd_cousins() {
-    local names=("$@") name suite suites
-    read -r -a suites <<<"${PORTALOCK_COUSIN_SUITES:-redis interop command chaos}"
+    local names=("$@") name suites=${PORTALOCK_COUSIN_SUITES:-redis interop command chaos}
     [ $# != 0 ] || mapfile -t names < <(cousin_list | sed 's/ .*//')
     count_steps
-    choose_runner
+    choose_optimised_build
     need_redis && need_peers || exit
     for name in "${names[@]}"; do
-        prepare "$name" need_cousin "$name" || continue
-        for suite in "${suites[@]}"; do cousin_suite "$name" "$suite"; done
+        prepare "installation of $name" need_cousin "$name" && cousin_tests "$name" "$name" "$suites"
     done
     exit 0
 }

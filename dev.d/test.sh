@@ -13,6 +13,8 @@ SUITES=(chaos cluster command fuzz interop layout load mixed programs redis sent
 WAITING=(cluster command interop redis sentinel)
 # These suites compute, and need an optimised build.
 OPTIMISED=(model picture sim)
+# The tests of tests/redis that also run on servers with I/O threads: exclusion, hand-over, loss, reaping and `reconnect`.
+SHORT_SET=(counts:: exclusion:: loss:: reaping::a_stopped reaping::a_holder reaping::observers reconnect::exclusion reconnect::a_holder)
 
 # Tests run in nextest. Without it they run in cargo test, one by one if they measure times.
 choose_runner() {
@@ -27,6 +29,17 @@ choose_runner() {
     ALONE=(--test-threads 1)
 }
 
+# `./dev test` and `./dev cousins` share this build.
+choose_optimised_build() {
+    FEATURES=(--locked --features "command simulation mutants")
+    choose_runner
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised
+    # With an optimised library all cases of tests/load can run side by side.
+    export PORTALOCK_LOAD_AT_ONCE=1200
+    # Everything is built once, so what would make the next build faster is not worth its time.
+    export CARGO_INCREMENTAL=0
+}
+
 need_for_tests() {
     need openssl openssl g++ g++ clang clang pkg-config pkg-config faketime faketime ip iproute2 nft nftables \
         go golang-go strace strace && need_redis && need_asio && need_valgrind && need_ruby && need_prometheus && need_peers
@@ -35,18 +48,13 @@ need_for_tests() {
 cmd_test() {
     [ $# = 0 ] || misused
     count_steps
-    FEATURES=(--locked --features "command simulation mutants")
-    choose_runner
-    export RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised
-    # With an optimised library all cases of tests/load can run side by side.
-    export PORTALOCK_LOAD_AT_ONCE=1200
-    # Everything is built once, so what would make the next build faster is not worth its time.
-    export CARGO_INCREMENTAL=0
+    choose_optimised_build
     local all=("${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}") optimised=("${OPTIMISED[@]/#/--test=}") skip
     begin "build of the tests" "${all[@]}" "${optimised[@]}" --no-run
     prepare "tools that the tests need" need_for_tests
     # The downloads take no time from the build. If one fails, its step tries again, and is then skipped.
-    need_cousin valkey-9.1
+    need_cousin valkey-9.1-threads
+    need_cousin redis-8.8-threads
     need_cousin redis-6.0
     finish check "build of the tests" || exit
     # With their low priority these use the time in which the other tests wait for timers.
@@ -57,9 +65,10 @@ cmd_test() {
     begin "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 \
         "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
     # This one refuses HELLO to a user without the rule, and lists no connections by id.
-    on_cousin redis-6.0 replicas:: full_lists::
-    # This server counts too high.
-    on_cousin valkey-9.1 counts:: exclusion::
+    on_cousin redis-6.0 "replicas and full lists" replicas:: full_lists::
+    # This server counts too high, and garbles what a connection publishes to itself.
+    on_cousin valkey-9.1-threads "the short set" "${SHORT_SET[@]}"
+    on_cousin redis-8.8-threads "the short set" "${SHORT_SET[@]}"
     finish tests "tests/redis, in memory"
     finish tests "optimised tests"
     exit 0

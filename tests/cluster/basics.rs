@@ -17,6 +17,7 @@ const NAMES: [&str; 12] =
 
 #[test]
 fn names_with_any_braces_work() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let (one, other) = (client(&cluster.url()), client(&cluster.url_of(&[0])));
     for name in NAMES {
@@ -45,6 +46,7 @@ fn names_with_any_braces_work() {
 
 #[test]
 fn any_seed_node_leads_to_any_slot() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let [first, second] = [1, 4].map(|at| cluster.nodes[at].port());
     let go_redis_form = format!("redis://127.0.0.1:{first}?addr=127.0.0.1:{second}");
@@ -64,6 +66,7 @@ fn any_seed_node_leads_to_any_slot() {
 
 #[test]
 fn waiters_get_the_lock_in_order() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = "order{x";
     let home = cluster.home_of(name);
@@ -91,12 +94,14 @@ fn waiters_get_the_lock_in_order() {
 
 #[test]
 fn waiters_in_a_long_line_get_the_lock_in_order() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     come_in_order(&cluster.url(), &lone_locks(&cluster.url(), "long{line", 34));
 }
 
 #[test]
 fn readers_share_and_a_writer_does_not() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let url = cluster.url();
     let readers = [lone_lock(&url, "}read"), lone_lock(&url, "}read")];
@@ -116,6 +121,7 @@ fn readers_share_and_a_writer_does_not() {
 
 #[test]
 fn a_stopped_holder_is_reaped() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let mut holder = Worker::spawn(&cluster.url(), "still}");
     holder.expect("x", "got x");
@@ -129,6 +135,7 @@ fn a_stopped_holder_is_reaped() {
 
 #[test]
 fn plain_and_sharded_channels_are_separate_locks() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let home = cluster.home_of("both");
     let plain = lone_lock(&crate::plain_url::pinned(&cluster.nodes[home]), "both");
@@ -141,6 +148,7 @@ fn plain_and_sharded_channels_are_separate_locks() {
 /// A ping may name a response channel in a slot of another node. That must not cost the holder its lock.
 #[test]
 fn a_ping_with_a_response_channel_at_another_node_is_ignored() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let home = cluster.home_of("asked");
     let elsewhere = cluster.name_at((home + 1) % 3, "elsewhere");
@@ -154,6 +162,7 @@ fn a_ping_with_a_response_channel_at_another_node_is_ignored() {
 
 #[test]
 fn a_server_without_a_cluster_is_refused() {
+    needs!(ShardedPubsub);
     let server = Server::start();
     let url = format!("redis-cluster://127.0.0.1:{}", server.port());
     let error = lone_lock(&url, "jobs").acquire(wait(LONG)).unwrap_err();
@@ -169,6 +178,7 @@ fn a_server_without_a_cluster_is_refused() {
 /// The rule for plain locks is enough. If a part is missing, the error names it.
 #[test]
 fn the_documented_rule_is_enough_and_missing_parts_are_named() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let file = include_str!("../rules/cluster.acl");
     let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
@@ -207,6 +217,7 @@ fn the_documented_rule_is_enough_and_missing_parts_are_named() {
 /// The rule of 0.2.0 is that of the test above.
 #[test]
 fn the_rule_of_the_first_release_and_that_of_the_page_work() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let url = cluster.url().replace("//", "//portalock:secret@");
     for text in
@@ -228,6 +239,7 @@ fn the_rule_of_the_first_release_and_that_of_the_page_work() {
 /// If the nodes speak only RESP2, each lock has two connections to its node.
 #[test]
 fn locks_work_on_nodes_without_resp3() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::with(&[("rename-command", "HELLO hidden")]);
     let name = cluster.name_at(1, "old}");
     let holder = fenced_lock(&client(&cluster.url_of(&[0, 2])), &name);

@@ -5,6 +5,7 @@ use crate::support::program::Program;
 
 #[test]
 fn a_c_program_follows_a_moved_slot() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let program = Program::compile("tests/c/cluster.c", &["-lportalock"]);
     // Any node can be the seed. This one does not have the slot.

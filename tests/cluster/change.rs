@@ -34,6 +34,7 @@ fn held_and_waited_for(
 
 #[test]
 fn moving_a_slot_ends_its_lock_and_serves_the_waiter() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs");
     let (holder, losses, first, mut waiter) = held_and_waited_for(&cluster, 0, &name);
@@ -63,6 +64,7 @@ fn moving_a_slot_ends_its_lock_and_serves_the_waiter() {
 /// mean that the master is cut off.
 #[test]
 fn a_half_moved_slot_keeps_its_lock() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(2, "jobs");
     let mut options = LockOptions::new();
@@ -90,6 +92,7 @@ fn a_half_moved_slot_keeps_its_lock() {
 
 #[test]
 fn a_manual_failover_ends_the_lock_and_serves_the_waiter() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(1, "jobs");
     let (holder, losses, first, mut waiter) = held_and_waited_for(&cluster, 1, &name);
@@ -112,6 +115,7 @@ fn a_manual_failover_ends_the_lock_and_serves_the_waiter() {
 
 #[test]
 fn after_a_master_dies_the_waiter_gets_the_lock() {
+    needs!(ShardedPubsub);
     let mut cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs");
     let holder = fenced_lock(&client(&cluster.url()), &name);
@@ -143,6 +147,7 @@ fn after_a_master_dies_the_waiter_gets_the_lock() {
 /// and its channels work.
 #[test]
 fn a_master_without_a_majority_ends_its_locks() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs");
     let every = Duration::from_millis(500);
@@ -183,6 +188,7 @@ fn a_master_without_a_majority_ends_its_locks() {
 /// The node reports that the slot leaves while it handles commands for this slot. No acquire may fail from that.
 #[test]
 fn acquires_succeed_while_their_slot_moves() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs");
     let over = AtomicBool::new(false);
@@ -219,6 +225,7 @@ fn acquires_succeed_while_their_slot_moves() {
 /// The counter of tickets leaves the node before the locks do.
 #[test]
 fn the_line_stands_and_is_served_while_its_slot_is_being_moved() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "moving");
     let holder = lone_lock(&cluster.url(), &name);

@@ -14,31 +14,37 @@ fn topology(cluster: &Cluster) -> Topology<'_> {
 
 #[test]
 fn two_never_hold_when_the_network_falls_silent() {
+    needs!(ShardedPubsub);
     topology(&Cluster::start()).check_silence();
 }
 
 #[test]
 fn short_pauses_lose_nothing_and_waiters_never_hold_meanwhile() {
+    needs!(ShardedPubsub);
     topology(&Cluster::start()).check_pauses();
 }
 
 #[test]
 fn a_default_acquire_passes_a_dead_host() {
+    needs!(ShardedPubsub);
     topology(&Cluster::start()).check_default_acquire();
 }
 
 #[test]
 fn short_acquires_pass_a_dead_host_and_never_hold_beside_it() {
+    needs!(ShardedPubsub);
     topology(&Cluster::start()).check_short_acquires();
 }
 
 #[test]
 fn short_acquires_never_hold_beside_a_holder_that_came_back() {
+    needs!(ShardedPubsub);
     topology(&Cluster::start()).check_return();
 }
 
 #[test]
 fn two_never_hold_after_pauses_and_silence_with_resp2() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::with(&[("rename-command", "HELLO hidden")]);
     let topology = topology(&cluster);
     topology.check_pauses();

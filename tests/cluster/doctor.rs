@@ -3,7 +3,8 @@
 
 use portalock::{Finding, Severity};
 
-use crate::support::cluster::{Cluster, slot_of};
+use crate::support::cluster::{Cluster, SLOTS, slot_of};
+use crate::support::features::is_finding_of_version;
 use crate::support::locks::problems;
 use crate::support::wait_until;
 use crate::{LONG, client};
@@ -14,6 +15,7 @@ fn await_problems(count: usize, url: &str, name: Option<&str>) -> Vec<Finding> {
     let mut found = Vec::new();
     let done = || {
         found = problems(url, name);
+        found.retain(|finding| !is_finding_of_version(&finding.subject));
         found.len() == count
     };
     let _ = wait_until(LONG, done);
@@ -42,6 +44,7 @@ fn address(cluster: &Cluster, at: usize) -> String {
 
 #[test]
 fn a_new_cluster_has_no_problems() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     for name in [None, Some("jobs"), Some("jobs{1}"), Some("}jobs")] {
         await_problems(0, &cluster.url(), name);
@@ -62,6 +65,7 @@ fn a_new_cluster_has_no_problems() {
 
 #[test]
 fn nodes_with_different_settings_are_named() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let url = cluster.url();
     await_problems(0, &url, None);
@@ -127,6 +131,7 @@ fn nodes_with_different_settings_are_named() {
 
 #[test]
 fn a_node_that_does_not_answer_is_named() {
+    needs!(ShardedPubsub);
     let mut cluster = Cluster::start();
     let url = cluster.url_of(&[0, 1]);
     await_problems(0, &url, None);
@@ -156,6 +161,7 @@ fn by_subject<const N: usize>(found: Vec<Finding>, subjects: [&str; N]) -> [Find
 /// Clients need not know nodes without slots. The doctor does.
 #[test]
 fn replicas_and_nodes_without_slots_are_checked() {
+    needs!(ShardedPubsub);
     let mut cluster = Cluster::start();
     let url = cluster.url_of(&[0]);
     await_problems(0, &url, None);
@@ -178,12 +184,19 @@ fn replicas_and_nodes_without_slots_are_checked() {
 /// Only this node sees the cluster differently.
 #[test]
 fn a_node_with_another_view_of_the_cluster_is_named() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let url = cluster.url_of(&[0]);
     await_problems(0, &url, None);
-    for other in [0, 2] {
-        cluster.nodes[1].run::<String>(&["CLUSTER", "FORGET", &cluster.id(other)]);
+    // After this time Valkey would introduce the nodes again.
+    for node in &cluster.nodes {
+        node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
     }
+    // One node forgets the others. From Redis 7.2 on, `CLUSTER FORGET` would spread to all.
+    let mut forget = redis::pipe();
+    forget.cmd("CLUSTER").arg("RESET");
+    forget.cmd("CLUSTER").arg("ADDSLOTSRANGE").arg(SLOTS[1]).arg(SLOTS[2] - 1);
+    forget.exec(&mut cluster.nodes[1].connection()).unwrap();
     let parts = [
         "reports that the cluster is down, and sees 10922 slots at other masters",
         &address(&cluster, 1),
@@ -194,6 +207,7 @@ fn a_node_with_another_view_of_the_cluster_is_named() {
 #[test]
 #[cfg(feature = "tls")]
 fn the_certificate_of_every_node_is_checked() {
+    needs!(ShardedPubsub, Tls);
     let mut authority = crate::support::tls::Authority::new();
     authority.lifetime = Some(std::time::Duration::from_secs(20 * 24 * 3600));
     let cluster = Cluster::secure(&authority);

@@ -14,6 +14,7 @@ const OVERLAP: Duration = Duration::from_secs(2);
 
 #[test]
 fn two_holders_overlap_no_longer_than_documented() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let name = cluster.name_at(0, "jobs}");
     let mut options = LockOptions::new();

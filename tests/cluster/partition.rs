@@ -16,6 +16,7 @@ const MARGIN: Duration = Duration::from_secs(2);
 
 #[test]
 fn a_cut_off_master_ends_its_lock_in_the_documented_time() {
+    needs!(ShardedPubsub);
     let Some(cable) = Cable::try_new() else { return };
     let cluster = Cluster::apart(&cable);
     let name = cluster.name_at(0, "jobs");

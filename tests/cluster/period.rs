@@ -9,6 +9,7 @@ use crate::{LONG, lone_lock};
 
 #[test]
 fn a_job_runs_once_in_a_period_that_moves_and_fails_over() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let (url, name) = (cluster.url(), cluster.name_at(0, "report"));
     leave_job(&url, &name);

@@ -51,6 +51,7 @@ fn assert_names_both_ways(error: &Error, node: &Server) {
 
 #[test]
 fn clients_of_different_masters_never_hold_together() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let home = cluster.home_of("jobs-lock-line");
     for (at, node) in cluster.nodes[..3].iter().enumerate() {
@@ -86,6 +87,7 @@ fn clients_of_different_masters_never_hold_together() {
 
 #[test]
 fn locks_never_hold_at_a_master_that_has_just_restarted() {
+    needs!(ShardedPubsub);
     let mut cluster = Cluster::start();
     cluster.nodes[0].restart();
     let error = lone_lock(&plain(&cluster.nodes[0]), "jobs").acquire(Wait::Once).unwrap_err();
@@ -94,6 +96,7 @@ fn locks_never_hold_at_a_master_that_has_just_restarted() {
 
 #[test]
 fn a_cluster_with_one_master_shows_periods_although_their_keys_are_in_different_slots() {
+    needs!(ShardedPubsub);
     let node = only_master();
     for (name, url) in [("a", plain(&node)), ("b", plain(&node) + "?protocol=resp2")] {
         assert_eq!([job(&url, name), job(&url, name)], [Ok(()), Err(Status::Locked)]);
@@ -118,6 +121,7 @@ fn a_cluster_with_one_master_shows_periods_although_their_keys_are_in_different_
 
 #[test]
 fn while_a_cluster_is_down_only_a_writer_with_a_period_fails_at_its_node() {
+    needs!(ShardedPubsub);
     let node = only_master();
     node.run::<()>(&["CLUSTER", "DELSLOTS", "0"]);
     assert!(wait_until(LONG, || !is_up(&node)));
@@ -127,6 +131,7 @@ fn while_a_cluster_is_down_only_a_writer_with_a_period_fails_at_its_node() {
 
 #[test]
 fn a_cluster_with_one_master_grants_locks() {
+    needs!(ShardedPubsub);
     let node = only_master();
     for url in
         [plain(&node), plain(&node) + "?protocol=resp2", as_documented_user(&node, "portalock")]

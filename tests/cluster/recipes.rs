@@ -12,6 +12,7 @@ use crate::{LONG, client, wait};
 
 #[test]
 fn recipes_keep_exclusion_for_the_documented_user() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let file = include_str!("../rules/cluster.acl");
     let topology = Topology::new(cluster.url(), &cluster.nodes, &[]).with_user_of(file);
@@ -29,12 +30,14 @@ fn recipes_keep_exclusion_for_the_documented_user() {
 
 #[test]
 fn all_kinds_of_lock_objects_keep_one_contract() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     check_all_kinds(&cluster.url(), &Vec::from_iter(cluster.nodes.iter().map(Server::port)));
 }
 
 #[test]
 fn waiters_get_offers_and_follow_their_slot_without_harm_to_other_locks() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let mut rules = include_str!("../../docs/operations.md").lines();
     let rule = rules

@@ -39,6 +39,7 @@ fn stem_at(cluster: &Cluster, home: usize, word: &str) -> String {
 
 #[test]
 fn exclusion_and_holds_outlive_a_manual_failover_and_a_killed_master_whose_replica_lags() {
+    needs!(ShardedPubsub);
     let (mut cluster, url) = settled();
     let (replaced, killed) = (stem_at(&cluster, 1, "a"), stem_at(&cluster, 0, "b"));
     let first = Hold::all(&url, &replaced, &patient());
@@ -54,6 +55,7 @@ fn exclusion_and_holds_outlive_a_manual_failover_and_a_killed_master_whose_repli
 
 #[test]
 fn exclusion_holds_when_the_master_is_cut_off_with_holders_and_waiters() {
+    needs!(ShardedPubsub);
     let Some(cable) = Cable::try_new() else { return };
     let cluster = Cluster::apart(&cable);
     let (url, stem) = (documented_user(&cluster), &stem_at(&cluster, 0, "a"));
@@ -65,6 +67,7 @@ fn exclusion_holds_when_the_master_is_cut_off_with_holders_and_waiters() {
 
 #[test]
 fn exclusion_and_holds_outlive_the_move_of_a_slot() {
+    needs!(ShardedPubsub);
     let (cluster, url) = settled();
     let stem = stem_at(&cluster, 0, "a");
     let [kept, reset, released] = ["kept", "reset", "released"]
@@ -93,6 +96,7 @@ fn exclusion_and_holds_outlive_the_move_of_a_slot() {
 
 #[test]
 fn exclusion_holds_when_a_move_outlasts_the_session_timeout() {
+    needs!(ShardedPubsub);
     let (cluster, url) = settled();
     let stem = stem_at(&cluster, 0, "a");
     let holds = Hold::all(&url, &stem, &options());
@@ -105,6 +109,7 @@ fn exclusion_holds_when_a_move_outlasts_the_session_timeout() {
 
 #[test]
 fn a_fencing_counter_expires_and_the_next_token_is_higher() {
+    needs!(ShardedPubsub);
     let (cluster, url) = settled();
     for reconnect in [false, true] {
         let name = cluster.name_at(2, "jobs");
@@ -132,5 +137,6 @@ fn a_fencing_counter_expires_and_the_next_token_is_higher() {
 
 #[test]
 fn no_single_attempt_is_refused_in_a_pause() {
+    needs!(ShardedPubsub);
     tries::are_not_refused(&Cluster::start().url());
 }

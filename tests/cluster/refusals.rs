@@ -37,6 +37,7 @@ fn cancelled(lock: &Lock, meanwhile: impl FnOnce()) -> Result<()> {
 
 #[test]
 fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let holder = lone_lock(&cluster.url(), "jobs");
     holder.acquire(wait(LONG)).unwrap();
@@ -65,6 +66,7 @@ fn refusals_cancels_and_timeouts_keep_the_slot_map_and_the_connection() {
 
 #[test]
 fn the_pause_of_a_new_master_keeps_the_slot_map() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let mut options = patient();
     options.reconnect(true).session_timeout(Duration::from_secs(600)).unwrap();
@@ -81,6 +83,7 @@ fn the_pause_of_a_new_master_keeps_the_slot_map() {
 
 #[test]
 fn a_cancel_at_a_silent_node_leads_the_next_acquire_to_the_new_master() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let (name, url) = (cluster.name_at(0, "jobs"), cluster.url_of(&[1, 2]));
     let lock = lone_lock(&url, &name);

@@ -39,6 +39,7 @@ fn none_held(locks: &[Lock]) -> bool {
 
 #[test]
 fn many_locks_share_one_connection_to_each_master() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
     let locks: Vec<_> =
@@ -62,12 +63,14 @@ fn many_locks_share_one_connection_to_each_master() {
 
 #[test]
 fn moving_a_slot_ends_only_its_own_locks() {
+    needs!(ShardedPubsub);
     moves_a_slot(&Cluster::start());
 }
 
 /// With RESP2 a shared connection consists of two, and replies and pushes can overtake each other.
 #[test]
 fn moving_a_slot_ends_only_its_own_locks_with_resp2() {
+    needs!(ShardedPubsub);
     moves_a_slot(&Cluster::with(&[("rename-command", "HELLO hidden")]));
 }
 
@@ -98,6 +101,7 @@ fn moves_a_slot(cluster: &Cluster) {
 /// The readers hold with one membership, and the writer waits inside the client.
 #[test]
 fn readers_and_a_waiter_on_one_membership_notice_the_move() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
     let others = held_at(&cluster, &client, 0, &LockOptions::new());
@@ -123,6 +127,7 @@ fn readers_and_a_waiter_on_one_membership_notice_the_move() {
 /// The wrong master redirects the client. Other locks on the connection to this master must not suffer.
 #[test]
 fn a_redirected_acquire_costs_no_other_lock() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
     let locks = [0, 1].map(|home| held_at(&cluster, &client, home, &LockOptions::new()));
@@ -144,6 +149,7 @@ fn a_redirected_acquire_costs_no_other_lock() {
 /// A replica accepts subscriptions for its master's slots. A client that has joined there by mistake leaves again.
 #[test]
 fn a_client_leaves_a_replica_that_it_took_for_the_master() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
     let locks = [0, 1].map(|home| held_at(&cluster, &client, home, &LockOptions::new()));
@@ -164,6 +170,7 @@ fn a_client_leaves_a_replica_that_it_took_for_the_master() {
 
 #[test]
 fn a_silent_or_dead_master_ends_only_its_own_locks() {
+    needs!(ShardedPubsub);
     // With full coverage all masters would refuse writes until the slots have a new master.
     let mut cluster = Cluster::with(&[("cluster-require-full-coverage", "no")]);
     let client = sharing_client(&cluster.url());
@@ -197,6 +204,7 @@ fn a_silent_or_dead_master_ends_only_its_own_locks() {
 /// for their health checks.
 #[test]
 fn a_refused_acquire_in_a_failed_cluster_costs_no_other_lock() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
     let locks = held_at(&cluster, &client, 1, &checked_every(Duration::from_secs(600)));
@@ -217,6 +225,7 @@ fn a_refused_acquire_in_a_failed_cluster_costs_no_other_lock() {
 /// The channels of this master still work, but it refuses the write that goes with each health check.
 #[test]
 fn a_master_without_a_majority_ends_all_its_locks() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let client = sharing_client(&cluster.url());
     let locks = held_at(&cluster, &client, 0, &checked_every(Duration::from_millis(500)));
@@ -236,6 +245,7 @@ fn a_master_without_a_majority_ends_all_its_locks() {
 /// One check covers all locks. It uses the channel of each lock in turn, and needs no more rights than a lock does.
 #[test]
 fn one_health_check_covers_all_locks_with_the_documented_rule() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let file = include_str!("../rules/cluster.acl");
     let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock")).unwrap();
@@ -262,6 +272,7 @@ fn one_health_check_covers_all_locks_with_the_documented_rule() {
 /// must stay.
 #[test]
 fn a_storm_of_acquires_succeeds_while_slots_move() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let clients = [sharing_client(&cluster.url()), sharing_client(&cluster.url_of(&[1]))];
     let options = checked_every(Duration::from_secs(1));

@@ -22,6 +22,7 @@ fn is_free_at_once(url: &str, name: &str) {
 
 #[test]
 fn a_change_of_slots_does_not_start_the_pause_again() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     let url = cluster.url();
     let [used, unused, visitor] =
@@ -59,6 +60,7 @@ fn a_change_of_slots_does_not_start_the_pause_again() {
 
 #[test]
 fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
+    needs!(ShardedPubsub);
     let node = lone_node();
     let mut monitor = TcpStream::connect(("127.0.0.1", node.port())).unwrap();
     monitor.set_read_timeout(Some(LONG)).unwrap();
@@ -107,6 +109,7 @@ fn scripts_declare_their_keys_in_one_slot_and_do_not_call_info() {
 
 #[test]
 fn a_reservation_time_that_is_too_small_does_not_shorten_the_pause() {
+    needs!(ShardedPubsub);
     let node = lone_node();
     settle(&node);
     let since: String = node.run(&["GET", "portalock-master"]);
@@ -139,6 +142,7 @@ fn a_reservation_time_that_is_too_small_does_not_shorten_the_pause() {
 
 #[test]
 fn a_master_that_has_loaded_a_file_counts_from_its_start_unless_its_statistics_were_reset() {
+    needs!(ShardedPubsub);
     let mut node = lone_node();
     let url = format!("redis-cluster://127.0.0.1:{}", node.port());
     // A master keeps its replication id in the file if it has had a replica.
@@ -162,6 +166,7 @@ fn a_master_that_has_loaded_a_file_counts_from_its_start_unless_its_statistics_w
 
 #[test]
 fn a_default_session_follows_a_lower_node_timeout() {
+    needs!(ShardedPubsub);
     let node = lone_node();
     settle(&node);
     let since: String = node.run(&["GET", "portalock-master"]);

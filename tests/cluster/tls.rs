@@ -12,6 +12,7 @@ use crate::{LONG, client, lock, wait, watch};
 
 #[test]
 fn locks_work_in_a_cluster_over_tls() {
+    needs!(ShardedPubsub, Tls);
     let authority = Authority::new();
     let mut cluster = Cluster::secure(&authority);
     let trusting = |authority: &Authority, seeds: &[usize]| {
@@ -65,6 +66,7 @@ fn locks_work_in_a_cluster_over_tls() {
 /// An untrusted node blocks only its own slots, and the error names it.
 #[test]
 fn a_bad_certificate_blocks_only_the_slots_of_its_node() {
+    needs!(ShardedPubsub);
     for host in ["127.0.0.1", "localhost"] {
         one_node_has_a_bad_certificate(host);
     }
@@ -94,6 +96,7 @@ fn one_node_has_a_bad_certificate(host: &'static str) {
 /// The certificates have only host names, and the nodes announce each other by host name.
 #[test]
 fn nodes_can_be_known_by_host_name_only() {
+    needs!(ShardedPubsub, Tls);
     let mut authority = Authority::new();
     authority.host = "localhost";
     let cluster = Cluster::secure(&authority);
@@ -126,6 +129,7 @@ fn nodes_can_be_known_by_host_name_only() {
 /// Without a certificate a client is refused only by the nodes that ask for one. The error names them.
 #[test]
 fn a_node_can_require_a_client_certificate() {
+    needs!(ShardedPubsub, Tls);
     let authority = Authority::new();
     let cluster = Cluster::secure(&authority);
     let settings = ["CONFIG", "SET", "tls-auth-clients", "yes"];
@@ -155,6 +159,7 @@ fn a_node_can_require_a_client_certificate() {
 /// One node speaks TLS, and the others do not. The error names the node without TLS.
 #[test]
 fn the_error_names_a_node_without_tls() {
+    needs!(ShardedPubsub, Tls);
     let authority = Authority::new();
     let cluster = Cluster::start();
     let port = tls::open(&cluster.nodes[0], &authority);
@@ -166,13 +171,16 @@ fn the_error_names_a_node_without_tls() {
         options.connect_timeout(Duration::from_millis(connect_ms)).unwrap();
         let client = Client::new(&url, options).unwrap();
         let error = lock(&client, &name).acquire(wait(Duration::from_secs(1))).unwrap_err();
-        assert!(error.message().contains(&place), "{error}");
-        assert!(error.message().contains("does not speak TLS there"), "{error}");
+        let says = |words| error.message().contains(words);
+        // From Redis 7.2 on, a client with TLS is told the TLS port of each node, which is 0 here.
+        let has_no_port = says("127.0.0.1:0 (of a cluster)");
+        assert!(has_no_port || says(&place) && says("does not speak TLS there"), "{error}");
     }
 }
 
 #[test]
 fn shared_connections_work_with_host_names() {
+    needs!(ShardedPubsub, Tls);
     let mut authority = Authority::new();
     authority.host = "localhost";
     let cluster = Cluster::secure(&authority);

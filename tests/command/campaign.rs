@@ -17,8 +17,9 @@ fn await_term(candidate: &Running, term: usize) {
 
 #[test]
 fn a_campaign_goes_on_if_its_files_cannot_be_read_again() {
+    needs!(Users);
     let server = Server::start();
-    server.run::<()>(&["ACL", "SETUSER", "own", "on", ">pw", "&*", "~*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "own", "on", ">pw", "&*", "~*", "+@all"]);
     let url = |login| format!("redis://{login}@127.0.0.1:{}", server.port());
     let file = server.dir().join("secret");
     for (option, line) in [("--password-file", "pw".to_owned()), ("--url-file", url("own:pw"))] {
@@ -58,9 +59,10 @@ fn an_evicted_leader_campaigns_again_when_its_job_has_ended_and_has_a_guard_agai
 
 #[test]
 fn a_former_leader_waits_for_a_late_password() {
+    needs!(Users);
     for kind in [&[][..], &["--permits", "2"], &["--with", "other"]] {
         let server = Server::start();
-        server.run::<()>(&["ACL", "SETUSER", "own", "on", ">old", "&*", "~*", "+@all"]);
+        server.run_acl(&["ACL", "SETUSER", "own", "on", ">old", "&*", "~*", "+@all"]);
         let file = server.dir().join("secret");
         std::fs::write(&file, "old").unwrap();
         let mut program = portalock(&server)

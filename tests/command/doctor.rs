@@ -1,9 +1,12 @@
 //! `portalock doctor` on servers that each have one thing wrong.
 
+use std::sync::LazyLock;
+
 use serde_json::Value;
 
 use crate::process::{Ended, Program};
 use crate::support::Server;
+use crate::support::features::{Feature, has, is_finding_of_version};
 
 fn doctor(url: &str, words: &[&str]) -> Program {
     let program = Program::new(env!("CARGO_BIN_EXE_portalock"));
@@ -19,11 +22,26 @@ fn problems(ended: &Ended) -> Vec<(String, String)> {
     pairs.filter(|(subject, severity)| severity != "fine" && subject != "round trip").collect()
 }
 
+/// The problems and the exit status that every server of this version gets. Redis 7.0 gets none, and 0.
+static OF_VERSION: LazyLock<(Vec<(String, String)>, i32)> = LazyLock::new(|| {
+    let server = Server::start();
+    let ended = doctor(&server.url(), &["--json"]).run();
+    let found = problems(&ended);
+    assert!(found.iter().all(|(subject, _)| is_finding_of_version(subject)), "{found:?}");
+    assert_eq!(found.is_empty(), ended.code() == 0, "{ended:?}");
+    (found, ended.code())
+});
+
 fn assert_findings(url: &str, words: &[&str], code: i32, wanted: &[(&str, &str)]) {
+    let (usual, usual_code) = &*OF_VERSION;
     let ended = doctor(url, &[&["--json"], words].concat()).run();
     let owned = |(subject, severity): &(&str, &str)| (subject.to_string(), severity.to_string());
-    assert_eq!(problems(&ended), wanted.iter().map(owned).collect::<Vec<_>>());
-    assert_eq!((ended.code(), ended.err.as_str()), (code, ""), "{ended:?}");
+    let mut found = problems(&ended);
+    found.retain(|finding| !usual.contains(finding));
+    assert_eq!(found, wanted.iter().map(owned).collect::<Vec<_>>());
+    // The statuses for danger, warning, unclear and fine.
+    let worst = [3, 1, 2, 0].into_iter().find(|worst| [code, *usual_code].contains(worst));
+    assert_eq!((ended.code(), ended.err.as_str()), (worst.unwrap(), ""), "{ended:?}");
 }
 
 #[test]
@@ -31,9 +49,14 @@ fn a_server_with_default_settings_is_fine() {
     let server = Server::start();
     assert_findings(&server.url(), &[], 0, &[]);
     let ended = doctor(&server.tcp_url(), &[]).run();
-    assert_eq!(ended.code(), 0, "{ended:?}");
-    let lines: Vec<_> = ended.out.lines().collect();
-    assert!(lines.len() > 9 && lines.iter().all(|line| line.starts_with("fine  ")), "{lines:?}");
+    let (usual, usual_code) = &*OF_VERSION;
+    assert_eq!(ended.code(), *usual_code, "{ended:?}");
+    // Each problem has three lines.
+    let lines: Vec<_> = ended.out.lines().skip(3 * usual.len()).collect();
+    assert!(
+        lines.len() + usual.len() > 8 && lines.iter().all(|line| line.starts_with("fine  ")),
+        "{lines:?}"
+    );
 }
 
 #[test]
@@ -43,12 +66,14 @@ fn the_exit_status_is_the_worst_severity() {
     let set = |name: &str, value: &str| Server::with(&[(name, value)]);
     let limit = "client-output-buffer-limit";
     assert_findings(&set("tcp-keepalive", "0").url(), &[], 1, &[("tcp-keepalive", "warning")]);
-    assert_findings(
-        &set("maxmemory-clients", "1gb").url(),
-        &[],
-        1,
-        &[("maxmemory-clients", "warning")],
-    );
+    if has(Feature::ClientEviction) {
+        assert_findings(
+            &set("maxmemory-clients", "1gb").url(),
+            &[],
+            1,
+            &[("maxmemory-clients", "warning")],
+        );
+    }
     assert_findings(&set(limit, "pubsub 64kb 0 0").url(), &[], 3, &[(limit, "danger")]);
     assert_findings(&set("cluster-enabled", "yes").url(), &[], 3, &[("mode", "danger")]);
     assert_findings(&set("replicaof", &port).url(), &[], 3, &[("role", "danger")]);
@@ -58,9 +83,10 @@ fn the_exit_status_is_the_worst_severity() {
 
 #[test]
 fn a_refused_question_is_reported_as_unclear() {
+    needs!(ChannelRules);
     let server = Server::start();
     let user = "ACL SETUSER eve on >hunter2 resetchannels &jobs* ~jobs* +@all -config -info";
-    server.run::<()>(&user.split(' ').collect::<Vec<_>>());
+    server.run_acl(&user.split(' ').collect::<Vec<_>>());
     let url = format!("redis://eve:hunter2@127.0.0.1:{}", server.port());
     let both = [("INFO", "unclear"), ("CONFIG", "unclear")];
     assert_findings(&url, &["--lock", "jobs"], 2, &both);
@@ -85,12 +111,16 @@ fn an_unreachable_server_is_an_error_and_no_finding() {
 
 #[test]
 fn stats_count_the_doctors_own_work() {
+    needs!(Resp3);
     let server = Server::start();
     let ended = doctor(&server.url(), &["--json", "--stats"]).run();
     let said: Value = serde_json::from_str(&ended.out).unwrap();
     let number = |name: &str| said["stats"][name].as_u64().unwrap();
     assert_eq!((number("acquires"), number("health_checks"), number("connections")), (21, 1, 2));
-    assert_eq!((number("held"), number("waits"), number("failed"), ended.code()), (0, 0, 0, 0));
+    assert_eq!(
+        (number("held"), number("waits"), number("failed"), ended.code()),
+        (0, 0, 0, OF_VERSION.1)
+    );
     let ended = doctor(&server.url(), &["--stats"]).run();
     assert!(ended.out.contains("\n  acquires         21\n"), "{ended:?}");
     let keys: u64 = server.run(&["DBSIZE"]);
@@ -99,6 +129,7 @@ fn stats_count_the_doctors_own_work() {
 
 #[test]
 fn the_log_is_written_only_on_request() {
+    needs!(Resp3);
     let server = Server::start();
     let said = |level: Option<&str>| {
         let mut program = doctor(&server.url(), &["--stats"]);

@@ -86,6 +86,7 @@ fn holds_outlast_a_dead_master_under_sentinels() {
 
 #[test]
 fn holds_outlast_a_frozen_master_in_a_cluster() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     for node in &cluster.nodes {
         node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", DEAD_AFTER]);

@@ -161,6 +161,7 @@ fn restricted(server: &Server) -> String {
 
 #[test]
 fn a_watch_ends_after_a_permanent_error() {
+    needs!(ChannelRules);
     let server = Server::start();
     for name in ["", "a-lock-events"] {
         let ended = portalock(&server).args(&["holders", "--watch", name]).run();
@@ -186,6 +187,7 @@ fn a_watch_continues_after_a_restart_of_the_server() {
 
 #[test]
 fn an_error_on_one_lock_does_not_hide_the_others() {
+    needs!(ChannelRules);
     let mut server = Server::start();
     let url = restricted(&server);
     let look = |words: &[&str]| {

@@ -56,11 +56,12 @@ fn a_signal_ends_the_wait_for_the_removal_of_a_reservation() {
 
 #[test]
 fn a_holder_that_is_away_is_shown_and_awaited() {
+    needs!(Users);
     let server = settled();
     let running = portalock(&server).args(&["run", "--reconnect", "x", "-c", POLITE]).start();
     running.await_out("in");
     // The server takes no further connection of this user, but the observer has another one.
-    server.run::<()>(&["ACL", "SETUSER", "observer", "on", ">secret", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "observer", "on", ">secret", "~*", "&*", "+@all"]);
     let member = server.member("x").unwrap();
     let clients = server.clients();
     let line = clients.iter().find(|line| field(line, "name") == member).unwrap();

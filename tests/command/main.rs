@@ -4,6 +4,7 @@
 //! `PORTALOCK_SERVER` names another server program.
 
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod attempts;

@@ -57,9 +57,10 @@ fn a_leader_that_stands_still_is_unclear() {
 
 #[test]
 fn observers_wait_for_a_password_that_comes_late() {
+    needs!(Users);
     let server = Server::with(&[]);
     let set_password = |password| {
-        server.run::<()>(&[
+        server.run_acl(&[
             "ACL",
             "SETUSER",
             "app",

@@ -171,11 +171,12 @@ fn a_semaphore_with_a_holder_keeps_its_stored_pause_until_all_are_evicted() {
 
 #[test]
 fn a_user_who_may_not_see_a_pause_gets_no_error() {
+    needs!(Users);
     let server = Server::start();
     store_pause(&server, "job");
     for rules in ["+@all -time -get -exists -scan ~*", "+@all resetkeys"] {
         let user = format!("ACL SETUSER old reset on >secret &* {rules}");
-        server.run::<()>(&Vec::from_iter(user.split(' ')));
+        server.run_acl(&Vec::from_iter(user.split(' ')));
         let url = format!("--url redis://old:secret@127.0.0.1:{}", server.port());
         let shown = run(&server, &format!("{url} holders job"));
         assert_eq!((shown.code(), shown.out.as_str()), (0, "\"job\": free\n"), "{shown:?}");

@@ -132,9 +132,10 @@ fn a_command_that_cannot_start_leaves_its_period_to_another_run() {
 
 #[test]
 fn a_user_without_the_rights_is_warned_once_and_keeps_the_lock_by_its_process() {
+    needs!(Users);
     let server = Server::start();
     let rules = "ACL SETUSER old on >pw &* ~*-lock-line +@all";
-    server.run::<()>(&rules.split(' ').collect::<Vec<_>>());
+    server.run_acl(&rules.split(' ').collect::<Vec<_>>());
     let mut program = portalock(&server);
     program.env("PORTALOCK_URL", &format!("redis://old:pw@127.0.0.1:{}", server.port()));
     let mut first = run(program, "--no-linger --hold-at-least 1h --with other cron", "echo in");

@@ -19,28 +19,20 @@ fn has_run(server: &Server) -> bool {
 
 #[test]
 fn no_job_runs_again_while_the_server_loads_its_period() {
-    let server = Server::with_debug();
+    needs!(SlowLoading);
+    let mut server = Server::start();
     assert!(has_run(&server));
-    // These stretch the loading, as millions of keys would, until the test ends it.
-    server.run::<()>(&["DEBUG", "POPULATE", "60000"]);
-    server.run::<()>(&["CONFIG", "SET", "key-load-delay", "1000"]);
-    server.run::<()>(&["CONFIG", "SET", "loading-process-events-interval-bytes", "1024"]);
-    let mut waiting = std::thread::scope(|scope| {
-        scope.spawn(|| server.run::<()>(&["DEBUG", "RELOAD"]));
-        let is_loading = || server.run::<String>(&["INFO", "persistence"]).contains("\nloading:1");
-        assert!(wait_until(LONG, is_loading));
-        let is_told =
-            |ended: &Ended| ended.code() == 69 && ended.err.contains("whether a period runs");
-        let alone = cron(&server, &["-n"]).wait();
-        assert!(alone.out.is_empty() && is_told(&alone), "{alone:?}");
+    server.save_for_loading(60);
+    server.begin_loading();
+    let is_told = |ended: &Ended| ended.code() == 69 && ended.err.contains("whether a period runs");
+    let alone = cron(&server, &["-n"]).wait();
+    assert!(alone.out.is_empty() && is_told(&alone), "{alone:?}");
 
-        // A run that meets an attempt of the waiter gives way to it, as at any other time.
-        let (waiting, second) = (cron(&server, &[]), cron(&server, &["-n"]).wait());
-        assert!(second.out.is_empty() && (is_told(&second) || second.code() == 0), "{second:?}");
-        waiting.await_err("whether a period runs");
-        server.run::<()>(&["CONFIG", "SET", "key-load-delay", "0"]);
-        waiting
-    });
+    // A run that meets an attempt of the waiter gives way to it, as at any other time.
+    let (mut waiting, second) = (cron(&server, &[]), cron(&server, &["-n"]).wait());
+    assert!(second.out.is_empty() && (is_told(&second) || second.code() == 0), "{second:?}");
+    waiting.await_err("whether a period runs");
+    server.finish_loading();
     assert!(wait_until(LONG, || server.members("report") == 1) && !waiting.is_over());
     waiting.signal(libc::SIGTERM);
     assert_eq!(waiting.wait().out, "");
@@ -57,6 +49,7 @@ fn storing(server: &Server) -> Running {
 
 #[test]
 fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
+    needs!(WritePause);
     let server = Server::start();
     let first = storing(&server);
     first.signal(libc::SIGSTOP);
@@ -71,6 +64,7 @@ fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
 
 #[test]
 fn a_signal_while_the_period_is_stored_leaves_the_job_to_another_host() {
+    needs!(WritePause);
     let server = Server::start();
     let first = storing(&server);
     first.signal(libc::SIGTERM);
@@ -117,8 +111,11 @@ fn a_run_warns_once_of_a_server_that_evicts_keys() {
     for (limit, policy, warnings) in
         [("64mb", "volatile-lru", 1), ("64mb", "noeviction", 0), ("0", "allkeys-lru", 0)]
     {
-        let server = Server::with(&[("maxmemory", limit), ("maxmemory-policy", policy)]);
-        server.run::<()>(&["ACL", "SETUSER", "default", "-config"]);
+        let server = Server::with(&[
+            ("maxmemory", limit),
+            ("maxmemory-policy", policy),
+            ("rename-command", "CONFIG hidden"),
+        ]);
         let words = ["run", "--hold-at-least", "1h", "--no-linger", "--with", "b", "a", "true"];
         let ended = portalock(&server).args(&words).run();
         assert_eq!(ended.code(), 0, "{ended:?}");

@@ -193,6 +193,7 @@ fn the_command_gets_the_plain_url_with_the_prefix() {
 
 #[test]
 fn a_run_follows_the_credentials_in_its_file() {
+    needs!(Users);
     let server = Server::start();
     let url = |login: &str| format!("redis://{login}@127.0.0.1:{}", server.port());
     let file = server.dir().join("login");
@@ -200,8 +201,7 @@ fn a_run_follows_the_credentials_in_its_file() {
         ("--url-file", url("ann:hunter1"), url("ann:hunter2")),
         ("--password-file", "hunter1".to_owned(), "hunter2".to_owned()),
     ] {
-        server
-            .run::<()>(&["ACL", "SETUSER", "ann", "reset", "on", ">hunter1", "~*", "&*", "+@all"]);
+        server.run_acl(&["ACL", "SETUSER", "ann", "reset", "on", ">hunter1", "~*", "&*", "+@all"]);
         std::fs::write(&file, old).unwrap();
         let mut program =
             with_url(&url("ann")).arg(option).arg(&file).args(&["run", "x", "-c", "echo in; cat"]);

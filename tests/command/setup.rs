@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::portalock;
 use crate::process::{LONG, Program, Running};
+use crate::support::features::{Feature, has, known_rules};
 use crate::support::{Server, relay, wait_until};
 
 fn at(server: &Server, port: u16, database: u8) -> Program {
@@ -68,6 +69,7 @@ fn a_replica_does_not_call_a_held_lock_free() {
 
 #[test]
 fn an_untested_server_is_reported_once() {
+    needs!(Resp3);
     let server = Server::start();
     let port = relay::listen("127.0.0.1", server.port(), |near, far| {
         relay::forward(&near, &far, |bytes, to| to.write_all(bytes));
@@ -82,7 +84,10 @@ fn an_untested_server_is_reported_once() {
 
 #[test]
 fn without_names_for_connections_locks_exclude_and_warn_once() {
-    let server = Server::with(&[("user", "default on nopass ~* &* +@all -client")]);
+    let rules = known_rules("default on nopass ~* &* +@all -client");
+    let refusal =
+        if has(Feature::Users) { ("user", &*rules) } else { ("rename-command", "CLIENT hidden") };
+    let server = Server::with(&[refusal]);
     let _holder = hold(portalock(&server));
     for (name, code) in [("x", 1), ("free", 0)] {
         let ended = portalock(&server).args(&["run", "-n", name, "--with", "y", "true"]).run();
@@ -113,8 +118,13 @@ fn sentinels_behind_a_plain_url_are_reported_once_unless_reservations_outlast_th
 
 #[test]
 fn a_run_that_does_not_get_past_a_stopped_holder_says_so() {
+    needs!(Users);
     let server = Server::with(&[]);
-    server.run::<()>(&["ACL", "SETUSER", "u", "on", ">p", "~*", "&*", "+@all", "-@dangerous"]);
+    server.run_acl(&["ACL", "SETUSER", "u", "on", ">p", "~*", "&*", "+@all", "-@dangerous"]);
+    if !has(Feature::Subcommands) {
+        // There all of `CLIENT` counts as dangerous.
+        server.run_acl(&["ACL", "SETUSER", "u", "+client|setname"]);
+    }
     let stopped = hold(portalock(&server));
     stopped.signal(libc::SIGSTOP);
     let limited = || {

@@ -11,6 +11,7 @@ fn run(secure: &Secure, words: &[&str]) -> Ended {
 
 #[test]
 fn tls_can_be_set_up_by_options() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::showing(&authority, &authority.certify("locks.example", |_| {}), "yes");
     let (certificate, key) = authority.certify("client", |_| {});

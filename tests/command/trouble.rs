@@ -280,8 +280,9 @@ fn the_limit_of_open_files_is_named_in_the_error() {
 
 #[test]
 fn missing_permissions_give_status_77() {
+    needs!(Users);
     let server = Server::start();
-    server.run::<()>(&["ACL", "SETUSER", "nobody", "on", ">pass", "resetchannels", "-@all"]);
+    server.run_acl(&["ACL", "SETUSER", "nobody", "on", ">pass", "resetchannels", "-@all"]);
     let mut program = portalock(&server).args(&["run", "x", "true"]);
     program.env("PORTALOCK_URL", &format!("redis://nobody:pass@127.0.0.1:{}", server.port()));
     assert_eq!(program.code(), 77);

@@ -307,6 +307,7 @@ fn the_verbs_agree_on_a_pause() {
 
 #[test]
 fn the_verbs_agree_in_a_cluster() {
+    needs!(ShardedPubsub);
     let cluster = Cluster::start();
     for state in [State::Awaited, State::Period] {
         for_all_kinds(state, |kind| {

@@ -7,6 +7,7 @@
 //! * `PORTALOCK_SOAK`: if set, the storms take a minute each.
 
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod cells;

@@ -18,13 +18,14 @@ fn server_with(more: &[&str]) -> (Server, String) {
     let mut user = RULES.lines().filter(|line| line.starts_with("ACL SETUSER portalock "));
     let words: Vec<_> =
         user.next().expect("no rule for the user").split(' ').chain(more.iter().copied()).collect();
-    server.run::<()>(&words);
+    server.run_acl(&words);
     let url = format!("redis://portalock:secret@127.0.0.1:{}", server.port());
     (server, url)
 }
 
 #[test]
 fn one_server_user_serves_portalock_and_every_portalocker() {
+    needs!(Users);
     assert!(MIGRATING.contains("`+incrby`"));
     let (_server, url) = server_with(&["+incrby"]);
     for version in ALL {
@@ -54,6 +55,7 @@ fn the_python_program_of_the_migration_page_runs() {
 /// redis-py increments the counter with `INCRBY`, portalock with `INCR`.
 #[test]
 fn without_incrby_portalocker_gets_no_fenced_lock() {
+    needs!(Users);
     let (server, url) = server_with(&[]);
     let mut theirs = Version::V4_5_0.spawn_at(&url, NAME);
     theirs.tell("x 300");

@@ -7,6 +7,7 @@
 //! * `PORTALOCK_LOAD_ONLY` chooses the cases with this text in their names, such as `restart, shared`.
 
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod neighbours;
@@ -61,6 +62,8 @@ impl Case {
 
 #[test]
 fn the_cost_of_a_disturbance_grows_only_with_the_locks_and_passes() {
+    // Without it each search for a silent member lists all clients, so its cost grows with them.
+    needs!(ClientListById);
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let locks = number("PORTALOCK_LOAD_LOCKS", LOCKS);
     assert!(locks >= LOCKS, "the small size would have no lock at the disturbed node of a cluster");
@@ -68,9 +71,10 @@ fn the_cost_of_a_disturbance_grows_only_with_the_locks_and_passes() {
     let cases_of = |row: &'static Row| {
         row.kinds.iter().map(move |&kind| Case { name: format!("{}, {kind}", row.name), row, kind })
     };
-    let cases: Vec<_> =
+    let mut cases: Vec<_> =
         ROWS.iter().flat_map(cases_of).filter(|case| case.name.contains(&only)).collect();
     assert!(!cases.is_empty(), "no case has {only:?} in its name");
+    cases.retain(|case| !case.row.needs.is_some_and(support::features::skips_without));
     if !system_calls::allow_descriptors(16_000) {
         return support::skip("a process may not open 16,000 files");
     }

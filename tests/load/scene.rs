@@ -156,9 +156,13 @@ impl Scene {
         self.servers.master().kill();
     }
 
-    /// The subscribers of other programs come to the new master, too.
     pub fn replace_master(&mut self) {
         self.servers.replace_master();
+        self.reconnect_neighbours();
+    }
+
+    /// The subscribers of other programs come to the new master, too.
+    pub fn reconnect_neighbours(&mut self) {
         let count = std::mem::take(&mut self.subscribers).len() as u64;
         self.subscribers = neighbours::subscribe(self.servers.master(), count);
     }

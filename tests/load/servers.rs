@@ -16,7 +16,7 @@ pub enum Servers {
 
 impl Servers {
     pub fn single() -> Self {
-        let server = Server::with(&[("enable-debug-command", "yes")]);
+        let server = Server::with(&[]);
         settle(&server);
         Self::Single(server)
     }
@@ -128,7 +128,8 @@ impl Work {
         let counts = server.command_counts();
         let calls = |name: &str| counts.get(name).copied().unwrap_or(0);
         Self {
-            client_lists: calls("client|list"),
+            // Redis 6 counts all subcommands together.
+            client_lists: calls("client|list") + calls("client"),
             key_searches: calls("keys") + calls("scan"),
             ..Self::in_stats(&server.run::<String>(&["INFO", "stats"]))
         }

@@ -7,11 +7,14 @@ use crate::program::Kind;
 use crate::scene::Scene;
 use crate::servers::Servers;
 use crate::support::Server;
+use crate::support::features::Feature;
 use crate::system_calls::HOST;
 
 pub struct Row {
     pub name: &'static str,
     pub servers: fn() -> Servers,
+    /// The row is skipped on a server without this.
+    pub needs: Option<Feature>,
     /// What the URL calls the servers.
     pub host: &'static str,
     pub kinds: &'static [Kind],
@@ -48,6 +51,7 @@ const OUTAGE: Duration = Duration::from_secs(2);
 const USUAL: Row = Row {
     name: "",
     servers: Servers::single,
+    needs: None,
     host: "127.0.0.1",
     kinds: &Kind::ALL,
     // Also a busy machine ends no such session.
@@ -90,6 +94,7 @@ pub const ROWS: &[Row] = &[
     Row { name: "restart", ..NEW_MASTER },
     Row {
         name: "loading server",
+        needs: Some(Feature::SlowLoading),
         disturb: load_slowly,
         joins_per_lock_and_second: 4,
         ..NEW_MASTER
@@ -104,10 +109,16 @@ pub const ROWS: &[Row] = &[
         ..NEW_MASTER
     },
     Row { name: "sentinel failover", servers: Servers::sentinels, ..FAILOVER },
-    Row { name: "cluster failover", servers: Servers::cluster, ..FAILOVER },
+    Row {
+        name: "cluster failover",
+        servers: Servers::cluster,
+        needs: Some(Feature::ShardedPubsub),
+        ..FAILOVER
+    },
     Row {
         name: "release without a cluster node",
         servers: Servers::cluster,
+        needs: Some(Feature::ShardedPubsub),
         kinds: &Kind::WITH_RECONNECT,
         disturb: release_while_node_is_closed,
         kept: Kept::None,
@@ -146,27 +157,14 @@ fn replace_master(scene: &mut Scene) {
     scene.replace_master();
 }
 
-/// As after a restart with much data, the server accepts connections and refuses most commands.
+/// After a restart with much data, the server accepts connections and refuses most commands.
 fn load_slowly(scene: &mut Scene) {
-    let server = scene.servers.master();
-    let mut connection = server.connection();
-    redis::cmd("SELECT").arg(1).exec(&mut connection).unwrap();
-    redis::cmd("DEBUG").arg(&["POPULATE", "4000"]).exec(&mut connection).unwrap();
-    server.run::<()>(&[
-        "CONFIG",
-        "SET",
-        "key-load-delay",
-        "1000",
-        "loading-process-events-interval-bytes",
-        "1024",
-    ]);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            disconnect_programs(server).cmd("DEBUG").arg("RELOAD").exec(&mut connection).unwrap()
-        });
-        sleep(OUTAGE);
-        server.run::<()>(&["CONFIG", "SET", "key-load-delay", "0"]);
-    });
+    scene.servers.master().save_for_loading(10);
+    scene.kill_master();
+    scene.servers.master().begin_loading();
+    sleep(OUTAGE);
+    scene.servers.master().finish_loading();
+    scene.reconnect_neighbours();
 }
 
 fn refuse_new_clients(scene: &mut Scene) {

@@ -193,6 +193,7 @@ fn a_child_does_not_inherit_locks() {
 /// Parent and child have the TLS session in memory, but only the parent may use its socket.
 #[test]
 fn forks_work_the_same_with_tls() {
+    needs!(Tls);
     let authority = Authority::new();
     let program = Program::compile("tests/c/fork.c", &["-lportalock"]);
     let secure = Secure::start(&authority, "no");
@@ -225,6 +226,7 @@ fn forks_work_the_same_with_tls() {
 
 #[test]
 fn a_c_program_can_use_tls() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "yes");
     let (certificate, key) = authority.certify("client", |_| {});

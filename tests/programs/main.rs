@@ -1,6 +1,7 @@
 //! Tests that compile and run programs in C, C++, Go and Ruby, and the examples.
 
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod asio;

@@ -68,7 +68,7 @@ struct Setup {
 impl Setup {
     fn new(words: &[&str]) -> Self {
         let server = Server::start();
-        server.run::<()>(words);
+        server.run_acl(words);
         let client = client(&Self::url(&server, words[2]));
         Self { server, client }
     }
@@ -251,11 +251,13 @@ fn cell(found: &[(String, Vec<&str>)]) -> String {
 
 #[test]
 fn the_documented_rules_allow_every_step() {
+    needs!(Users);
     assert_eq!(failed_steps(&documented_user("portalock"), None), []);
 }
 
 #[test]
 fn each_missing_rule_has_the_documented_effect() {
+    needs!(ChannelRules);
     let all = documented_user("portalock");
     let found: BTreeMap<_, _> = std::thread::scope(|scope| {
         let tries = all.iter().filter(|word| is_grant(word)).map(|&without| {
@@ -288,6 +290,7 @@ fn each_missing_rule_has_the_documented_effect() {
 
 #[test]
 fn a_user_of_one_lock_needs_only_its_channels_and_keys() {
+    needs!(KeyPermissions);
     let mut words = documented_user("portalock");
     words.retain(|word| !word.starts_with(['~', '&']));
     words.extend([
@@ -309,6 +312,7 @@ fn a_user_of_one_lock_needs_only_its_channels_and_keys() {
 /// Without tickets all writers wait on the lock channel.
 #[test]
 fn writers_without_tickets_all_get_the_lock() {
+    needs!(Users);
     for lacking in ["+incr", "+expire", "~jobs*-lock-line"] {
         let mut words = documented_user("portalock");
         words.retain(|word| *word != lacking);
@@ -332,6 +336,7 @@ fn writers_without_tickets_all_get_the_lock() {
 
 #[test]
 fn a_user_that_may_only_observe_cannot_lock() {
+    needs!(Users);
     let setup = Setup::new(&documented_user("watcher"));
     setup.probe().unwrap();
     let error = failure(lock(&setup.client, "jobs").acquire(Wait::Forever));
@@ -342,6 +347,7 @@ fn a_user_that_may_only_observe_cannot_lock() {
 /// there, it must not lose its lock.
 #[test]
 fn a_ping_with_a_forbidden_response_channel_costs_no_lock() {
+    needs!(ChannelRules);
     let setup = Setup::new(&documented_user("portalock"));
     let (holder, waiter) = (lock(&setup.client, "jobs"), lock(&setup.client, "jobs"));
     holder.acquire(wait(3_000)).unwrap();
@@ -358,6 +364,7 @@ fn a_ping_with_a_forbidden_response_channel_costs_no_lock() {
 
 #[test]
 fn another_database_needs_the_select_rule() {
+    needs!(Users);
     let mut words = documented_user("portalock");
     for expected in [Some(Status::Denied), None] {
         let setup = Setup::new(&words);
@@ -373,12 +380,13 @@ fn another_database_needs_the_select_rule() {
 
 #[test]
 fn an_acl_change_costs_locks_only_if_it_removes_channels() {
+    needs!(ChannelRules);
     let setup = Setup::new(&documented_user("portalock"));
     let holder = lock(&setup.client, "jobs");
     holder.acquire(wait(3_000)).unwrap();
-    setup.server.run::<()>(&["ACL", "SETUSER", "portalock", "+select", ">other", "&more*"]);
+    setup.server.run_acl(&["ACL", "SETUSER", "portalock", "+select", ">other", "&more*"]);
     holder.verify(LONG).unwrap();
-    setup.server.run::<()>(&["ACL", "SETUSER", "portalock", "resetchannels", "&more*"]);
+    setup.server.run_acl(&["ACL", "SETUSER", "portalock", "resetchannels", "&more*"]);
     assert!(wait_until(LONG, || !holder.is_held()));
     assert_eq!(status(lock(&setup.client, "jobs").acquire(Wait::Forever)), Status::Denied);
 }
@@ -386,9 +394,10 @@ fn an_acl_change_costs_locks_only_if_it_removes_channels() {
 /// Without the name, the client would log in as the default user, who may have all rights.
 #[test]
 fn a_user_name_without_a_password_is_used_for_the_login() {
+    needs!(Users);
     let server = Server::start();
-    server.run::<()>(&["ACL", "SETUSER", "open", "on", "nopass", "~*", "&*", "+@all"]);
-    server.run::<()>(&["ACL", "SETUSER", "shut", "on", ">secret", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "open", "on", "nopass", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "shut", "on", ">secret", "~*", "&*", "+@all"]);
     let url = |user: &str| format!("redis://{user}@127.0.0.1:{}", server.port());
     let held = lone_lock(&url("open"), "jobs");
     held.acquire(wait(3_000)).unwrap();

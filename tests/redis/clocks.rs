@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use tempfile::TempDir;
 
+use crate::support::features::{Feature, has};
 use crate::support::worker::Worker;
 use crate::support::{Server, skip, wait_until};
 use crate::{LONG, SOON, ms};
@@ -201,6 +202,11 @@ fn check_order_with_skewed_clocks(before: usize) {
             Some(1) => ahead.worker(&server.url(), "skewed", &[]),
             _ => Worker::spawn(&server.url(), "skewed"),
         };
+        if !has(Feature::Resp3) {
+            // The first join of a new client would be counted, but gives it no place.
+            waiter.expect("try", "Locked");
+            server.await_waiters("skewed", number as u64);
+        }
         waiter.tell("x 60000");
         server.await_waiters("skewed", number as u64 + 1);
         std::thread::sleep(ms(10));

@@ -16,6 +16,8 @@ fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
     let ours = |name: &str| !["info", "hello", "client|setinfo", "auth", "select"].contains(&name);
     let more = |(name, count): (String, u64)| {
         let more = count - before.get(&name).copied().unwrap_or(0);
+        // Before Redis 7.0 a server counts commands, and not their subcommands.
+        let name = if name == "pubsub" { "pubsub|numsub".to_owned() } else { name };
         (more > 0 && ours(&name)).then_some((name, more))
     };
     server.command_counts().into_iter().filter_map(more).collect()
@@ -28,6 +30,7 @@ fn acquire_and_release(lock: &Lock) {
 
 #[test]
 fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
+    needs!(Subcommands);
     let server = Server::start();
     let lock = seldom_checked_lock(&client(&server.url()), NAME);
     acquire_and_release(&lock);
@@ -53,6 +56,7 @@ fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
 /// A hand-over is one message. It needs no client list and no reaping.
 #[test]
 fn a_queue_needs_no_client_list_and_few_calls() {
+    needs!(Subcommands);
     let server = Server::start();
     let locks: Vec<_> = (0..5).map(|_| seldom_checked_lock(&client(&server.url()), NAME)).collect();
     let caused = caused(&server, || {

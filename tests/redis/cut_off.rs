@@ -45,8 +45,9 @@ fn short_acquires_never_hold_beside_a_holder_that_came_back() {
 
 #[test]
 fn short_acquires_pass_a_dead_host_with_a_line_and_never_hold_beside_it() {
-    let server = Server::start();
     side_by_side(&[Wait::Once, wait(200), wait(1_000), Wait::Default], |timeout, name| {
+        // If a server counts wrongly, `members` cannot tell the lines of several locks apart.
+        let server = Server::start();
         let network = Topology::of(&server).network();
         let dead = client(&network.url);
         dead.event_descriptor().unwrap();

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use portalock::{Finding, Severity, Status};
 
 use crate::support::Server;
+use crate::support::features::{Feature, has, is_finding_of_version};
 use crate::{LONG, client, lock, status, wait};
 
 fn examine(url: &str, name: Option<&str>) -> Vec<Finding> {
@@ -39,23 +40,23 @@ fn one_problem(subject: &str, severity: Severity) -> Vec<(String, Severity)> {
 #[test]
 fn a_default_server_has_no_problems() {
     let server = Server::start();
-    assert_eq!(all_problems(&server.url(), None), []);
-    assert_eq!(all_problems(&server.tcp_url(), Some("nightly report")), []);
+    assert!(OF_VERSION.iter().all(|(subject, _)| is_finding_of_version(subject)), "{OF_VERSION:?}");
+    assert_eq!(problems(&server.tcp_url(), Some("nightly report")), []);
     let subjects: BTreeSet<_> =
         examine(&server.url(), None).into_iter().map(|finding| finding.subject).collect();
     let wanted = [
         "client-output-buffer-limit",
         "maxclients",
-        "maxmemory-clients",
         "mode",
         "protocol",
-        "rights",
+        if has(Feature::DryRun) { "rights" } else { "+incr" },
         "role",
         "round trip",
         "server",
         "tcp-keepalive",
     ];
     assert!(wanted.iter().all(|subject| subjects.contains(*subject)), "{subjects:?}");
+    assert!(subjects.contains("maxmemory-clients") || !has(Feature::ClientEviction));
 }
 
 #[test]
@@ -108,6 +109,7 @@ fn replicas_and_cluster_nodes_are_found() {
 /// then.
 #[test]
 fn resp2_gives_a_warning() {
+    needs!(Resp3);
     use Severity::Warning;
     let old = Server::without_resp3(&[]);
     assert_eq!(problems(&old.url(), Some("jobs")), one_problem("protocol", Warning));
@@ -130,10 +132,17 @@ fn resp2_gives_a_warning() {
 #[test]
 fn a_server_near_its_client_limit_is_found() {
     let server = Server::with(&[("maxclients", "12")]);
-    let crowd: Vec<_> = (0..9).map(|_| server.connection()).collect();
+    let mut crowd: Vec<_> = (0..9).map(|_| server.connection()).collect();
+    // The server may take a moment to notice that the doctor has left.
+    let mut await_clients = |count: usize| {
+        let mut list = || redis::cmd("CLIENT").arg("LIST").query::<String>(&mut crowd[0]).unwrap();
+        assert!(crate::support::wait_until(LONG, || list().lines().count() == count));
+    };
     assert_eq!(problems(&server.url(), None), one_problem("maxclients", Severity::Warning));
+    await_clients(9);
     let more: Vec<_> = (0..2).map(|_| server.connection()).collect();
     assert_eq!(problems(&server.url(), None), one_problem("maxclients", Severity::Danger));
+    await_clients(11);
     let last = server.connection();
     // The doctor gets no connection either.
     assert_eq!(problems(&server.url(), None), one_problem("maxclients", Severity::Danger));
@@ -160,7 +169,7 @@ const DOCTOR: [&str; 3] = ["+config|get", "+info", "+acl|dryrun"];
 
 fn with_user(names: &[&str], commands: &[&str]) -> (Server, String) {
     let server = Server::start();
-    server.run::<()>(&[USER.as_slice(), names, commands].concat());
+    server.run_acl(&[USER.as_slice(), names, commands].concat());
     let url = format!("redis://portalock:secret@127.0.0.1:{}", server.port());
     (server, url)
 }
@@ -171,6 +180,7 @@ fn without(right: &str) -> Vec<&'static str> {
 
 #[test]
 fn each_missing_right_is_found_by_a_dry_run() {
+    needs!(DryRun);
     let (_server, url) = with_user(&NAMES, &[COMMANDS.as_slice(), &DOCTOR].concat());
     assert_eq!(problems(&url, Some("jobs")), []);
     for right in COMMANDS {
@@ -186,6 +196,7 @@ fn each_missing_right_is_found_by_a_dry_run() {
 /// The user has only the rights that locks need. The doctor tries the commands that it can try.
 #[test]
 fn each_missing_right_is_found_without_a_dry_run() {
+    needs!(ChannelRules);
     let unclear = |subject: &str| (subject.to_owned(), Severity::Unclear);
     let mut usual: BTreeSet<_> = ["CONFIG", "INFO", "+incr"].map(unclear).into();
     usual.retain(|finding| !OF_VERSION.contains(finding));
@@ -214,6 +225,7 @@ fn each_missing_right_is_found_without_a_dry_run() {
 
 #[test]
 fn a_lock_name_that_the_user_may_not_use_is_found() {
+    needs!(DryRun);
     use Severity::*;
     let (_server, url) = with_user(&NAMES, &[COMMANDS.as_slice(), &DOCTOR].concat());
     let named = problems(&url, Some("other"));
@@ -231,7 +243,9 @@ fn renamed_commands_are_found() {
     let server = Server::with(&[("rename-command", "EVAL hidden")]);
     assert_eq!(problems(&server.url(), None), one_problem("+eval", Severity::Warning));
     let server = Server::with(&[("rename-command", "CONFIG hidden")]);
-    assert_eq!(problems(&server.url(), None), one_problem("CONFIG", Severity::Unclear));
+    let mut unclear = problems(&server.url(), None);
+    unclear.retain(|(subject, _)| subject != "maxclients" || has(Feature::ClientLimitInInfo));
+    assert_eq!(unclear, one_problem("CONFIG", Severity::Unclear));
     let found = examine(&server.url(), None);
     let finding = found.iter().find(|finding| finding.subject == "CONFIG").unwrap();
     assert!(!finding.fix.contains("allow"), "no rule can allow a renamed command: {finding:?}");
@@ -248,6 +262,7 @@ fn a_server_that_cannot_be_examined_is_an_error() {
 /// Keys, settings, users and members stay as they are, and a held lock is not disturbed.
 #[test]
 fn an_examination_changes_nothing() {
+    needs!(Users);
     let server = Server::start();
     let held = lock(&client(&server.url()), "jobs");
     held.acquire(wait(1_000)).unwrap();
@@ -270,6 +285,7 @@ fn an_examination_changes_nothing() {
 #[test]
 #[cfg(feature = "tls")]
 fn a_certificate_that_expires_soon_is_found() {
+    needs!(Tls, JointSettings);
     use std::time::Duration;
 
     use Severity::*;

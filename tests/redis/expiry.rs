@@ -113,15 +113,13 @@ fn writing_runs(script: &str) -> &'static [&'static str] {
 #[cfg(feature = "simulation")]
 #[test]
 fn a_script_may_be_refused_at_any_command() {
+    needs!(Users);
     const COMMANDS: &str = "exists expire get hdel hexists hgetall hlen hset incr pexpire pexpireat pttl publish pubsub set time ttl";
     let server = Server::start();
     let [mut admin, mut user, mut subscriber] = [(); 3].map(|()| server.connection());
     let mut subscriber = subscriber.as_pubsub();
     subscriber.subscribe("there").unwrap();
-    server.run::<()>(&["ACL", "SETUSER", "user", "on", ">secret", "~*", "+@all"]);
-    if server.has_setting("acl-pubsub-default") {
-        server.run::<()>(&["ACL", "SETUSER", "user", "allchannels"]);
-    }
+    server.run_acl(&["ACL", "SETUSER", "user", "on", ">secret", "~*", "&*", "+@all"]);
     redis::cmd("AUTH").arg("user").arg("secret").exec(&mut user).unwrap();
     for (name, script) in portalock::simulation::SCRIPTS {
         for words in writing_runs(name) {

@@ -115,6 +115,7 @@ fn waiters_that_never_met_the_holder_share_their_full_lists() {
 
 #[test]
 fn not_every_waiter_counts_all_shared_connections_of_the_server() {
+    needs!(ClientListById);
     const OTHERS: u32 = 600;
     let scene = Scene::new(sharing_client);
     let other = |number: u32| {

@@ -10,6 +10,7 @@
 //! * `PORTALOCK_STORM_SECONDS`: how long each test in `storm` runs.
 
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod acl;

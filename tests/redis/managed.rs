@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{LossReason, Status};
 
+use crate::support::features::{Feature, has, is_finding_of_version, known_rules};
 use crate::support::locks::{problems, watch};
 use crate::support::netns::Cable;
 use crate::support::relay::{forward, listen};
@@ -17,9 +18,10 @@ use crate::{LONG, checked_lock, client, fenced_lock, lock, lone_lock, ms, status
 /// The provider denies the commands for settings, users and connections.
 #[test]
 fn locks_work_without_the_commands_that_providers_deny() {
+    needs!(Users);
     let rules = "default on nopass ~* &* +@all -config -acl -cluster -client +client|setname \
                  -debug -monitor -save -shutdown -replicaof";
-    let server = Server::with(&[("user", rules)]);
+    let server = Server::with(&[("user", &known_rules(rules))]);
     let url = server.url();
     let held = fenced_lock(&client(&url), "jobs");
     held.acquire(wait(5_000)).unwrap();
@@ -47,10 +49,16 @@ fn locks_work_without_the_commands_that_providers_deny() {
     let findings = problems(&url, Some("jobs"));
     let found: Vec<_> = findings.iter().map(|finding| finding.subject.as_str()).collect();
     // The doctor cannot try `INCR`, because that would change a counter.
-    for subject in ["CONFIG", "+client|list", "+client|kill", "+incr"] {
+    let denied = ["CONFIG", "+client|list", "+client|kill", "+incr"];
+    for subject in denied {
         assert!(found.contains(&subject), "{subject}: {found:?}");
     }
-    assert_eq!(found.len(), 4, "{found:?}");
+    let is_expected = |subject| {
+        denied.contains(subject)
+            || is_finding_of_version(subject)
+            || *subject == "maxclients" && !has(Feature::ClientLimitInInfo)
+    };
+    assert!(found.iter().all(is_expected), "{found:?}");
 }
 
 /// A proxy that ends connections after some time without data, as a load balancer does.
@@ -142,6 +150,9 @@ fn new_connections_use_the_new_address_of_a_host() {
     let worker = || Worker::spawn_under(&cable.at_near(), &url, "jobs", &[], &[]);
     let (mut holder, mut waiter) = (worker(), worker());
     holder.expect("x 5000", "got x");
+    // At a server without RESP3, a new client connects again after its first join.
+    waiter.expect("try", "Locked");
+    assert!(wait_until(LONG, || before.members("jobs") == 1));
     waiter.tell("x 40000");
     assert!(wait_until(LONG, || before.members("jobs") == 2));
     cable.hosts(&format!("127.0.0.3 {NAME}\n"));
@@ -250,11 +261,12 @@ fn a_silent_address_family_costs_one_second() {
 /// Waiters would take the name of an earlier member for a silent one, and end the connection of a holder.
 #[test]
 fn no_holder_keeps_the_name_of_an_earlier_member_if_the_server_begins_to_refuse_names() {
+    needs!(Users);
     let server = Server::start();
     let held = lone_lock(&server.url(), "jobs");
     held.acquire(wait(5_000)).unwrap();
     let earlier = held.client_name().unwrap();
-    server.run::<()>(&["ACL", "SETUSER", "default", "-client|setname"]);
+    server.run::<()>(&["ACL", "SETUSER", "default", "-client", "+client|list"]);
     held.release_wait(LONG).unwrap();
     held.try_acquire().unwrap();
     assert!(wait_until(LONG, || server.clients().iter().all(|line| !line.contains(&earlier))));

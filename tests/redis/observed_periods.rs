@@ -39,6 +39,7 @@ fn a_waiter_on_the_same_connection_does_not_hide_a_period() {
 
 #[test]
 fn no_observer_calls_a_lock_free_while_the_server_loads_its_period() {
+    needs!(SlowLoading);
     let mut server = Server::with(&[
         ("key-load-delay", "5000"),
         ("loading-process-events-interval-bytes", "1024"),

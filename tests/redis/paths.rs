@@ -102,6 +102,7 @@ fn assert_ends_at_once(url: &str, expected: Status) {
 
 #[test]
 fn a_missing_right_ends_an_acquire_at_once() {
+    needs!(ChannelRules);
     let server = Server::start();
     for (user, rules) in [
         ("mute", "&* +@all -publish"),
@@ -109,7 +110,7 @@ fn a_missing_right_ends_an_acquire_at_once() {
         ("elsewhere", "resetchannels &others* +@all"),
     ] {
         let words = format!("ACL SETUSER {user} on >pw ~* {rules}");
-        server.run::<()>(&words.split(' ').collect::<Vec<_>>());
+        server.run_acl(&words.split(' ').collect::<Vec<_>>());
         let url = format!("redis://{user}:pw@127.0.0.1:{}", server.port());
         if user != "mute" {
             assert_ends_at_once(&url, Status::Denied);
@@ -125,8 +126,9 @@ fn a_missing_right_ends_an_acquire_at_once() {
 /// The server ends the connections of a deleted user, and the next login fails.
 #[test]
 fn a_deleted_user_ends_a_waiting_acquire() {
+    needs!(Users);
     let server = Server::start();
-    server.run::<()>(&["ACL", "SETUSER", "fired", "on", ">pw", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "fired", "on", ">pw", "~*", "&*", "+@all"]);
     let holder = lone_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
     let url = format!("redis://fired:pw@127.0.0.1:{}", server.port());

@@ -64,8 +64,9 @@ fn a_reader_that_comes_again_in_its_period_stays_one_member() {
 
 #[test]
 fn without_lingering_a_lock_stays_only_if_the_server_refuses_its_period() {
+    needs!(Users);
     let server = Server::start();
-    server.run::<()>(&["ACL", "SETUSER", "old", "on", ">pw", "&*", "~*-lock-line", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "old", "on", ">pw", "&*", "~*-lock-line", "+@all"]);
     let (own, old) =
         (client(&server.url()), client(&format!("redis://old:pw@127.0.0.1:{}", server.port())));
     let job = |client: &Client, name| {

@@ -113,12 +113,13 @@ fn observers_report_silent_members_and_reap_silent_ends_them() {
 /// Such a waiter goes on waiting, and logs the refusal only once.
 #[test]
 fn a_waiter_that_may_not_reap_logs_one_warning() {
+    needs!(Subcommands);
     logged::begin();
     let server = Server::start();
     // A reap scan needs both commands.
     for (user, denied) in [("meek", "-client|kill"), ("blind", "-client|list")] {
         let rules = format!("ACL SETUSER {user} on >pw ~* &* +@all {denied}");
-        server.run::<()>(&rules.split(' ').collect::<Vec<_>>());
+        server.run_acl(&rules.split(' ').collect::<Vec<_>>());
         let mut holder = Worker::spawn_with(&server.url(), user, &["unavailable_ms=1000"]);
         holder.expect("x", "got x");
         holder.stop();

@@ -249,6 +249,7 @@ fn loses_its_reservation(waiting: LockOptions) {
 
 #[test]
 fn a_free_lock_takes_one_claim_and_leaves_no_reservation() {
+    needs!(Resp3);
     let server = settled();
     let lock = client(&server.url()).lock("job", options()).unwrap();
     for _ in 0..20 {

@@ -198,6 +198,7 @@ fn assert_waits_for_writes(server: &Server, mend: impl FnOnce()) {
 
 #[test]
 fn without_free_memory_only_fenced_acquires_wait() {
+    needs!(SubscribeWhenFull);
     let server = Server::with(&[("maxmemory", "100kb"), ("maxmemory-policy", "noeviction")]);
     assert_waits_for_writes(&server, || server.run::<()>(&["CONFIG", "SET", "maxmemory", "0"]));
 }
@@ -226,20 +227,20 @@ fn without_persistence_only_fenced_acquires_wait() {
 
 #[test]
 fn a_client_pause_below_the_deadline_costs_no_lock() {
-    for kind in ["ALL", "WRITE"] {
+    for &kind in crate::support::features::kinds_of_pause() {
         let server = Server::start();
         let mut holder = Worker::spawn_with(&server.url(), "jobs", &["health_ms=2000"]);
         holder.expect("x", "got x");
         let mut waiter = Worker::spawn(&server.url(), "jobs");
         waiter.tell("x 60000");
         assert!(wait_until(LONG, || server.members("jobs") == 2));
-        server.run::<()>(&["CLIENT", "PAUSE", "700", kind]);
+        server.run::<()>(&[&["CLIENT", "PAUSE", "700"], kind].concat());
         let begun = Instant::now();
         let other = lone_lock(&server.url(), "other");
         let outcome = other.acquire(wait(200)).map_err(|error| error.status());
-        println!("{kind}: {outcome:?}");
+        println!("{kind:?}: {outcome:?}");
         // While only writes are paused, a free lock may be granted.
-        assert!(outcome == Err(Status::Unresponsive) || (kind == "WRITE" && outcome.is_ok()));
+        assert!(outcome == Err(Status::Unresponsive) || (kind == ["WRITE"] && outcome.is_ok()));
         if outcome.is_err() {
             other.acquire(wait(5_000)).unwrap();
         }

@@ -142,6 +142,7 @@ fn a_release_after_a_silence_frees_the_lock_before_it_waits() {
 
 #[test]
 fn a_release_costs_a_round_trip_only_after_a_silence() {
+    needs!(Resp3);
     together(&[
         a_release_of_a_verified_lock_does_not_wait,
         a_check_of_a_verified_lock_does_not_wait,

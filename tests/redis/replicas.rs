@@ -2,6 +2,7 @@
 
 use portalock::{LossReason, Result, Severity, Status, Wait};
 
+use crate::support::features::{Feature, has};
 use crate::support::locks::{census, problems, watch};
 use crate::support::worker::Worker;
 use crate::support::{Server, skip, wait_until};
@@ -13,11 +14,8 @@ fn user_without(server: &Server, left_out: &[&str]) -> Option<String> {
     let line = file.lines().find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
     let mut words: Vec<_> = line.split(' ').chain(["&portalock-*"]).collect();
     words.retain(|word| !left_out.contains(word));
-    if !server.has_setting("acl-pubsub-default") {
-        words.retain(|word| !word.starts_with('&') && *word != "resetchannels");
-    }
-    server.has_setting("aclfile").then(|| {
-        server.run::<()>(&words);
+    has(Feature::Users).then(|| {
+        server.run_acl(&words);
         format!("redis://portalock:secret@127.0.0.1:{}", server.port())
     })
 }

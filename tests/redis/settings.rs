@@ -5,6 +5,7 @@ use std::process::Command;
 
 use portalock::{LossReason, Status};
 
+use crate::support::features::{Feature, has};
 use crate::support::locks::watch;
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, client, lock, lone_lock, ms, status, wait};
@@ -14,6 +15,7 @@ const PAGE: &str = include_str!("../../docs/operations.md");
 /// The server ends idle connections, but not those that subscribe.
 #[test]
 fn the_servers_timeout_ends_no_holder_and_no_waiter() {
+    needs!(Resp3);
     let server = Server::with(&[("timeout", "1")]);
     let client = client(&server.url());
     let (holder, idle) = (lock(&client, "held"), lock(&client, "idle"));
@@ -66,6 +68,7 @@ fn the_servers_timeout_ends_resp2_locks_with_rare_checks() {
 /// The server ends its largest clients, even if they hold locks.
 #[test]
 fn maxmemory_clients_can_end_holders() {
+    needs!(ClientEviction);
     let server = Server::with(&[("maxmemory-clients", "1mb")]);
     let locks: Vec<_> =
         (0..100).map(|number| lone_lock(&server.url(), &format!("jobs{number}"))).collect();
@@ -104,6 +107,7 @@ fn only_renamed_commands_that_locks_need_fail_an_acquire() {
 /// Each command of the page's console runs, and the output shows a held lock.
 #[test]
 fn the_documented_commands_show_a_held_lock() {
+    needs!(ClientEviction);
     let server = Server::start();
     let holder = lone_lock(&server.url(), "nightly-report");
     holder.acquire(wait(5_000)).unwrap();
@@ -130,6 +134,7 @@ fn the_documented_commands_show_a_held_lock() {
 #[test]
 fn idle_connections_close_and_those_with_a_lock_stay() {
     let server = Server::start();
+    let each = if has(Feature::Resp3) { 1 } else { 2 };
     let open = || server.clients().iter().filter(|line| line.contains(" addr=127.")).count();
     for is_shared in [false, true] {
         let mut options = portalock::ClientOptions::new();
@@ -140,9 +145,9 @@ fn idle_connections_close_and_those_with_a_lock_stay() {
         held.acquire(wait(20_000)).unwrap();
         for _ in 0..2 {
             idle.acquire(wait(0)).unwrap();
-            assert_eq!(open(), 2);
+            assert_eq!(open(), 2 * each);
             idle.release().unwrap();
-            assert!(wait_until(LONG, || open() == 1));
+            assert!(wait_until(LONG, || open() == each));
         }
         held.release_wait(LONG).unwrap();
         assert!(wait_until(LONG, || open() == 0));

@@ -114,6 +114,7 @@ fn a_waiter_that_comes_from_the_line_to_an_empty_channel_never_holds_beside_a_re
 
 #[test]
 fn a_new_lock_object_goes_straight_into_the_line_that_its_client_has_found() {
+    needs!(Resp3);
     let server = Server::start();
     let (_line, client) = (feign_a_line(&server), client(&server.url()));
     let subscriptions = || {

@@ -204,6 +204,7 @@ fn a_timeout_below_the_round_trip_still_gets_a_free_lock() {
 
 #[test]
 fn a_timeout_below_the_round_trip_ends_with_the_first_answer() {
+    needs!(Resp3);
     let server = Server::start();
     let holder = lone_lock(&server.url(), "jobs");
     holder.acquire(wait(5_000)).unwrap();
@@ -300,6 +301,7 @@ fn a_single_attempt_at_a_stopped_server_ends_soon() {
 /// The way through the line takes five round trips.
 #[test]
 fn a_short_timeout_gets_a_free_lock_at_which_the_client_has_just_met_a_line() {
+    needs!(Resp3);
     let server = Server::with(&[]);
     let path = long_path(server.port(), 140);
     let far = crate::client(&path.url());

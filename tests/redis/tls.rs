@@ -50,6 +50,7 @@ fn refusal(client: &Client) -> String {
 
 #[test]
 fn locks_hand_overs_and_observers_work_over_tls() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "no");
     let [one, two] = [(); 2].map(|()| secure.trusting(&authority));
@@ -77,6 +78,7 @@ fn locks_hand_overs_and_observers_work_over_tls() {
 /// The TLS handshake adds round trips.
 #[test]
 fn a_timeout_below_the_round_trip_still_gets_a_free_lock() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "no");
     for span in [40, 150] {
@@ -90,6 +92,7 @@ fn a_timeout_below_the_round_trip_still_gets_a_free_lock() {
 
 #[test]
 fn a_lock_over_tls_is_lost_with_its_server() {
+    needs!(Tls);
     let authority = Authority::new();
     let mut secure = Secure::start(&authority, "no");
     let client = secure.trusting(&authority);
@@ -105,6 +108,7 @@ fn a_lock_over_tls_is_lost_with_its_server() {
 /// The server sends much more than one TLS record at a time.
 #[test]
 fn three_hundred_locks_share_one_tls_connection() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "no");
     let client = secure.client(|options| {
@@ -126,6 +130,7 @@ fn three_hundred_locks_share_one_tls_connection() {
 
 #[test]
 fn wrong_and_expired_certificates_are_refused() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "no");
     let unknown = Authority::new();
@@ -157,6 +162,7 @@ fn wrong_and_expired_certificates_are_refused() {
 
 #[test]
 fn tls_server_name_replaces_the_host_name() {
+    needs!(Tls);
     let authority = Authority::new();
     let files = authority.certify("redis.example", |_| {});
     let secure = Secure::showing(&authority, &files, "no");
@@ -170,6 +176,7 @@ fn tls_server_name_replaces_the_host_name() {
 
 #[test]
 fn a_server_can_demand_a_client_certificate() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "yes");
     let text = refusal(&secure.trusting(&authority));
@@ -199,6 +206,7 @@ fn a_server_can_demand_a_client_certificate() {
 
 #[test]
 fn a_mismatch_of_tls_and_plain_text_is_named() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "no");
     let url = format!("rediss://127.0.0.1:{}", secure.server.port());
@@ -244,6 +252,7 @@ fn a_handshake_with_a_silent_server_ends_in_time() {
 
 #[test]
 fn certificate_files_are_read_once_and_named_in_errors() {
+    needs!(Tls);
     let authority = Authority::new();
     let (certificate, key) = authority.certify("me", |_| {});
     let (other, _) = authority.certify("other", |_| {});
@@ -280,6 +289,7 @@ fn certificate_files_are_read_once_and_named_in_errors() {
 /// The URL also takes the names that other Redis libraries use.
 #[test]
 fn a_url_can_have_the_tls_options() {
+    needs!(Tls);
     let [authority, unknown] = [(); 2].map(|()| Authority::new());
     let secure = Secure::start(&authority, "yes");
     let (certificate, key) = authority.certify("me", |_| {});
@@ -348,6 +358,7 @@ fn tls_options_without_tls_are_refused() {
 /// `openssl req -x509` makes the certificate of an authority, which is not valid for a server.
 #[test]
 fn the_certificate_of_an_authority_is_refused_with_advice() {
+    needs!(Tls);
     let authority = Authority::new();
     let own = authority.certify("127.0.0.1", |params| {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -358,6 +369,7 @@ fn the_certificate_of_an_authority_is_refused_with_advice() {
 
 #[test]
 fn missing_certificate_extensions_are_named() {
+    needs!(Tls);
     let authority = Authority::new();
     let refused = |change: &dyn Fn(&mut CertificateParams)| {
         let files = authority.certify("127.0.0.1", change);
@@ -373,6 +385,7 @@ fn missing_certificate_extensions_are_named() {
 
 #[test]
 fn keys_with_a_passphrase_have_their_own_error() {
+    needs!(Tls);
     let authority = Authority::new();
     let key = authority.file("protected.pem");
     for (content, shown) in [

@@ -37,6 +37,7 @@ fn an_acquire_waits_for_an_endless_script_and_names_it() {
 /// Subscriptions work while the server loads its data. Only the fencing token has to wait.
 #[test]
 fn a_loading_server_grants_locks_and_delays_tokens() {
+    needs!(SlowLoading);
     // It takes some seconds to load all keys. The server serves its clients after every 1024 keys.
     let mut server = Server::with(&[("appendonly", "yes"), ("key-load-delay", "200")]);
     let fill = "for i = 1, 12000 do redis.call('SET', 'key' .. i, i) end";
@@ -78,6 +79,7 @@ fn a_holder_that_reads_too_slowly_loses_its_lock() {
 
 #[test]
 fn a_server_without_memory_grants_locks_without_tokens() {
+    needs!(SubscribeWhenFull);
     let server = Server::with(&[("maxmemory", "1"), ("maxmemory-policy", "noeviction")]);
     let error = failure(fenced_lock(&client(&server.url()), "jobs").acquire(wait(300)));
     assert_eq!(error.status(), Status::Server, "{error}");
@@ -113,18 +115,18 @@ fn a_server_that_cannot_save_grants_locks_without_tokens() {
 
 #[test]
 fn a_paused_server_only_delays_a_waiter() {
-    for kind in ["ALL", "WRITE"] {
+    for &kind in crate::support::features::kinds_of_pause() {
         let server = Server::start();
         let holder = checked_lock(&server.url(), "jobs", 0);
         holder.acquire(wait(5_000)).unwrap();
         let next = lone_lock(&server.url(), "jobs");
         std::thread::scope(|scope| {
-            server.run::<()>(&["CLIENT", "PAUSE", "1000", kind]);
+            server.run::<()>(&[&["CLIENT", "PAUSE", "1000"], kind].concat());
             let acquire = scope.spawn(|| next.acquire(wait(20_000)));
             holder.release().unwrap();
             acquire.join().unwrap().unwrap();
         });
-        assert!(next.is_held(), "{kind}");
+        assert!(next.is_held(), "{kind:?}");
     }
 }
 
@@ -133,7 +135,7 @@ fn a_paused_server_fails_a_health_check() {
     let server = Server::start();
     let lock = checked_lock(&server.url(), "jobs", 300);
     lock.acquire(wait(5_000)).unwrap();
-    server.run::<()>(&["CLIENT", "PAUSE", "60000", "ALL"]);
+    server.run::<()>(&["CLIENT", "PAUSE", "60000"]);
     assert!(wait_until(ms(5_000), || !lock.is_held()));
     let error = failure(lock.release());
     assert_eq!(error.status(), Status::Lost);
@@ -204,6 +206,7 @@ fn a_waiter_outlasts_a_server_outage_of_a_second() {
 
 #[test]
 fn login_and_permission_errors_end_an_acquire_at_once() {
+    needs!(Users);
     let server = Server::with(&[("requirepass", "right")]);
     let url = |user: &str, password: &str| format!("{}?user={user}&pass={password}", server.url());
     let limited = ["ACL", "SETUSER", "limited", "on", ">right", "+hello", "+client"];

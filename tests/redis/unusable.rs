@@ -133,14 +133,15 @@ fn an_unknown_user_is_a_login_error() {
 
 #[test]
 fn a_user_without_the_channel_or_subscribe_is_denied() {
+    needs!(ChannelRules);
     let server = Server::start();
     let rule = format!(">{PASSWORD}");
     let url = |user: &str| format!("redis://{user}:{PASSWORD}@127.0.0.1:{}", server.port());
     // All rights except that for the channel.
-    server.run::<()>(&["ACL", "SETUSER", "elsewhere", "on", &rule, "+@all", "resetchannels"]);
+    server.run_acl(&["ACL", "SETUSER", "elsewhere", "on", &rule, "+@all", "resetchannels"]);
     assert_unusable_lock(&url("elsewhere"), Status::Denied);
     // The right for the channel, but not to subscribe.
-    server.run::<()>(&["ACL", "SETUSER", "mute", "on", &rule, "+@all", "-subscribe", "&*"]);
+    server.run_acl(&["ACL", "SETUSER", "mute", "on", &rule, "+@all", "-subscribe", "&*"]);
     assert_unusable_lock(&url("mute"), Status::Denied);
 }
 

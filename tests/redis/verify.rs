@@ -71,6 +71,7 @@ fn late_answers_do_not_disturb_later_verifications() {
 /// Each answer confirms its own verification, although others were sent since.
 #[test]
 fn verifications_may_follow_faster_than_answers() {
+    needs!(Resp3);
     let server = Server::start();
     let way = Delay { least: ms(40), most: ms(40) };
     let proxy = Proxy::delaying(server.port(), way);

@@ -1,6 +1,7 @@
 //! A holder with default options that is cut off from the master and from the sentinels.
 
 use crate::support::cut_off::Topology;
+use crate::support::features::{Feature, has};
 use crate::support::sentinel::{Estate, MASTER, Sentinel};
 
 /// Sentinels that begin no failover during a short pause.
@@ -35,7 +36,9 @@ fn short_acquires_pass_a_dead_host_and_never_hold_beside_it() {
 
 #[test]
 fn two_never_hold_after_pauses_and_silence_with_resp2() {
-    let estate = patient_estate(&[("rename-command", "HELLO hidden")]);
+    let estate = patient_estate(
+        has(Feature::Resp3).then_some(("rename-command", "HELLO hidden")).as_slice(),
+    );
     topology(&estate).check_pauses();
     topology(&estate).check_silence();
 }

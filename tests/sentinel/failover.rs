@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{LossReason, Status};
 
+use crate::support::features::known_rules;
 use crate::support::locks::{sharing_client, unchecked_lock};
 use crate::support::sentinel::{DOWN_AFTER, Estate};
 use crate::support::wait_until;
@@ -132,10 +133,11 @@ fn without_a_majority_of_sentinels_locks_are_lost() {
 /// holder has another login and notices nothing.
 #[test]
 fn a_master_that_only_the_holder_reaches_ends_the_lock() {
+    needs!(Users);
     let settings = [
         ("requirepass", "master-pw"),
         ("masterauth", "master-pw"),
-        ("user", "holder on >held ~* &* +@all"),
+        ("user", &known_rules("holder on >held ~* &* +@all")),
     ];
     let estate = Estate::with(&settings, "");
     let url = estate.url().replace("//", "//holder:held@");

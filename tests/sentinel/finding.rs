@@ -89,7 +89,7 @@ fn assert_errors_name_the_cause(estate: &Estate) {
     let no_sentinel = format!("redis-sentinel://127.0.0.1:{}/x", estate.servers[0].port());
     let error = failure(&no_sentinel);
     assert_eq!(error.status(), Status::NotRedis, "{error}");
-    assert!(error.message().contains("unknown command 'SENTINEL'"), "{error}");
+    assert!(error.message().replace('`', "'").contains("unknown command 'SENTINEL'"), "{error}");
 
     let secret = estate.url().replace("//", "//nobody:hunter2@");
     let error = lone_lock(&secret, "lost").acquire(wait(LONG)).unwrap_err();
@@ -99,6 +99,7 @@ fn assert_errors_name_the_cause(estate: &Estate) {
 
 #[test]
 fn sentinels_can_have_a_login_of_their_own() {
+    needs!(ChannelRules);
     let lines = "user asker on >asks:/ resetchannels &+switch-master -@all +hello +client +subscribe \
                  +sentinel|master +sentinel|get-master-addr-by-name +sentinel|ckquorum\n\
                  user mute on >mute resetchannels -@all +hello +client \

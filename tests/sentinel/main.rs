@@ -7,6 +7,7 @@
 #[path = "../redis/proxy.rs"]
 mod proxy;
 #[path = "../support/mod.rs"]
+#[macro_use]
 mod support;
 
 mod c;

@@ -21,6 +21,7 @@ fn trusting(url: &str, authority: &Authority) -> Client {
 
 #[test]
 fn a_waiter_follows_a_failover_over_tls() {
+    needs!(Tls);
     let authority = Authority::new();
     let mut estate = Estate::secure(&authority);
     let [one, two] = [(); 2].map(|()| trusting(&estate.url(), &authority));
@@ -44,6 +45,7 @@ fn a_waiter_follows_a_failover_over_tls() {
 /// Before it reaches the master, the client has to connect to a sentinel, log in and ask.
 #[test]
 fn a_very_short_timeout_still_gets_a_free_lock() {
+    needs!(Tls);
     let authority = Authority::new();
     let estate = Estate::secure(&authority);
     let address = estate.sentinels[0].place("127.0.0.1");
@@ -59,6 +61,7 @@ fn a_very_short_timeout_still_gets_a_free_lock() {
 
 #[test]
 fn errors_distinguish_a_bad_certificate_from_missing_tls() {
+    needs!(Tls);
     let authority = Authority::new();
     let estate = Estate::secure(&authority);
     let acquire = |client: &Client, span: u64| {
@@ -91,6 +94,7 @@ fn errors_distinguish_a_bad_certificate_from_missing_tls() {
 /// The sentinel with the client's subscription dies first. So the client has to subscribe at another one over TLS.
 #[test]
 fn sentinels_announce_a_new_master_over_tls() {
+    needs!(Tls);
     let authority = Authority::new();
     let mut estate = Estate::secure(&authority);
     let [one, two] = [(); 2].map(|()| trusting(&estate.url(), &authority));
@@ -114,6 +118,7 @@ fn sentinels_announce_a_new_master_over_tls() {
 /// The error names the master or the sentinel, whichever has the bad certificate.
 #[test]
 fn the_error_names_the_server_with_the_bad_certificate() {
+    needs!(Tls, JointSettings);
     let authority = Authority::new();
     let estate = Estate::secure(&authority);
     let refused = |url: &str, address: &str, part: &str| {
@@ -135,6 +140,7 @@ fn the_error_names_the_server_with_the_bad_certificate() {
 /// The certificates have only host names, and the sentinels announce host names.
 #[test]
 fn sentinels_can_announce_host_names() {
+    needs!(Tls, JointSettings);
     let mut authority = Authority::new();
     authority.host = "localhost";
     let mut estate = Estate::secure(&authority);
@@ -170,6 +176,7 @@ fn sentinels_can_announce_host_names() {
 /// Sentinels and servers ask for a certificate. The error names the one that refused the client.
 #[test]
 fn the_error_names_the_server_that_wants_a_certificate() {
+    needs!(Tls);
     let mut authority = Authority::new();
     authority.asks_clients = true;
     let estate = Estate::secure(&authority);
@@ -211,6 +218,7 @@ fn the_error_names_a_master_without_tls() {
 /// The certificates of the master and of each sentinel end soon.
 #[test]
 fn the_doctor_checks_every_certificate() {
+    needs!(Tls);
     let mut authority = Authority::new();
     authority.lifetime = Some(Duration::from_secs(20 * 24 * 3600));
     let estate = Estate::secure(&authority);

@@ -10,6 +10,7 @@ use portalock::{Client, Lock, Loss, Mode, Status, Wait};
 
 use super::Server;
 use super::dice::Dice;
+use super::features::{Feature, has};
 use super::locks::{census, client, lock, sharing_client, watch};
 use super::network::{BOTH_WAYS, Network, SILENCES};
 use super::wait_until;
@@ -141,11 +142,15 @@ impl<'a> Topology<'a> {
         Self::new(format!("redis://127.0.0.1:{}", server.port()), std::slice::from_ref(server), &[])
     }
 
-    /// Creates the user `portalock` as a page of the documentation says, and logs in as that user.
+    /// Creates the user `portalock` as a page of the documentation says, and logs in as that user. On a server without
+    /// users nothing changes.
     pub fn with_user_of(self, rules: &str) -> Self {
+        if !has(Feature::Users) {
+            return self;
+        }
         let rule = rules.lines().find(|line| line.starts_with("ACL SETUSER portalock on >secret "));
         let words: Vec<_> = rule.expect("no such user").split(' ').collect();
-        self.masters.iter().for_each(|master| master.run::<()>(&words));
+        self.masters.iter().for_each(|master| master.run_acl(&words));
         Self { url: self.url.replace("://", "://portalock:secret@"), ..self }
     }
 

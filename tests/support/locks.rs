@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, Finding, Lock, LockOptions, Loss, Severity, State, Wait};
 
 use super::crowd::overtaken_by;
+use super::features::{Feature, has};
 use super::wait_until;
 
 /// A time limit that is longer than a queue needs to form or to be served.
@@ -98,6 +99,13 @@ pub fn come_in_order(url: &str, locks: &[Lock]) {
 
 /// Does the same as [`come_in_order`], with another way to count the waiters.
 pub fn come_in_order_by(locks: &[Lock], waiting: impl Fn() -> usize) {
+    if !has(Feature::Resp3) {
+        // The first join of a new client would be counted, but gives it no place.
+        for lock in locks {
+            lock.acquire(Wait::For(LONG)).unwrap();
+            lock.release_wait(LONG).unwrap();
+        }
+    }
     let (mut begun, served) = (vec![Instant::now()], Mutex::new(Vec::new()));
     locks[0].acquire(Wait::For(LONG)).unwrap();
     std::thread::scope(|scope| {

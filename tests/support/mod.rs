@@ -8,7 +8,10 @@ pub mod contract;
 pub mod crowd;
 pub mod cut_off;
 pub mod dice;
+#[macro_use]
+pub mod features;
 pub mod go;
+mod loading;
 pub mod locks;
 #[cfg(feature = "simulation")]
 pub mod memory;
@@ -87,7 +90,8 @@ impl Server {
 
     /// Starts a server that does not speak RESP3, like Redis 5. `PORTALOCK_SERVER` may be one.
     pub fn without_resp3(settings: &[(&str, &str)]) -> Self {
-        let hidden = Self::start().speaks_resp3().then_some(("rename-command", "HELLO hidden"));
+        let hidden =
+            features::has(features::Feature::Resp3).then_some(("rename-command", "HELLO hidden"));
         Self::with(&hidden.into_iter().chain(settings.iter().copied()).collect::<Vec<_>>())
     }
 
@@ -147,6 +151,14 @@ impl Server {
     }
 
     fn launch(&mut self) -> bool {
+        let mut child = self.spawn(&[]);
+        let up = wait_until(Duration::from_secs(10), || self.ping().is_ok() || is_over(&mut child));
+        let up = up && !is_over(&mut child);
+        self.child = Some(child);
+        up
+    }
+
+    fn spawn(&self, more_args: &[&str]) -> Child {
         let program = server_program();
         let words: Vec<_> =
             self.before.iter().map(String::as_str).chain([program.as_str()]).collect();
@@ -158,23 +170,19 @@ impl Server {
             .args(["--unixsocket".as_ref(), self.socket().as_os_str()])
             .args(["--dir".as_ref(), self.dir.path().as_os_str()])
             .args(&self.args)
+            .args(more_args)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         die_with_parent(&mut command);
-        let mut child = command.spawn().expect("cannot run the server program");
-        let up = wait_until(Duration::from_secs(10), || self.answers() || is_over(&mut child));
-        let up = up && !is_over(&mut child);
-        self.child = Some(child);
-        up
+        command.spawn().expect("cannot run the server program")
     }
 
-    fn answers(&self) -> bool {
+    fn ping(&self) -> redis::RedisResult<String> {
         let client = redis::Client::open(self.admin_url()).unwrap();
         client
             .get_connection_with_timeout(Duration::from_secs(1))
-            .and_then(|mut connection| redis::cmd("PING").query::<String>(&mut connection))
-            .is_ok()
+            .and_then(|mut connection| redis::cmd("PING").query(&mut connection))
     }
 
     fn admin_url(&self) -> String {
@@ -240,6 +248,11 @@ impl Server {
         let mut command = redis::cmd(words[0]);
         command.arg(&words[1..]);
         command.query(&mut self.connection()).unwrap()
+    }
+
+    /// Runs `ACL SETUSER` with those of its rules that this server [knows](features::known_rules).
+    pub fn run_acl(&self, words: &[&str]) {
+        self.run::<()>(&Vec::from_iter(features::known_rules(&words.join(" ")).split(' ')));
     }
 
     /// Whether this version of the server has a setting.

@@ -77,7 +77,7 @@ pub fn check_failover(url: &str, stem: &str, fail_over: impl FnOnce()) {
 pub fn allow_recipes(server: &Server) {
     let mut file = include_str!("../rules/recipes.acl").lines();
     let rule = file.find(|line| line.starts_with("ACL SETUSER portalock ")).unwrap();
-    server.run::<()>(&rule.split(' ').collect::<Vec<_>>());
+    server.run_acl(&rule.split(' ').collect::<Vec<_>>());
 }
 
 /// Counts who holds what, and fails at a second holder.

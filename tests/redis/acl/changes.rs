@@ -50,6 +50,7 @@ fn assert_denied(error: &Error, rule: &str) {
 
 #[test]
 fn waiters_need_the_events_channel_and_observers_do_not() {
+    needs!(ChannelRules);
     let setup =
         Setup::of_channels(&["&jobs", "&jobs-[0-9a-f]*", "&jobs-probed", "&jobs-probed-[0-9a-f]*"]);
     lock(&setup.client, "jobs").acquire(wait(3_000)).unwrap();
@@ -62,6 +63,7 @@ fn waiters_need_the_events_channel_and_observers_do_not() {
 
 #[test]
 fn locking_and_observing_need_the_response_channels() {
+    needs!(ChannelRules);
     let setup = Setup::of_channels(&["&jobs", "&jobs-lock-events"]);
     assert_denied(&failure(lock(&setup.client, "jobs").acquire(wait(3_000))), "&jobs*");
     assert_denied(&setup.client.holders("jobs", ms(2_000)).unwrap_err(), "&jobs*");
@@ -70,6 +72,7 @@ fn locking_and_observing_need_the_response_channels() {
 
 #[test]
 fn a_holder_keeps_its_lock_without_the_rights_to_acquire() {
+    needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
     holder.acquire(wait(3_000)).unwrap();
@@ -93,6 +96,7 @@ fn a_holder_keeps_its_lock_without_the_rights_to_acquire() {
 
 #[test]
 fn a_holder_without_publish_loses_its_lock_at_the_next_check() {
+    needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
     holder.acquire(wait(3_000)).unwrap();
@@ -106,6 +110,7 @@ fn a_holder_without_publish_loses_its_lock_at_the_next_check() {
 /// The holder knows of the loss before the other client has the lock.
 #[test]
 fn a_holder_that_cannot_answer_a_ping_loses_its_lock() {
+    needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
     holder.acquire(wait(3_000)).unwrap();
@@ -116,6 +121,7 @@ fn a_holder_that_cannot_answer_a_ping_loses_its_lock() {
 
 #[test]
 fn a_holder_without_unsubscribe_still_frees_its_lock() {
+    needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
     holder.acquire(wait(3_000)).unwrap();
@@ -127,6 +133,7 @@ fn a_holder_without_unsubscribe_still_frees_its_lock() {
 
 #[test]
 fn a_deleted_user_loses_its_locks() {
+    needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
     holder.acquire(wait(3_000)).unwrap();
@@ -138,6 +145,7 @@ fn a_deleted_user_loses_its_locks() {
 /// The waiter already knows from earlier answers that it is next.
 #[test]
 fn a_waiter_without_a_right_still_gets_a_released_lock() {
+    needs!(Users);
     let commands =
         ["-client", "-eval", "-incr", "-expire", "-ping", "-pubsub", "-subscribe", "-unsubscribe"];
     for rule in commands.into_iter().chain(["-publish", "off"]) {
@@ -153,6 +161,7 @@ fn a_waiter_without_a_right_still_gets_a_released_lock() {
 /// A killed holder sends no `left`, so the waiter has to ask which members remain.
 #[test]
 fn a_waiter_that_cannot_ask_after_a_crash_names_the_rule() {
+    needs!(Subcommands);
     for rule in ["+publish", "+pubsub|numsub"] {
         let setup = Setup::documented();
         let vanish = |holder: Lock| {

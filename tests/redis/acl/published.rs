@@ -11,6 +11,7 @@ const PAGE: &str = include_str!("../../../docs/operations.md");
 
 #[test]
 fn the_rules_of_the_page_and_of_earlier_releases_allow_every_step() {
+    needs!(Users);
     let releases = [
         include_str!("../../rules/server-0.1.0.acl"),
         include_str!("../../rules/server-0.2.0.acl"),
@@ -29,6 +30,7 @@ fn the_rules_of_the_page_and_of_earlier_releases_allow_every_step() {
 /// So what the other tests prove of the parts also holds for the page.
 #[test]
 fn the_rules_of_the_page_contain_all_tested_parts() {
+    needs!(Users);
     let additions =
         [include_str!("../../rules/reconnect.acl"), include_str!("../../rules/recipes.acl")];
     let whole: Vec<_> =
@@ -49,6 +51,7 @@ fn the_rules_of_the_page_contain_all_tested_parts() {
 
 #[test]
 fn the_rule_of_the_page_allows_recipes_and_all_options_together() {
+    needs!(Users);
     let setup = Setup::new(&user_in(PAGE, "portalock"));
     let url = Setup::url(&setup.server, "portalock");
     check_offers(&url, &setup.server);

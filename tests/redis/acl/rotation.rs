@@ -17,7 +17,7 @@ fn set_user(server: &Server, user: &str, password: &str) {
         .find_map(|line| line.strip_prefix("ACL SETUSER portalock on >secret "))
         .unwrap();
     let command = format!("ACL SETUSER {user} on resetpass >{password} {rules} &portalock-*");
-    server.run::<()>(&command.split(' ').collect::<Vec<_>>());
+    server.run_acl(&command.split(' ').collect::<Vec<_>>());
 }
 
 fn with_users() -> Server {
@@ -39,6 +39,7 @@ fn await_connections(server: &Server, user: &str, count: usize) {
 
 #[test]
 fn holder_and_waiter_log_in_again_and_never_hold_together() {
+    needs!(Users);
     for make in [client, sharing_client] {
         let server = with_users();
         let clients = [(); 2].map(|()| make(&url(&server, "ann:first")));
@@ -67,6 +68,7 @@ fn holder_and_waiter_log_in_again_and_never_hold_together() {
 /// From 7.2 on, Redis drops that refusal if it has other output for the connection.
 #[test]
 fn a_hold_goes_on_if_the_refusal_of_a_new_password_does_not_come() {
+    needs!(Users);
     let hidden = Server::without_resp3(&[]);
     set_user(&hidden, "ann", "first");
     for (server, protocol) in [(&with_users(), "3"), (&with_users(), "2"), (&hidden, "3")] {
@@ -98,6 +100,7 @@ fn a_hold_goes_on_if_the_refusal_of_a_new_password_does_not_come() {
 
 #[test]
 fn with_resp2_only_the_held_lock_keeps_the_old_login() {
+    needs!(Users);
     for make in [client, sharing_client] {
         let server = with_users();
         let client = make(&(url(&server, "ann:first") + "?protocol=resp2"));
@@ -114,6 +117,7 @@ fn with_resp2_only_the_held_lock_keeps_the_old_login() {
 
 #[test]
 fn a_password_file_counts_only_when_the_server_accepts_it() {
+    needs!(Users);
     let server = with_users();
     let file = server.dir().join("password");
     let with_file = |login| format!("{}?password_file={}", url(&server, login), file.display());
@@ -137,6 +141,7 @@ fn a_password_file_counts_only_when_the_server_accepts_it() {
 
 #[test]
 fn a_password_file_that_blocks_does_not_stop_the_health_checks() {
+    needs!(Users);
     let server = with_users();
     let [file, pipe] = ["password", "pipe"].map(|name| server.dir().join(name));
     std::fs::write(&file, "first").unwrap();
@@ -166,6 +171,7 @@ fn a_client_in_memory_takes_any_credentials() {
 
 #[test]
 fn a_waiter_whose_user_is_deleted_waits_a_while_for_new_credentials() {
+    needs!(Users, ErrorStats);
     for (patience, is_renewed) in [(LONG, true), (crate::SOON, false)] {
         let server = with_users();
         let holder = lock(&client(&server.url()), "jobs");
@@ -197,11 +203,12 @@ fn a_waiter_whose_user_is_deleted_waits_a_while_for_new_credentials() {
 
 #[test]
 fn a_changed_password_file_reaches_all_nodes_of_a_cluster() {
+    needs!(ShardedPubsub);
     let cluster = crate::support::cluster::Cluster::start();
     let file = cluster.nodes[0].dir().join("password");
     let rotate = |password: &str| {
         for node in &cluster.nodes {
-            node.run::<()>(&[
+            node.run_acl(&[
                 "ACL",
                 "SETUSER",
                 "ann",

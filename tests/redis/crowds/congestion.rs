@@ -64,9 +64,10 @@ fn a_crowd_at_a_busy_server_gets_the_lock() {
 /// All waiters stay on the lock channel then, and each receives the messages of all others.
 #[test]
 fn a_crowd_without_tickets_gets_the_lock() {
+    needs!(Users);
     let server = Server::start();
     let rules = ["on", ">secret", "~*", "&*", "+@all", "-incr"];
-    server.run::<()>(&[&["ACL", "SETUSER", "poor"], &rules[..]].concat());
+    server.run_acl(&[&["ACL", "SETUSER", "poor"], &rules[..]].concat());
     let url = format!("redis://poor:secret@127.0.0.1:{}", server.port());
     check_crowd(&server, &url, 2.0 * COUNT as f64);
 }

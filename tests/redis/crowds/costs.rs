@@ -89,6 +89,7 @@ fn a_hand_over_costs_the_same_in_a_long_queue() {
 
 #[test]
 fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
+    needs!(Users);
     let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
@@ -96,7 +97,7 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     let rule = "ACL SETUSER first on >secret resetkeys resetchannels -@all ~crowd*-fence ~crowd*-lock-line \
                 ~crowd*-lock-turn &crowd* +subscribe +unsubscribe +publish +pubsub|numsub +client|setname \
                 +client|list +client|kill +eval +incr +expire";
-    server.run::<()>(&Vec::from_iter(rule.split(' ')));
+    server.run_acl(&Vec::from_iter(rule.split(' ')));
     let mut crowd =
         Crowd::at(&format!("redis://first:secret@127.0.0.1:{}", server.port()), NAME, 1000);
     crowd.begin(Mode::Exclusive, Wait::Forever);

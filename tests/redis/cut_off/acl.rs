@@ -2,6 +2,7 @@
 
 use crate::support::Server;
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
+use crate::support::features::{Feature, has};
 use crate::support::network::BOTH_WAYS;
 use crate::{lock, wait};
 
@@ -12,7 +13,13 @@ fn restricted(server: &Server) -> Topology<'_> {
 /// Shared connections need one more rule.
 fn with_shared_connections(server: &Server) -> Topology<'_> {
     let topology = restricted(server);
-    server.run::<()>(&["ACL", "SETUSER", "portalock", "&portalock-*"]);
+    if has(Feature::Users) {
+        server.run_acl(&["ACL", "SETUSER", "portalock", "&portalock-*"]);
+    }
+    // The documented rule has this for the notes before Redis 7.0.
+    if has(Feature::Users) && !has(Feature::ConditionalExpiry) {
+        server.run_acl(&["ACL", "SETUSER", "portalock", "+ttl"]);
+    }
     topology
 }
 
@@ -32,7 +39,8 @@ fn waiters_of_another_user_or_database_write_no_note_and_never_hold_too_early() 
     let server = Server::start();
     let (topology, other_user) = (Topology::of(&server), with_shared_connections(&server));
     let logins = [(&other_user, ""), (&topology, "/1")];
-    side_by_side(&pairs(&Kind::all(), &[0, 1]), |(kind, login), name| {
+    let possible: &[usize] = if has(Feature::Users) { &[0, 1] } else { &[1] };
+    side_by_side(&pairs(&Kind::all(), possible), |(kind, login), name| {
         let (network, database) = (logins[login].0.network(), logins[login].1);
         let client = kind.client(&format!("{}{database}", network.url));
         let holder = Held::new(lock(&client, name), kind.mode);

@@ -37,6 +37,7 @@ fn single_attempts_get_all_permits_that_are_free() {
 /// One after the other, they would take three round trips each. Side by side they take about 30 in all, as chance has it.
 #[test]
 fn a_crowd_takes_free_permits_side_by_side() {
+    needs!(Resp3);
     let server = Server::with(&[]);
     let proxy = far_from(&server, FAR);
     let permit = |_| client(&proxy.url()).semaphore("gpu", 40, LockOptions::new()).unwrap();
@@ -53,6 +54,7 @@ fn a_crowd_takes_free_permits_side_by_side() {
 /// Each step would take 13 s with a round trip for each name.
 #[test]
 fn a_large_set_takes_few_round_trips_and_one_connection() {
+    needs!(Resp3);
     let server = Server::with(&[]);
     let proxy = far_from(&server, FAR);
     let (own, names) = (client(&proxy.url()), (0..64).map(|n| (format!("{n}"), Mode::Exclusive)));

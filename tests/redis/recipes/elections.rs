@@ -55,8 +55,9 @@ fn the_end_of_a_term_does_not_wait_for_the_callback_of_another_lock() {
 
 #[test]
 fn a_former_leader_waits_for_a_password_that_comes_late() {
+    needs!(Users);
     let server = Server::with(&[]);
-    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
     let own = client(&server.tcp_url().replace("://", "://app:old@"));
     let (_election, terms) = candidate(&own, "boss", "only");
     assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));

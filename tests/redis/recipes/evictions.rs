@@ -61,15 +61,14 @@ fn a_far_operator_evicts_a_far_holder_with_one_list_in_flight() {
 
 #[test]
 fn a_holder_with_an_outdated_password_is_evicted_and_exclusion_holds_for_its_grace() {
-    let server = Server::with(&[]);
-    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
-    let outdated = client(&server.tcp_url().replace("://", "://app:old@"));
+    let server = Server::with(&[("requirepass", "old")]);
+    let outdated = client(&server.tcp_url().replace("://", "://:old@"));
     let holder =
         held(outdated.lock("job", options("old").session_timeout(ms(1_500)).unwrap().clone()));
     let permit = held(outdated.semaphore("gpu", 1, options("old")));
     let losses = watch(&holder);
-    server.run::<()>(&["ACL", "SETUSER", "app", "resetpass", ">new"]);
-    let operator = client(&server.url());
+    server.run::<()>(&["CONFIG", "SET", "requirepass", "new"]);
+    let operator = client(&server.tcp_url().replace("://", "://:new@"));
     thread::scope(|scope| {
         let waiter = scope.spawn(|| {
             lock(&operator, "job").acquire(Wait::For(LONG)).unwrap();

@@ -9,6 +9,7 @@ use portalock::{Mode, Status, Wait};
 use super::held;
 use crate::proxy::Proxy;
 use crate::support::cut_off::{Held, Topology, granted};
+use crate::support::features::{Feature, has};
 use crate::support::network::BOTH_WAYS;
 use crate::support::recipes::{
     GRACE, allow_recipes, await_leader, candidate, check_all, options, semaphore, set,
@@ -22,13 +23,17 @@ const RULES: &str = include_str!("../../rules/server.acl");
 fn recipes_keep_exclusion_for_the_documented_user() {
     let server = Server::start();
     let topology = Topology::of(&server).with_user_of(RULES);
-    let error = failure(client(topology.url()).list("*", LONG));
-    assert!(error.message().contains("missing rule: +pubsub|channels"), "{error}");
-    allow_recipes(&server);
+    if has(Feature::Users) {
+        let error = failure(client(topology.url()).list("*", LONG));
+        assert!(error.message().contains("missing rule: +pubsub|channels"), "{error}");
+        allow_recipes(&server);
+    }
     check_all(topology.url());
-    let foreign = lone_lock(&server.url(), "payroll");
-    foreign.acquire(Wait::For(LONG)).unwrap();
-    assert_eq!(client(topology.url()).list("p*", LONG).unwrap(), []);
+    if has(Feature::ChannelRules) {
+        let foreign = lone_lock(&server.url(), "payroll");
+        foreign.acquire(Wait::For(LONG)).unwrap();
+        assert_eq!(client(topology.url()).list("p*", LONG).unwrap(), []);
+    }
 }
 
 #[test]
@@ -47,9 +52,10 @@ fn a_silent_holder_of_a_permit_has_its_grace_and_exclusion_holds() {
 
 #[test]
 fn a_user_who_can_only_publish_cannot_evict() {
+    needs!(Users);
     let server = Server::start();
     let rule = RULES.lines().find(|line| line.starts_with("ACL SETUSER watcher ")).unwrap();
-    server.run::<()>(&rule.split(' ').collect::<Vec<_>>());
+    server.run_acl(&rule.split(' ').collect::<Vec<_>>());
     let url = server.tcp_url().replace("://", "://watcher:secret@");
     let holder = lone_lock(&server.url(), "jobs");
     holder.acquire(Wait::For(LONG)).unwrap();
@@ -112,6 +118,7 @@ fn a_hundred_watchers_ask_the_leader_as_often_as_one() {
 
 #[test]
 fn sets_and_semaphores_need_no_rule_for_shared_connections() {
+    needs!(ChannelRules);
     let server = Server::start();
     let topology = Topology::of(&server).with_user_of(RULES);
     let own = client(topology.url());

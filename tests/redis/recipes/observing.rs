@@ -25,8 +25,9 @@ fn a_far_holder_of_a_permit_is_shown_and_a_paused_one_is_not_taken_for_gone() {
 /// The questions about the hidden locks are more than a connection may have unwritten. The others need several batches.
 #[test]
 fn a_long_list_is_complete() {
+    needs!(ChannelRules);
     let server = Server::with(&[]);
-    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&jobs*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&jobs*", "+@all"]);
     let (mut connection, stem) = (server.connection(), "x".repeat(1_000));
     let mut hidden = connection.as_pubsub();
     let channels = |number| [format!("{stem}{number}"), format!("{stem}{number}-{:032x}", 3)];

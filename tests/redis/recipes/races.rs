@@ -55,7 +55,7 @@ fn patient() -> LockOptions {
 /// The eviction of the other reader takes longer than the first one may stay away.
 fn evict_while_a_reader_returns(leaves_again: bool) {
     let server = settled();
-    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all"]);
     let (proxy, barrier) = (Proxy::before(server.port()), Barrier::at("~witness", &server));
     let own = client(&proxy.url().replace("://", "://app:secret@"));
     let returning = held(own.lock("cache", options().mode(Mode::Shared).clone()));
@@ -87,11 +87,13 @@ fn evict_while_a_reader_returns(leaves_again: bool) {
 
 #[test]
 fn an_eviction_does_not_miss_a_reader_that_returns() {
+    needs!(Users);
     evict_while_a_reader_returns(false);
 }
 
 #[test]
 fn an_eviction_does_not_miss_a_reader_that_returns_and_is_away_again() {
+    needs!(Users);
     evict_while_a_reader_returns(true);
 }
 

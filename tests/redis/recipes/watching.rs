@@ -91,8 +91,9 @@ fn the_return_of_a_leader_is_no_change_and_its_next_term_is_one() {
 
 #[test]
 fn a_watch_waits_for_a_password_that_comes_late() {
+    needs!(Users);
     let server = Server::with(&[]);
-    server.run::<()>(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
+    server.run_acl(&["ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all"]);
     let own = client(&server.tcp_url().replace("://", "://app:old@"));
     let watch = own.watch_leader("boss").unwrap();
     assert_eq!(next_label(&watch), None);

@@ -30,6 +30,7 @@ fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
 
 #[test]
 fn a_server_that_loads_old_data_serves_plain_locks_and_gets_the_token_of_a_holder() {
+    needs!(SlowLoading);
     let slow = [
         ("key-load-delay", "1000"),
         ("loading-process-events-interval-bytes", "1024"),

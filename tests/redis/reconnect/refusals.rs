@@ -25,7 +25,7 @@ fn user_without(server: &Server, left_out: &[&str]) -> String {
         .into_iter()
         .chain(["&portalock-*"])
         .filter(|rule| !left_out.contains(rule));
-    server.run::<()>(&["ACL", "SETUSER", "portalock"].into_iter().chain(rules).collect::<Vec<_>>());
+    server.run_acl(&["ACL", "SETUSER", "portalock"].into_iter().chain(rules).collect::<Vec<_>>());
     server.tcp_url().replace("//", "//portalock:secret@")
 }
 
@@ -37,6 +37,7 @@ fn dangers(url: &str) -> Vec<Finding> {
 
 #[test]
 fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
+    needs!(Users);
     let server = settled();
     let mut all = options();
     all.fencing_clock(true).fencing_expiry(LONG).unwrap();
@@ -88,6 +89,7 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
 
 #[test]
 fn a_user_that_may_not_look_locks_as_before_and_stops_asking() {
+    needs!(Users, ErrorStats);
     let server = settled();
     let own = client(&user_without(&server, &["+exists", "+hgetall", "~jobs*-lock-hold*"]));
     let plain = lock(&own, "jobs");
@@ -119,7 +121,8 @@ fn a_full_server_keeps_its_holders_and_refuses_new_ones() {
     holder.verify(LONG).unwrap();
     let error =
         failure(own.lock("job", options()).unwrap().acquire_mode(Mode::Shared, Wait::For(ms(100))));
-    assert!(error.message().contains("refuses the reservation: OOM"), "{error}");
+    let cause = error.message().split_once("refuses the reservation: ");
+    assert!(cause.is_some_and(|(_, words)| words.contains("OOM")), "{error}");
     assert!(dangers(&server.url())[0].found.contains("OOM"));
     server.run::<()>(&["CONFIG", "SET", "maxmemory", "1gb"]);
     assert_eq!(dangers(&server.url()), []);
@@ -143,6 +146,7 @@ fn a_removal_that_is_refused_is_repeated() {
 
 #[test]
 fn a_hold_whose_renewals_are_refused_ends_with_the_cause() {
+    needs!(ScriptsAwaitReplicas);
     let server = settled();
     let holder = held(&client(&server.url()), "job", Mode::Exclusive);
     let losses = watch(&holder);
@@ -153,6 +157,7 @@ fn a_hold_whose_renewals_are_refused_ends_with_the_cause() {
 
 #[test]
 fn a_user_that_may_not_ask_for_keys_is_kept_out_by_a_reservation() {
+    needs!(Users);
     let server = settled();
     let own = client(&user_without(&server, &["+exists"]));
     let holder = own.lock("jobs", options()).unwrap();

@@ -220,6 +220,7 @@ fn a_token_of_a_clock_that_was_ahead_stays_below_the_next_one() {
 
 #[test]
 fn a_loss_names_what_the_restarted_server_refuses_with() {
+    needs!(SlowLoading, ScriptsAwaitReplicas);
     let refuses = |code: &str, settings: &[(&str, &str)]| {
         let mut server = Server::with(settings);
         server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "0"]);

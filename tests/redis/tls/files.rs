@@ -18,6 +18,7 @@ fn client(secure: &Secure, ca: &Path, certificate: &Path, key: &Path) -> Result<
 
 #[test]
 fn no_section_of_a_pem_file_is_lost_by_the_way_it_is_saved() {
+    needs!(Tls);
     let (authority, other) = (Authority::new(), Authority::new());
     let secure = Secure::start(&authority, "yes");
     let (certificate, key) = authority.certify("client", |_| {});
@@ -42,6 +43,7 @@ fn no_section_of_a_pem_file_is_lost_by_the_way_it_is_saved() {
 
 #[test]
 fn a_certificate_of_version_1_works_and_p521_is_named() {
+    needs!(Tls);
     let authority = Authority::new();
     let secure = Secure::start(&authority, "yes");
     let (certificate, key) = (authority.file("own.pem"), authority.file("own.key"));
@@ -68,6 +70,7 @@ fn a_certificate_of_version_1_works_and_p521_is_named() {
 
 #[test]
 fn renewed_files_are_used_as_soon_as_they_fit_together() {
+    needs!(Tls);
     let (old, new) = (Authority::new(), Authority::new());
     let secure = Secure::start(&new, "yes");
     let [own, renewed] = [&old, &new].map(|authority| authority.certify("client", |_| {}));

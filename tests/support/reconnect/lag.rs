@@ -4,6 +4,7 @@ use portalock::Wait;
 
 use super::LONG;
 use super::holds::{Hold, kinds, patient};
+use crate::support::features::{Feature, has};
 use crate::support::locks::client;
 use crate::support::{Server, wait_until};
 
@@ -42,7 +43,12 @@ pub fn holds(url: &str, stem: &str, master: &Server, replica: &Server) -> Vec<Ho
     earlier.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
     await_reservations(master, replica);
 
-    stop_replication(master);
+    if has(Feature::Users) {
+        stop_replication(master);
+    } else {
+        replica.run::<()>(&["CONFIG", "SET", "masterauth", "wrong"]);
+        master.run::<u64>(&["CLIENT", "KILL", "TYPE", "replica"]);
+    }
     earlier.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
     holds.extend(Hold::all(url, &format!("{stem}-lacking"), &patient()));
     holds.extend(Hold::all(url, &stale, &counted));
