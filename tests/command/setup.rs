@@ -69,7 +69,7 @@ fn a_replica_does_not_call_a_held_lock_free() {
 
 #[test]
 fn an_untested_server_is_reported_once() {
-    needs!(Resp3);
+    needs!(Hello);
     let server = Server::start();
     let port = relay::listen("127.0.0.1", server.port(), |near, far| {
         relay::forward(&near, &far, |bytes, to| to.write_all(bytes));

@@ -60,6 +60,7 @@ fn a_hold_outlives_its_connection() {
 
 #[test]
 fn credentials_can_change() {
+    needs!(ChannelRules);
     passes("test_credentials.rb");
 }
 

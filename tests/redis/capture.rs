@@ -156,7 +156,7 @@ fn reply_first(lines: &[impl AsRef<str>]) -> Vec<&str> {
 
 #[test]
 fn a_hand_over_on_the_wire_matches_the_page() {
-    needs!(Subcommands);
+    needs!(Subcommands, Resp3);
     let (page, Recording { ann, bob, executed: monitored, ids }) = (documented(), record());
     for (member, pieces) in [("ann", ann), ("bob", bob)] {
         let lines = essential(frames(&pieces));

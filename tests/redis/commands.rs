@@ -56,7 +56,7 @@ fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
 /// A hand-over is one message. It needs no client list and no reaping.
 #[test]
 fn a_queue_needs_no_client_list_and_few_calls() {
-    needs!(Subcommands);
+    needs!(Subcommands, Resp3);
     let server = Server::start();
     let locks: Vec<_> = (0..5).map(|_| seldom_checked_lock(&client(&server.url()), NAME)).collect();
     let caused = caused(&server, || {

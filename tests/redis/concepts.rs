@@ -44,7 +44,7 @@ fn line(
 
 #[test]
 fn a_hand_over_matches_the_page() {
-    needs!(Subcommands);
+    needs!(Subcommands, Resp3);
     let Recording { executed, ids, .. } = record();
     let mut members = Vec::new();
     let told: Vec<_> = executed.iter().filter_map(|said| line(said, &mut members, &ids)).collect();

@@ -41,7 +41,7 @@ fn named(product: &str) -> Change {
 /// Another reader seems to join between the count of the members and that of the readers: both are 2.
 #[test]
 fn readers_never_hold_beside_a_writer_if_counts_are_from_different_moments() {
-    needs!(Resp3);
+    needs!(Hello);
     let server = Server::start();
     let readers = |count: u8| format!("jobs-{:032x}\r\n:{count}\r\n", 2);
     let writer = lone_lock(&server.url(), "jobs");
@@ -58,7 +58,7 @@ fn readers_never_hold_beside_a_writer_if_counts_are_from_different_moments() {
 
 #[test]
 fn silent_members_are_reaped_without_the_filter_that_dragonfly_refuses() {
-    needs!(Resp3);
+    needs!(Hello);
     let server = Server::start();
     let url = imitate(&server, vec![word("TYPE", "REFUSED")], vec![named("dragonfly")]);
     let _holders = ["waited", "reaped"].map(|name| {
@@ -75,7 +75,7 @@ fn silent_members_are_reaped_without_the_filter_that_dragonfly_refuses() {
 
 #[test]
 fn the_doctor_knows_an_untested_server_without_info() {
-    needs!(Resp3);
+    needs!(Hello);
     let server = Server::with(&[("rename-command", "INFO hidden")]);
     for product in ["dragonfly", "garnet"] {
         let found = problems(&imitate(&server, vec![], vec![named(product)]), None);
@@ -89,7 +89,7 @@ fn the_doctor_knows_an_untested_server_without_info() {
 
 #[test]
 fn locks_never_hold_at_an_active_replica() {
-    needs!(Resp3);
+    needs!(Hello);
     let server = Server::start();
     let url = imitate(&server, vec![], vec![word("master", "active-replica")]);
     for query in ["", "?protocol=resp2"] {

@@ -37,7 +37,7 @@ fn short_acquires_pass_a_dead_host_and_never_hold_beside_it() {
 #[test]
 fn two_never_hold_after_pauses_and_silence_with_resp2() {
     let estate = patient_estate(
-        has(Feature::Resp3).then_some(("rename-command", "HELLO hidden")).as_slice(),
+        has(Feature::Hello).then_some(("rename-command", "HELLO hidden")).as_slice(),
     );
     topology(&estate).check_pauses();
     topology(&estate).check_silence();

@@ -1,8 +1,11 @@
 //! What the server under test can do. A test adapts itself with [`has`], or skips itself with `needs!`.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::sync::Mutex;
 
+use super::process::LONG;
 use super::{Server, skip};
 
 /// Ends the test as skipped, unless the server has all these features.
@@ -18,8 +21,10 @@ macro_rules! needs {
 /// The numbers are the first versions of Redis with the feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
-    /// 6.0. Without it each member has two connections, which wait for each other. A new client also joins
-    /// twice, because it tries RESP3 first.
+    /// 6.0: the command `HELLO`.
+    Hello,
+    /// Locks use RESP3: the server has `HELLO`, and does not garble messages as Valkey 9 with many I/O threads does. Otherwise
+    /// each member has two connections, which wait for each other, and a new client joins twice, because it tries RESP3 first.
     Resp3,
     /// 6.0.
     Users,
@@ -67,7 +72,8 @@ impl Feature {
             redis::cmd(words[0]).arg(&words[1..]).exec(&mut server.connection()).is_ok()
         };
         match self {
-            Self::Resp3 => server.speaks_resp3(),
+            Self::Hello => accepts("HELLO 2"),
+            Self::Resp3 => accepts("HELLO 2") && echoes_intact(server),
             Self::Users => accepts("ACL SETUSER ann"),
             Self::Tls => server.has_setting("tls-port"),
             Self::ChannelRules => accepts("ACL SETUSER ann resetchannels"),
@@ -98,6 +104,17 @@ impl Feature {
             }
         }
     }
+}
+
+/// Whether a RESP3 connection gets back what it publishes to itself.
+fn echoes_intact(server: &Server) -> bool {
+    let (mut socket, text) = (UnixStream::connect(server.socket()).unwrap(), "x".repeat(200));
+    socket.set_read_timeout(Some(LONG)).unwrap();
+    let commands = format!("HELLO 3\r\nSUBSCRIBE own\r\nPUBLISH own {text}\r\nQUIT\r\n");
+    socket.write_all(commands.as_bytes()).unwrap();
+    let mut replies = Vec::new();
+    socket.read_to_end(&mut replies).unwrap();
+    String::from_utf8_lossy(&replies).contains(&format!("own\r\n$200\r\n{text}\r\n"))
 }
 
 /// Asks a server of its own, so the answer changes no statistics and depends on no settings of a test.
@@ -131,8 +148,8 @@ pub fn kinds_of_pause() -> &'static [&'static [&'static str]] {
 /// Whether the doctor reports this subject on every server of this version, whatever its settings are.
 pub fn is_finding_of_version(subject: &str) -> bool {
     match subject {
-        "server" => !has(Feature::Resp3) || !has(Feature::TrueCounts),
-        "protocol" => !has(Feature::Resp3),
+        "server" => !has(Feature::Hello) || !has(Feature::TrueCounts),
+        "protocol" | "min-io-threads-avoid-copy-reply" => !has(Feature::Resp3),
         "+incr" => !has(Feature::DryRun),
         _ => false,
     }

@@ -91,7 +91,7 @@ impl Server {
     /// Starts a server that does not speak RESP3, like Redis 5. `PORTALOCK_SERVER` may be one.
     pub fn without_resp3(settings: &[(&str, &str)]) -> Self {
         let hidden =
-            features::has(features::Feature::Resp3).then_some(("rename-command", "HELLO hidden"));
+            features::has(features::Feature::Hello).then_some(("rename-command", "HELLO hidden"));
         Self::with(&hidden.into_iter().chain(settings.iter().copied()).collect::<Vec<_>>())
     }
 
@@ -260,10 +260,10 @@ impl Server {
         !self.run::<Vec<String>>(&["CONFIG", "GET", name]).is_empty()
     }
 
-    /// Whether the server knows `HELLO`. Redis 5 does not.
+    /// Whether locks use RESP3 here. A test may have hidden `HELLO`.
     fn speaks_resp3(&self) -> bool {
         let (known,): (Option<redis::Value>,) = self.run(&["COMMAND", "INFO", "HELLO"]);
-        known.is_some()
+        known.is_some() && features::has(features::Feature::Resp3)
     }
 
     /// The number of connections of each member: one with RESP3, and two with RESP2.

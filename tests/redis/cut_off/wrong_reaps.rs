@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use portalock::{Mode, Wait};
 
 use crate::support::cut_off::{GRACE, Held, Kind, Topology, granted, pairs, side_by_side};
+use crate::support::features::{Feature, has};
 use crate::support::locks::census;
 use crate::support::network::{BOTH_WAYS, Direction};
 use crate::support::{Server, wait_until};
@@ -104,7 +105,9 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
     dead.silence(BOTH_WAYS);
     let scanner = client(&scanning.url);
     holder.stops_before(GRACE, || granted(&lock(&scanner, "hot")));
-    assert!(visits.load(SeqCst) >= 2, "the visitor was not there at both lists");
+    if has(Feature::ClientListById) {
+        assert!(visits.load(SeqCst) >= 2, "the visitor was not there at both lists");
+    }
     own.release_wait(LONG).unwrap();
     assert_eq!(scanner.stats().unwrap().reaps, 1);
 }
