@@ -12,5 +12,6 @@ mod cpp_api;
 mod daemons;
 mod examples;
 mod go;
+mod go_service;
 mod ruby;
 mod system_calls;
