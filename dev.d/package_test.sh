@@ -10,7 +10,7 @@ need_system() {
     need mmdebstrap mmdebstrap || return
     [ "$architecture" != arm64 ] || need_emulator || return
     echo "dev: installing Debian $suite for $architecture into $dir"
-    rm -rf "$dir" && mkdir -p "$SYSTEMS" || return
+    as_root rm -rf --one-file-system "$dir" "$dir.has" && mkdir -p "$SYSTEMS" || return
     as_root mmdebstrap --variant=minbase "--architectures=$architecture" \
         "--include=$(IFS=, && echo "${*:2}")" "$suite" "$dir" "$(debian_mirror)" &&
         echo "$*" >"$dir.has"
@@ -28,8 +28,8 @@ need_emulator() {
 # in_system SUITE-ARCHITECTURE SCRIPT: runs a script of packaging/test in that system.
 in_system() {
     tests "packaging/test/$2 in $1" \
-        env "PACKAGES=$PACKING/tested" "SOURCE=$PACKING/source" "ZIG=$(echo "$PACKING"/tools/lib/python*/site-packages/ziglang)" \
-        packaging/test/within "$SYSTEMS/$1" "$2"
+        packaging/test/within "$SYSTEMS/$1" --rw "$PACKING/tested" /packages --rw "$PACKING/source" /source \
+        --rw "$PACKING"/tools/lib/python*/site-packages/ziglang /zig "/source/packaging/test/$2"
 }
 
 # older_packages FOLDER: builds the packages of an earlier version, for the test of an upgrade.
