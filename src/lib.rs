@@ -36,6 +36,7 @@ pub mod protocol;
 mod recipes;
 mod reservations;
 mod resp;
+mod server;
 mod session;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]

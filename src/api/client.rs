@@ -15,7 +15,8 @@ use crate::base::stats::Stats;
 use crate::keepalive::{KeptDialogues, Pool};
 use crate::machine::{pause_hint, worth_another};
 use crate::protocol::Names;
-use crate::resp::{Dialogue, Login};
+use crate::resp::Login;
+use crate::server::Dialogue;
 use crate::topology::Target;
 
 /// The settings for one Redis server, and the connections to it.

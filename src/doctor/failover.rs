@@ -8,7 +8,8 @@ use super::seen::span;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
-use crate::resp::{DEMOTED_WITHIN, Dialogue, SENTINELS_CHANNEL, Said};
+use crate::resp::{SENTINELS_CHANNEL, Said};
+use crate::server::{DEMOTED_WITHIN, Dialogue};
 use crate::topology::Target;
 
 /// The default session timeout and grace of the command, which are longer than those of the library.

@@ -4,7 +4,8 @@ use super::ask::{info_fields, questions};
 use super::finding::Finding;
 use super::seen::number;
 use crate::base::error::Result;
-use crate::resp::{Dialogue, Said, has_replicas, was_replica};
+use crate::resp::Said;
+use crate::server::{Dialogue, has_replicas, was_replica};
 use crate::topology::Target;
 
 const NAME: &str = "fixed_server";

@@ -8,7 +8,7 @@ use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::observe::Pause;
 use crate::protocol::Names;
-use crate::resp::Dialogue;
+use crate::server::Dialogue;
 use crate::topology::Target;
 
 /// The default session timeout of the command, and also its grace.

@@ -5,7 +5,8 @@ use super::finding::Finding;
 use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::resp::{Commands, Dialogue, Said, refusal, rule};
+use crate::resp::{Commands, Said, refusal, rule};
+use crate::server::Dialogue;
 
 const NAME: &str = "scripts";
 

@@ -9,7 +9,7 @@ use super::scripts::unused_name;
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{LockOptions, MAX_SPAN, Wait};
-use crate::resp::GARBLING_SETTING;
+use crate::server::GARBLING_SETTING;
 
 const NAME: &str = "trial";
 

@@ -8,7 +8,7 @@ use super::thread::KeepAlive;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
-use crate::resp::Server;
+use crate::server::Server;
 use crate::session::{Directory, SharedDirectory};
 use crate::transport::Address;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
-use crate::resp::IdleDialogue;
+use crate::server::IdleDialogue;
 use crate::transport::Address;
 
 /// At most `pool_size`, the latest first. No thread serves them, so an old one is closed by the next question, or with its client.

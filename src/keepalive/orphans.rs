@@ -9,7 +9,8 @@ use super::late_threads::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::protocol::Names;
-use crate::resp::{Answer, Commands, Dialogue, Frame};
+use crate::resp::{Answer, Commands, Frame};
+use crate::server::Dialogue;
 use crate::session::Orphan;
 use crate::topology::Target;
 

@@ -7,7 +7,8 @@ use super::pool::Pool;
 use super::thread::spawn;
 use crate::base::error::{Result, Status};
 use crate::protocol::{Names, eviction};
-use crate::resp::{Commands, Dialogue};
+use crate::resp::Commands;
+use crate::server::Dialogue;
 use crate::session::Eviction;
 
 /// How long a witness stays open.

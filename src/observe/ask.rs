@@ -10,7 +10,8 @@ use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::{Name, Names};
-use crate::resp::{Answer, Commands, Dialogue, Frame, Said, refusal};
+use crate::resp::{Answer, Commands, Frame, Said, refusal};
+use crate::server::Dialogue;
 
 /// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The locks of
 /// one semaphore fit.

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use super::period::unix_time;
 use crate::base::error::{Error, Result};
 use crate::protocol::Names;
-use crate::resp::{Commands, Dialogue, Frame};
+use crate::resp::{Commands, Frame};
+use crate::server::Dialogue;
 
 /// A [`Dialogue`], or its counterpart in the simulator. The functions are those of `Dialogue`.
 pub(crate) trait Conversation {

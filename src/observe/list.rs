@@ -19,7 +19,8 @@ use crate::base::options::{MAX_SPAN, check_length};
 use crate::base::random::unique_id;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
-use crate::resp::{Dialogue, Said, rule};
+use crate::resp::{Said, rule};
+use crate::server::Dialogue;
 use crate::topology;
 
 /// How long members have to answer the second and last ping.

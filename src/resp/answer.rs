@@ -113,7 +113,7 @@ pub(crate) enum Expect {
 
 impl Expect {
     /// Whether the reply belongs to the login.
-    pub(super) fn is_of_login(self) -> bool {
+    pub(crate) fn is_of_login(self) -> bool {
         matches!(
             self,
             Self::Hello
@@ -166,7 +166,7 @@ pub(crate) enum RoleQuestion {
 
 /// The connection for a command, if the server speaks only RESP2 and the client has two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(crate) enum Side {
     /// The connection that subscribes. It has the name that other clients see, and that they can end.
     Channels,
     /// The other connection.
@@ -175,11 +175,11 @@ pub(super) enum Side {
 
 /// One command of a packed series.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked {
-    pub(super) expect: Expect,
-    pub(super) side: Side,
+pub(crate) struct Asked {
+    pub(crate) expect: Expect,
+    pub(crate) side: Side,
     /// The offset at which its bytes end.
-    pub(super) end: usize,
+    pub(crate) end: usize,
 }
 
 /// The reason for a count of the members.
@@ -299,7 +299,7 @@ pub(crate) enum Said {
 }
 
 impl Said {
-    pub(super) fn of(value: &Value) -> Self {
+    pub(crate) fn of(value: &Value) -> Self {
         match value {
             Value::SimpleString(text) => Self::Text(text.clone()),
             Value::Okay => Self::Text("OK".to_owned()),
@@ -336,7 +336,7 @@ impl Said {
 }
 
 /// The text of a value, for each RESP type that has one.
-pub(super) fn text_of(value: &Value) -> Option<String> {
+pub(crate) fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::BulkString(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
         Value::VerbatimString { text, .. } => Some(text.clone()),
@@ -345,6 +345,6 @@ pub(super) fn text_of(value: &Value) -> Option<String> {
 }
 
 /// The value of a field in the reply to `INFO`.
-pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }

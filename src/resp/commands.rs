@@ -4,10 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
-use super::cluster_node::NodeQuestions;
-use super::echo::TEST_MESSAGE;
 use super::hello::Product;
-use super::hidden_sentinels::SENTINELS_CHANNEL;
 use super::login::Login;
 use super::usual::Usual;
 use super::writer::{self, Word};
@@ -36,29 +33,46 @@ const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
 /// The time in seconds after which the server deletes a note. A weekly job still finds it.
 const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;
 
+/// All sentinels subscribe to this channel at the servers that they watch.
+pub(crate) const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
+
+/// The payload of [`Commands::test_echo`]. Valkey 9.1 garbles only strings of about 120 bytes and more.
+pub(super) const TEST_MESSAGE: &[u8] =
+    b"{\"portalock\":\"Each connection sends this message to itself once, \
+    to test whether the server delivers a message of this length to its sender without damage.\"}";
+
+/// What a login asks a server that may be a node of a cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeQuestions {
+    None,
+    Masters,
+    Id,
+    IdAndMasters,
+}
+
 /// Commands to write, and the replies that they expect.
 #[derive(Debug, Default)]
 pub(crate) struct Commands {
-    pub(super) bytes: Vec<u8>,
-    pub(super) asked: Vec<Asked>,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) asked: Vec<Asked>,
     /// The replies if the lock is free and no other client waits.
-    pub(super) usual: Usual,
+    pub(crate) usual: Usual,
     /// How many of them are health checks.
-    pub(super) checks: u64,
+    pub(crate) checks: u64,
     /// For each [`Expect::Pong`] and [`Expect::NoteRemoved`], the silence that the member announces.
-    pub(super) owed: Vec<Duration>,
+    pub(crate) owed: Vec<Duration>,
     /// The channels that each [`Expect::AfterLeave`] is about.
-    pub(super) leaves: Vec<Vec<String>>,
+    pub(crate) leaves: Vec<Vec<String>>,
     /// In a cluster, a key in the slot of the lock.
     guard: Option<String>,
     /// Whether their replies count only if the server is a master.
-    pub(super) need_master: bool,
+    pub(crate) need_master: bool,
     /// How old the latest question for the role may be then. Zero if a grant or a confirmation can follow from them.
     pub(crate) role_age: Duration,
     /// Whether their replies must not overtake messages, which they could on the second connection of RESP2.
-    pub(super) follow_messages: bool,
+    pub(crate) follow_messages: bool,
     /// The kind of server that they are for.
-    pub(super) product: Product,
+    pub(crate) product: Product,
 }
 
 impl Commands {
@@ -70,7 +84,7 @@ impl Commands {
     }
 
     /// Removes the commands, to use the memory for those of another lock.
-    pub(super) fn restart(&mut self, names: Option<&Names>) {
+    pub(crate) fn restart(&mut self, names: Option<&Names>) {
         self.bytes.clear();
         self.asked.clear();
         self.usual.clear();
@@ -81,7 +95,7 @@ impl Commands {
     }
 
     /// Frees the usual replies, because many commands may have to wait.
-    pub(super) fn without_usual(self) -> Self {
+    pub(crate) fn without_usual(self) -> Self {
         Self { usual: Usual::default(), ..self }
     }
 
@@ -91,7 +105,7 @@ impl Commands {
     }
 
     /// A script. In a cluster, it uses sharded channels, as the commands do.
-    pub(super) fn script(&self, plain: &'static str) -> Cow<'static, str> {
+    pub(crate) fn script(&self, plain: &'static str) -> Cow<'static, str> {
         if self.guard.is_none() {
             return plain.into();
         }
@@ -109,7 +123,7 @@ impl Commands {
         }
     }
 
-    pub(super) fn push(&mut self, expect: Expect, words: &[Word<'_>]) {
+    pub(crate) fn push(&mut self, expect: Expect, words: &[Word<'_>]) {
         self.push_to(Side::Rest, expect, words, &[]);
     }
 
@@ -119,7 +133,7 @@ impl Commands {
     }
 
     /// Puts other commands before the first one for the second connection of RESP2. There they cost no round trip.
-    pub(super) fn insert_for_second(&mut self, other: &Self) {
+    pub(crate) fn insert_for_second(&mut self, other: &Self) {
         let at = self.asked.iter().take_while(|asked| asked.side == Side::Channels).count();
         let offset = self.asked[..at].last().map_or(0, |asked| asked.end);
         self.bytes.splice(offset..offset, other.bytes.iter().copied());
@@ -129,7 +143,7 @@ impl Commands {
     }
 
     /// Logs in: protocol, user, database and the name of the library.
-    pub(super) fn login(&mut self, login: &Login, of_node: NodeQuestions) {
+    pub(crate) fn login(&mut self, login: &Login, of_node: NodeQuestions) {
         if login.user.is_some() || login.password.is_some() {
             // Users without a password are let in with any password. Users with one are refused without it.
             let password = login.password.as_deref().unwrap_or_default();
@@ -149,7 +163,7 @@ impl Commands {
     }
 
     /// Logs in on the two connections of RESP2.
-    pub(super) fn login_twice(&mut self, login: &Login, of_node: NodeQuestions) {
+    pub(crate) fn login_twice(&mut self, login: &Login, of_node: NodeQuestions) {
         self.authenticate(Side::Rest, Expect::Login, login);
         // Without a password, no earlier command shows whether the server refuses the connection.
         self.push(Expect::ConnectionCheck, words!["PING"]);
@@ -314,7 +328,7 @@ impl Commands {
         self.push_to(Side::Channels, Expect::AfterLeave { confirm }, words!["PING"], &[]);
     }
 
-    pub(super) fn count_all(&mut self, expect: Expect, channels: &[Name<'_>]) {
+    pub(crate) fn count_all(&mut self, expect: Expect, channels: &[Name<'_>]) {
         let count = self.plain_or_sharded("NUMSUB", "SHARDNUMSUB");
         self.push_to(Side::Rest, expect, words!["PUBSUB", count], channels);
     }
@@ -485,7 +499,7 @@ impl Commands {
     }
 
     /// Asks whether the server is a master.
-    pub(super) fn ask_role(&mut self, question: RoleQuestion) {
+    pub(crate) fn ask_role(&mut self, question: RoleQuestion) {
         let expect = Expect::Role(question);
         match question {
             RoleQuestion::Hello3 => self.push(expect, words!["HELLO", "3"]),
@@ -508,12 +522,12 @@ impl Commands {
     }
 
     /// Counts the sentinels that watch the server.
-    pub(super) fn count_sentinels(&mut self) {
+    pub(crate) fn count_sentinels(&mut self) {
         self.push(Expect::Sentinels, words!["PUBSUB", "NUMSUB", SENTINELS_CHANNEL]);
     }
 
     /// Sends a harmless command with a key of the lock, which the usual rules of a user allow.
-    pub(super) fn touch_key(&mut self, names: &Names) {
+    pub(crate) fn touch_key(&mut self, names: &Names) {
         self.push(Expect::Touched, words!["EXPIRE", names.ticket_key(), TICKETS_EXPIRE_AFTER]);
     }
 
@@ -523,7 +537,7 @@ impl Commands {
     }
 
     /// Asks for a sign of life. The reply is ignored.
-    pub(super) fn alive_again(&mut self) {
+    pub(crate) fn alive_again(&mut self) {
         self.push_to(Side::Channels, Expect::BestEffort, words!["PING"], &[]);
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use redis::Value;
 
 use super::answer::Answer;
-use super::echo::TEST_MESSAGE;
+use super::commands::TEST_MESSAGE;
 use super::usual::Outcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
@@ -76,7 +76,7 @@ pub(crate) struct Owner {
 
 impl Frame {
     /// What the usual replies say.
-    pub(super) fn of_usual(outcome: Outcome) -> Self {
+    pub(crate) fn of_usual(outcome: Outcome) -> Self {
         Self::Answer(match outcome {
             Outcome::Alone { writers } => Answer::Joined { members: 1, writers, line: 0 },
             Outcome::Free { writers } => Answer::Free { writers },
@@ -86,7 +86,7 @@ impl Frame {
     }
 
     /// Reads a message: its channel and its payload. `None` if it is malformed, or concerns no lock.
-    pub(super) fn of_message(data: impl IntoIterator<Item = Value>) -> Option<Self> {
+    pub(crate) fn of_message(data: impl IntoIterator<Item = Value>) -> Option<Self> {
         let mut data = data.into_iter();
         match (data.next(), data.next()) {
             (_, Some(Value::BulkString(payload))) if payload == TEST_MESSAGE => None,

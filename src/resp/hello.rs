@@ -1,7 +1,5 @@
 //! What a server says of itself in its reply to `HELLO`.
 
-use std::sync::Once;
-
 use redis::Value;
 
 use super::answer::text_of;
@@ -22,20 +20,13 @@ pub(crate) enum Product {
 }
 
 impl Product {
-    /// Reads the reply to `HELLO`. Warns of an untested server once in a process.
-    pub(super) fn of(hello: &Value) -> Self {
-        static SAID: Once = Once::new();
-        // Dragonfly and Garnet call themselves `redis`, and add a field with their own version.
-        let versioned = fields(hello)
-            .filter_map(|(key, _)| Some(text_of(key)?.strip_suffix("_version")?.to_owned()));
-        let mut names = versioned.chain(field(hello, "server"));
-        let Some(name) = names.find(|name| !TESTED.contains(&name.as_str())) else {
-            return Self::Redis;
-        };
-        SAID.call_once(|| {
-            log::warn!(target: "portalock::setup", server = name.as_str(); "locks are untested on this kind of server");
-        });
-        if name == "dragonfly" { Self::Dragonfly } else { Self::Untested }
+    /// Reads the reply to `HELLO`.
+    pub(crate) fn of(hello: &Value) -> Self {
+        match untested_name(hello).as_deref() {
+            None => Self::Redis,
+            Some("dragonfly") => Self::Dragonfly,
+            Some(_) => Self::Untested,
+        }
     }
 
     /// Whether all counts of one command or script are from the same moment.
@@ -44,14 +35,22 @@ impl Product {
     }
 }
 
+/// The name of the server, unless the tests run on it or it does not tell.
+pub(crate) fn untested_name(hello: &Value) -> Option<String> {
+    // Dragonfly and Garnet call themselves `redis`, and add a field with their own version.
+    let versioned = fields(hello)
+        .filter_map(|(key, _)| Some(text_of(key)?.strip_suffix("_version")?.to_owned()));
+    versioned.chain(field(hello, "server")).find(|name| !TESTED.contains(&name.as_str()))
+}
+
 /// A field of the reply that is a text.
-pub(super) fn field(hello: &Value, name: &str) -> Option<String> {
+pub(crate) fn field(hello: &Value, name: &str) -> Option<String> {
     let is_it = |key: &Value| matches!(key, Value::BulkString(key) if key == name.as_bytes());
     fields(hello).find(|(key, _)| is_it(key)).and_then(|(_, value)| text_of(value))
 }
 
 /// The server's id of the connection.
-pub(super) fn client_id(hello: &Value) -> Option<u64> {
+pub(crate) fn client_id(hello: &Value) -> Option<u64> {
     fields(hello).find_map(|field| match field {
         (Value::BulkString(key), Value::Int(id @ 1..)) if key == b"id" => Some(id.unsigned_abs()),
         _ => None,
@@ -59,7 +58,7 @@ pub(super) fn client_id(hello: &Value) -> Option<u64> {
 }
 
 /// The three numbers of the server's version.
-pub(super) fn version(hello: &Value) -> Option<[u32; 3]> {
+pub(crate) fn version(hello: &Value) -> Option<[u32; 3]> {
     let text = field(hello, "version")?;
     let mut numbers = text.split('.').map(|number| number.parse().ok());
     Some([numbers.next()??, numbers.next()??, numbers.next()??])

@@ -15,7 +15,7 @@ impl Commands {
     }
 }
 
-pub(super) fn entries(reply: &Value) -> Vec<ListedEntry> {
+pub(crate) fn entries(reply: &Value) -> Vec<ListedEntry> {
     Said::of(reply).entries().collect()
 }
 

@@ -42,7 +42,7 @@ impl PauseLeft {
 }
 
 /// Reads the reply to `TIME`.
-pub(super) fn millis_of(time: Said) -> Option<u64> {
+pub(crate) fn millis_of(time: Said) -> Option<u64> {
     let (seconds, micros) = time.pairs().pop()?;
     let number = |said: Said| said.text()?.parse::<u64>().ok();
     number(seconds)?.checked_mul(1_000)?.checked_add(number(micros)? / 1_000)

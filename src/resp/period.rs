@@ -1,14 +1,9 @@
 //! The commands for the period of `hold_at_least`.
 
-use std::sync::Once;
 use std::time::Duration;
-
-use redis::ServerError;
 
 use super::answer::Expect;
 use super::commands::{Commands, words};
-use super::rule;
-use super::script;
 use super::writer::Word;
 use crate::protocol::{HolderId, Mode, Names};
 use crate::reservations::{PERIOD, PERIOD_FIELD};
@@ -47,17 +42,7 @@ impl Commands {
         self.cancel_period(Expect::BestEffort, names, &holder.to_string());
     }
 
-    pub(super) fn cancel_period(&mut self, expect: Expect, names: &Names, holder: &str) {
+    pub(crate) fn cancel_period(&mut self, expect: Expect, names: &Names, holder: &str) {
         self.remove_field(expect, names, Mode::Exclusive, PERIOD_FIELD, Some(holder));
     }
-}
-
-/// Reads the error in reply to [`Commands::begin_period`]. The hold goes on.
-pub(super) fn warn_of_refusal(error: &ServerError, in_cluster: bool) {
-    static SAID: Once = Once::new();
-    SAID.call_once(|| {
-        let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
-        let why = script::failure("the period", error, keys, in_cluster);
-        log::warn!(target: "portalock::setup", "the period ends with this process or its connection, because {why}");
-    });
 }

@@ -20,7 +20,7 @@ pub(crate) fn clean(words: &str) -> String {
 }
 
 /// The code and the words of an error, in one line.
-pub(super) fn shown(error: &ServerError) -> String {
+pub(crate) fn shown(error: &ServerError) -> String {
     join(error.code(), &clean(details(error)))
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn join(code: &str, words: &str) -> String {
 }
 
 /// The words of an error without its code.
-pub(super) fn details(error: &ServerError) -> &str {
+pub(crate) fn details(error: &ServerError) -> &str {
     error.details().unwrap_or_default()
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn status_of(code: &str, words: &str) -> Status {
 
 /// Whether only a master of the slot sends this error. A node first checks that the slot is its own and that the
 /// cluster is up.
-pub(super) fn is_the_masters(code: &str) -> bool {
+pub(crate) fn is_the_masters(code: &str) -> bool {
     matches!(code, "ASK" | "BUSY" | "MISCONF" | "NOREPLICAS" | "OOM")
 }
 
@@ -95,7 +95,7 @@ fn is_of_database(words: &str) -> bool {
 }
 
 /// Whether the server will never answer this command to this user.
-pub(super) fn is_forbidden(error: &ServerError) -> bool {
+pub(crate) fn is_forbidden(error: &ServerError) -> bool {
     let status = status_of(error.code(), details(error));
     matches!(status, Status::Denied | Status::Unsupported)
 }

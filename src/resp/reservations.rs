@@ -1,211 +1,16 @@
 //! The commands for reservations, and their replies. `docs/internals/protocol.md`, section 6, has the rules.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use redis::{ServerError, Value};
+use redis::Value;
 
-use super::answer::{Answer, ClaimPart, Expect, field, text_of};
+use super::answer::{Expect, text_of};
 use super::commands::{Commands, words};
 use super::fencing::DRAW_BY_CLOCK;
-use super::fixed_server::{FixedServer, has_replicas, never_followed, was_replica};
-use super::look::Looking;
-use super::memory_policy::MemoryPolicy;
-use super::node_timeout::NodeTimeout;
-use super::server::{Kind, Server};
 use super::writer::Word;
-use super::{refusal, rule, script};
-use crate::base::error::{Error, Result, Status};
 use crate::protocol::hold::EntryTerm;
-use crate::protocol::{
-    Claim, Entry, HolderId, Mode, Mutant, Mutation, Name, Names, Verdict, announced_by,
-};
-use crate::reservations::{
-    ANCHOR, AgeSource, AssumedTerm, MasterTerm, Outcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE,
-    RESERVE_HASH, Replication, Unusable, VOUCHES_FOR, clock_key,
-};
-
-/// How often a connection with claims asks for `cluster-node-timeout`, at most.
-const SETTING_EVERY: Duration = Duration::from_secs(1);
-
-/// What a connection has learned about reservations at its server.
-#[derive(Debug)]
-pub(crate) struct Support {
-    script: Sending,
-    /// A cluster refuses a command with several keys if they are in different slots, as with a URL for one node, or while
-    /// their slot is being moved. It lets a script use them nevertheless.
-    declares_all: bool,
-    pub(crate) looking: Looking,
-    pub(crate) term: Box<MasterTerm>,
-    memory_policy: Arc<MemoryPolicy>,
-    has_asked_policy: bool,
-    /// `None` unless the URL has that parameter.
-    fixed_server: Option<Arc<FixedServer>>,
-    /// See [`Server::way`].
-    way: Option<Box<str>>,
-    node_timeout: Arc<NodeTimeout>,
-    asked_setting: Option<Instant>,
-    needs_run_id: Arc<AtomicBool>,
-    /// The reply to [`ClaimPart::RunId`], until the end of its claim.
-    run_id: Option<Box<str>>,
-}
-
-/// How the next claim names [`RESERVE`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Sending {
-    /// By its text, which the server then keeps.
-    #[default]
-    First,
-    ByHash,
-    /// By its text, because the user may not run `EVALSHA`.
-    ByText,
-}
-
-impl Support {
-    pub(super) fn new(server: &Server) -> Self {
-        let source = match &server.kind {
-            Kind::Named if server.access.is_fixed => AgeSource::Uptime,
-            Kind::Named => AgeSource::Nothing,
-            Kind::Master(_) => AgeSource::Sentinels(None),
-            Kind::Node(_, anchors) => AgeSource::Node(anchors.clone()),
-        };
-        Self {
-            script: Sending::default(),
-            declares_all: true,
-            looking: Looking::default(),
-            term: Box::new(MasterTerm::new(source)),
-            memory_policy: server.access.memory_policy.clone(),
-            has_asked_policy: false,
-            fixed_server: server.access.is_fixed.then(|| server.access.fixed_server.clone()),
-            way: server.way().map(Box::from),
-            node_timeout: server.access.node_timeout.clone(),
-            asked_setting: None,
-            needs_run_id: server.access.needs_run_id.clone(),
-            run_id: None,
-        }
-    }
-
-    /// Learns from any reply. Returns the answer if it is to a part of a claim. Only a holder goes on after a refusal.
-    pub(super) fn read(
-        &mut self,
-        expect: Expect,
-        reply: &Value,
-        now: Instant,
-    ) -> Option<Result<Answer>> {
-        match (expect, reply) {
-            (Expect::Claimed { id, is_renewal, part }, _) => {
-                Some(match self.claimed(id, part, reply, now) {
-                    Err(why) if is_renewal => Ok(Answer::Claimed(id, Err(Box::new(why)))),
-                    answer => answer,
-                })
-            }
-            (Expect::MemoryPolicy, _) => {
-                self.memory_policy.read(&text_of(reply).unwrap_or_default());
-                None
-            }
-            _ => None,
-        }
-    }
-
-    fn claimed(
-        &mut self,
-        id: HolderId,
-        part: ClaimPart,
-        reply: &Value,
-        now: Instant,
-    ) -> Result<Answer> {
-        let info = || text_of(reply).unwrap_or_default();
-        match (part, reply) {
-            (ClaimPart::Script, Value::ServerError(error)) => {
-                return Ok(Answer::Claimed(id, Ok(self.refused(error)?)));
-            }
-            (ClaimPart::Script, _) => {
-                let strange = || {
-                    Error::new(Status::Unsupported, "the server has changed the reply of a script")
-                };
-                let (outcome, announced) = outcome(reply).ok_or_else(strange)?;
-                self.term.script_returned(outcome);
-                return Ok(announced.map_or(Answer::Nothing, Answer::Met));
-            }
-            (ClaimPart::Uptime, _) => {
-                let info = info();
-                let seconds = field(&info, "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
-                // The server subtracts whole seconds.
-                let mut seconds = seconds.unwrap_or(0).saturating_sub(1);
-                if let Some(fixed) = &self.fixed_server
-                    && was_replica(&info)
-                    && !self.term.mutation.is(Mutant::PromotionIgnored)
-                {
-                    fixed.warn_of_promotion();
-                    // Its uptime does not say since when it is the master.
-                    seconds = 0;
-                }
-                let replies = self.term.age_replies();
-                replies.uptime = Duration::from_secs(seconds.into());
-                replies.never_followed = never_followed(&info);
-            }
-            (ClaimPart::NodeTimeout, _) => self.node_timeout.read(reply),
-            (ClaimPart::RunId, _) => {
-                self.run_id = Some(hex_field(&info(), "run_id").unwrap_or_default().into());
-            }
-            (ClaimPart::Elections, _) => {
-                self.term.age_replies().never_stood =
-                    text_of(reply).is_some_and(|info| !info.contains("auth-req_sent"));
-            }
-            (ClaimPart::Anchor, _) => {
-                self.term.age_replies().anchors.extend(reply.as_sequence().and_then(term_and_age));
-            }
-            (ClaimPart::Term, _) => {
-                if let Some(verdict) = self.conclude(reply, now)? {
-                    return Ok(Answer::Claimed(id, Ok(verdict)));
-                }
-            }
-        }
-        Ok(Answer::Nothing)
-    }
-
-    /// Takes the reply to `INFO replication`.
-    fn conclude(&mut self, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
-        let (info, run_id) = (text_of(reply), self.run_id.take());
-        if let Some(fixed) = &self.fixed_server
-            && info.as_deref().is_some_and(has_replicas)
-        {
-            fixed.warn_of_replicas();
-        }
-        let id = match (&info, &run_id) {
-            (None, _) => None,
-            (Some(info), _) if hex_field(info, "master_replid").is_some() => {
-                hex_field(info, "master_replid")
-            }
-            _ if self.term.mutation.is(Mutant::RunIdIgnored) => Some("1"),
-            (_, Some(run_id)) => Some(&**run_id).filter(|id| !id.is_empty()),
-            (_, None) => {
-                self.needs_run_id.store(true, Ordering::Relaxed);
-                return Ok(self.term.discard());
-            }
-        };
-        let offset = info.as_ref().and_then(|info| field(info, "second_repl_offset"));
-        let replication = id.map(|id| Replication { id, was_promoted: offset != Some("-1") });
-        self.term.conclude(replication, now).map_err(|why| describe(why, reply))
-    }
-
-    fn refused(&mut self, error: &ServerError) -> Result<Verdict> {
-        if let Some(sending) = other_sending(error) {
-            self.script = sending;
-            return Ok(Verdict::Void);
-        }
-        if matches!(error.code(), "CROSSSLOT" | "TRYAGAIN")
-            && !refusal::details(error).contains(" @")
-        {
-            self.declares_all = false;
-            return Ok(Verdict::Void);
-        }
-        let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
-        let keys = rule::in_topology(rule::HOLD_KEYS, in_cluster);
-        Err(script::failure("the reservation", error, keys, in_cluster))
-    }
-}
+use crate::protocol::{Claim, Entry, HolderId, Mode, Mutation, Name, Names, Verdict, announced_by};
+use crate::reservations::{AssumedTerm, Outcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE, VOUCHES_FOR};
 
 /// One claim.
 pub(crate) struct ClaimArguments<'a> {
@@ -219,63 +24,8 @@ pub(crate) struct ClaimArguments<'a> {
 }
 
 impl Commands {
-    /// Asks whether the server evicts keys, unless the client knows that. It goes before the first entry.
-    pub(crate) fn ask_memory_policy(&mut self, support: &mut Support) {
-        if !std::mem::replace(&mut support.has_asked_policy, true)
-            && !support.memory_policy.is_known()
-        {
-            self.push(Expect::MemoryPolicy, &["INFO".into(), "memory".into()]);
-        }
-    }
-
-    /// Sends a claim.
-    pub(crate) fn claim(&mut self, support: &mut Support, run: &ClaimArguments<'_>, now: Instant) {
-        let script = match support.script {
-            Sending::ByHash => ["EVALSHA", RESERVE_HASH.as_str()],
-            Sending::First | Sending::ByText => ["EVAL", RESERVE],
-        };
-        if support.script == Sending::First {
-            support.script = Sending::ByHash;
-        }
-        let (id, is_renewal) = (run.entry.id, run.claim == Claim::Renewal);
-        let expect = |part| Expect::Claimed { id, is_renewal, part };
-        let assumed = support.term.assume(now);
-        self.need_master = true;
-        let common = &run.entry.master_key;
-        let clock = support.way.as_ref().map(|way| clock_key(way, common, support.term.mutation));
-        let keys = (clock.as_deref().unwrap_or(common), support.declares_all);
-        self.reserve(expect(ClaimPart::Script), script, run, &assumed, keys);
-        let in_cluster = matches!(support.term.source(), AgeSource::Node(_));
-        if assumed.asks_age {
-            let question: &[Word<'_>] = match support.term.source() {
-                AgeSource::Node(_) => &["INFO", "server", "stats", "commandstats"].map(Word::from),
-                // Before Redis 7, the command takes only one section.
-                AgeSource::Uptime => &["INFO", "all"].map(Word::from),
-                _ => &["INFO", "server"].map(Word::from),
-            };
-            self.push(expect(ClaimPart::Uptime), question);
-            if let AgeSource::Node(anchors) = support.term.source() {
-                self.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
-                for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
-                    let eval = ["EVAL", ANCHOR, "1", &key, &assumed.term].map(Word::from);
-                    self.push(expect(ClaimPart::Anchor), &eval);
-                }
-            }
-        }
-        if in_cluster
-            && support.asked_setting.is_none_or(|at| at + SETTING_EVERY <= now)
-            && support.node_timeout.is_told()
-        {
-            support.asked_setting = Some(now);
-            self.push(expect(ClaimPart::NodeTimeout), &NodeTimeout::QUESTION.map(Word::from));
-        }
-        if support.needs_run_id.load(Ordering::Relaxed) {
-            self.push(expect(ClaimPart::RunId), &["INFO".into(), "server".into()]);
-        }
-        self.push(expect(ClaimPart::Term), &["INFO".into(), "replication".into()]);
-    }
-
-    fn reserve(
+    /// Runs [`RESERVE`], by its text or by its hash.
+    pub(crate) fn reserve(
         &mut self,
         expect: Expect,
         [eval, script]: [&str; 2],
@@ -361,7 +111,7 @@ impl Commands {
 
     /// Removes a reservation or a period. With `holder`, only one that names this id or term. The key then lives only as long as the
     /// other entries.
-    pub(super) fn remove_field<'a>(
+    pub(crate) fn remove_field<'a>(
         &mut self,
         expect: Expect,
         names: &'a Names,
@@ -424,7 +174,7 @@ impl Commands {
 }
 
 /// Reads the reply of [`RESERVE`]. The time is the longest that the holders announce whose entries it has visited.
-fn outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
+pub(crate) fn claim_outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
     let [result, master @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
         return None;
     };
@@ -443,7 +193,7 @@ fn outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
     Some((Outcome { verdict, term, age, is_unvouched: result == "unvouched" }, announced))
 }
 
-fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {
+pub(crate) fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {
     let [term, age] = values else { return None };
     Some((text_of(term)?, millis(age)?))
 }
@@ -455,47 +205,4 @@ fn millis(value: &Value) -> Option<Duration> {
 
 fn in_millis(span: Duration) -> u64 {
     span.as_nanos().div_ceil(1_000_000) as u64
-}
-
-fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    field(info, name).filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
-}
-
-/// `info` is the reply to `INFO replication`.
-fn describe(why: Unusable, info: &Value) -> Error {
-    match why {
-        Unusable::NoReplicationId => without_replication_id(info),
-        Unusable::Unsteady => Error::new(
-            Status::Unsupported,
-            "each reply has another replication id, and reconnect needs one server behind a connection",
-        ),
-        Unusable::NoQuorum => Error::new(
-            Status::Unreachable,
-            "too few sentinels have named this master in the last seconds",
-        ),
-    }
-}
-
-fn without_replication_id(info: &Value) -> Error {
-    let (status, why) = match info {
-        Value::ServerError(error) => {
-            let status = refusal::status_of(error.code(), refusal::details(error));
-            let rule = if status == Status::Denied { " (missing rule: +info)" } else { "" };
-            (status, format!("{}{rule}", refusal::shown(error)))
-        }
-        _ => (Status::Unsupported, "INFO has neither master_replid nor run_id".to_owned()),
-    };
-    Error::new(
-        status,
-        format!("the server does not tell its replication id, which reconnect needs: {why}"),
-    )
-}
-
-/// How to send the script from now on, if the server refuses its hash.
-fn other_sending(error: &ServerError) -> Option<Sending> {
-    let is_of_hash = refusal::details(error).to_ascii_lowercase().contains("'evalsha'");
-    match error.code() {
-        "NOSCRIPT" => Some(Sending::First),
-        _ => (is_of_hash && refusal::is_forbidden(error)).then_some(Sending::ByText),
-    }
 }

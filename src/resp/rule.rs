@@ -17,7 +17,7 @@ pub(crate) const GUARD: &str = "+persist";
 pub(crate) const SLOTS: &str = "+cluster|slots";
 pub(crate) const STATE: &str = "+cluster|info";
 /// Only a URL with the id of a node needs it.
-pub(super) const NODE_ID: &str = "+cluster|myid";
+pub(crate) const NODE_ID: &str = "+cluster|myid";
 /// Only servers before Redis 6.2.2 need it.
 pub(crate) const HELLO: &str = "+hello";
 /// Only servers without `HELLO` need it.
@@ -37,7 +37,7 @@ pub(crate) const HOLD_KEY: &str = "~NAME*-lock-hold*";
 /// The key that says since when the server is the master.
 pub(crate) const MASTER_KEY: &str = "~*portalock-master";
 /// Both together.
-pub(super) const HOLD_KEYS: &str = "~NAME*-lock-hold* ~*portalock-master";
+pub(crate) const HOLD_KEYS: &str = "~NAME*-lock-hold* ~*portalock-master";
 
 /// The rules that differ in a cluster. Lock names with braces can need others.
 const IN_CLUSTER: [(&str, &str); 9] = [
@@ -58,7 +58,7 @@ pub(crate) fn is_about_names(words: &str) -> bool {
 }
 
 /// The rule that is missing, according to an error with these words.
-pub(super) fn missing(expect: Expect, words: &str, in_cluster: bool) -> Option<&'static str> {
+pub(crate) fn missing(expect: Expect, words: &str, in_cluster: bool) -> Option<&'static str> {
     missing_of_one(expect, words).map(|rule| in_topology(rule, in_cluster))
 }
 

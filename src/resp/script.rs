@@ -19,7 +19,7 @@ const PASSING: [&str; 9] = [
 ];
 
 /// Describes the error of a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
-pub(super) fn failure(what: &str, error: &ServerError, keys: &str, in_cluster: bool) -> Error {
+pub(crate) fn failure(what: &str, error: &ServerError, keys: &str, in_cluster: bool) -> Error {
     let shown = refusal::shown(error);
     let (said, command) = shown.rsplit_once(" @").unwrap_or((&shown, ""));
     let is_denied = ["NOPERM", "user executing the script", "ACL failure"];

@@ -9,8 +9,8 @@ const ANY: u8 = 0;
 
 /// The usual replies to a series of commands. If anything else comes, the parser reads it.
 #[derive(Debug, Default)]
-pub(super) struct Usual {
-    pub(super) text: Vec<u8>,
+pub(crate) struct Usual {
+    pub(crate) text: Vec<u8>,
     /// How many commands have a usual reply.
     commands: usize,
     /// What the replies say together.
@@ -19,7 +19,7 @@ pub(super) struct Usual {
 
 /// What usual replies say.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// The member is alone. `writers` is 0 for a reader.
     Alone { writers: u64 },
     /// The same, and no reservation excludes it.
@@ -32,7 +32,7 @@ pub(super) enum Outcome {
 
 impl Usual {
     /// What the replies say, if each of this number of commands has a usual one.
-    pub(super) fn outcome_of(&self, commands: usize) -> Option<Outcome> {
+    pub(crate) fn outcome_of(&self, commands: usize) -> Option<Outcome> {
         self.outcome.filter(|_| self.commands == commands)
     }
 
@@ -42,7 +42,7 @@ impl Usual {
     }
 
     /// A command has to succeed.
-    pub(super) fn ok(&mut self) {
+    pub(crate) fn ok(&mut self) {
         self.commands += 1;
         self.text.extend_from_slice(b"+OK\r\n");
     }
@@ -62,17 +62,17 @@ impl Usual {
         };
     }
 
-    pub(super) fn subscribed(&mut self, channels: &[Name<'_>]) {
+    pub(crate) fn subscribed(&mut self, channels: &[Name<'_>]) {
         self.confirmed(b">3\r\n$9\r\nsubscribe\r\n", channels);
     }
 
-    pub(super) fn unsubscribed(&mut self, channels: &[Name<'_>]) {
+    pub(crate) fn unsubscribed(&mut self, channels: &[Name<'_>]) {
         self.outcome = Some(Outcome::Left);
         self.confirmed(b">3\r\n$11\r\nunsubscribe\r\n", channels);
     }
 
     /// The server says the same of itself as before.
-    pub(super) fn same_role(&mut self, hello: &[u8]) {
+    pub(crate) fn same_role(&mut self, hello: &[u8]) {
         self.commands += 1;
         self.outcome = Some(Outcome::SameRole);
         self.text.extend_from_slice(hello);
@@ -89,7 +89,7 @@ impl Usual {
     }
 
     /// The channels have these numbers of subscribers: the member is alone.
-    pub(super) fn counted(&mut self, counts: &[(Name<'_>, usize)], writers: u64) {
+    pub(crate) fn counted(&mut self, counts: &[(Name<'_>, usize)], writers: u64) {
         self.commands += 1;
         self.outcome = Some(Outcome::Alone { writers });
         header(&mut self.text, b'*', counts.len() * 2);
@@ -102,7 +102,7 @@ impl Usual {
 
 /// How the received bytes compare with usual replies.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Match {
+pub(crate) enum Match {
     /// They begin with these replies, which have this length.
     All(usize),
     /// They are something else.
@@ -111,7 +111,7 @@ pub(super) enum Match {
     TooFew,
 }
 
-pub(super) fn compare(usual: &[u8], received: &[u8]) -> Match {
+pub(crate) fn compare(usual: &[u8], received: &[u8]) -> Match {
     let (mut rest, mut from) = (received, 0);
     for end in memchr::memchr_iter(ANY, usual).chain([usual.len()]) {
         let part = &usual[from..end];

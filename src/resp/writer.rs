@@ -8,7 +8,7 @@ use crate::protocol::Name;
 
 /// One word of a command.
 #[derive(Clone, Copy)]
-pub(super) enum Word<'a> {
+pub(crate) enum Word<'a> {
     Bytes(&'a [u8]),
     Name(Name<'a>),
     Number(u64),
@@ -39,7 +39,7 @@ impl From<u64> for Word<'_> {
 }
 
 /// Writes a command: its words, and then the names.
-pub(super) fn command(out: &mut Vec<u8>, words: &[Word<'_>], names: &[Name<'_>]) {
+pub(crate) fn command(out: &mut Vec<u8>, words: &[Word<'_>], names: &[Name<'_>]) {
     header(out, b'*', words.len() + names.len());
     words.iter().for_each(|word| match word {
         Word::Bytes(bytes) => bulk(out, bytes),
@@ -50,12 +50,12 @@ pub(super) fn command(out: &mut Vec<u8>, words: &[Word<'_>], names: &[Name<'_>])
 }
 
 /// Writes a name as a bulk string.
-pub(super) fn name(out: &mut Vec<u8>, name: Name<'_>) {
+pub(crate) fn name(out: &mut Vec<u8>, name: Name<'_>) {
     name.with_parts(|parts| joined(out, parts));
 }
 
 /// Writes a reply as the server has sent it. `None` if it contains a value of a rare kind.
-pub(super) fn reply(out: &mut Vec<u8>, value: &Value) -> Option<()> {
+pub(crate) fn reply(out: &mut Vec<u8>, value: &Value) -> Option<()> {
     match value {
         Value::BulkString(bytes) => bulk(out, bytes),
         Value::Int(number) => header(out, b':', usize::try_from(*number).ok()?),

@@ -10,7 +10,7 @@ use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Names, Phase, Stop, Terms, hold};
-use crate::resp::RespStream;
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 /// If the server takes longer to confirm a leave, the next lock uses another connection.

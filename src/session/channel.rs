@@ -19,7 +19,8 @@ use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::hold::{self, End};
 use crate::protocol::{Input, Mode, Names, Phase, Stake, Stop, Time, wire};
-use crate::resp::{Answer, Purpose, RespStream};
+use crate::resp::{Answer, Purpose};
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 /// The state of an attempt at the moment when it was stopped.

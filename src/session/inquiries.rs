@@ -8,9 +8,8 @@ use std::time::Instant;
 
 use crate::base::error::{Error, Result};
 use crate::protocol::{Name, Names};
-use crate::resp::{
-    Answer, Commands, Holders, OfferNews, OfferStep, Owner, RespStream, Said, offer_channel,
-};
+use crate::resp::{Answer, Commands, Holders, OfferNews, OfferStep, Owner, Said, offer_channel};
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 /// How many inquiries are in flight before further ones wait.

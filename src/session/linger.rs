@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::resp::RespStream;
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 pub(super) struct Lingering<T> {

@@ -7,7 +7,8 @@ use super::session::Session;
 use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Names, eviction};
-use crate::resp::{Answer, ConnectionError, Frame, Owner, Purpose, RespStream};
+use crate::resp::{Answer, Frame, Owner, Purpose};
+use crate::server::{ConnectionError, RespStream};
 use crate::transport::Transport;
 
 /// How many frames are read at once. More would let a flooded channel delay the other connections.

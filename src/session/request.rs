@@ -13,7 +13,8 @@ use crate::base::loss::{Loss, LossReason};
 use crate::protocol::hold::{self, End, Ending, Failure, Look, Output};
 use crate::protocol::wire::{self, HolderInfo};
 use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, Phase, State, Tokens};
-use crate::resp::{ClaimArguments, Commands, ListedEntry, RespStream};
+use crate::resp::{ClaimArguments, Commands, ListedEntry};
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 const UNCONFIRMED: &str = "the server has not renewed the reservation within the session timeout";
@@ -287,7 +288,7 @@ impl Request {
         while let Some(output) = self.hold.next_output() {
             match output {
                 Output::Look if stream.reservations.looking.is_allowed(now) => {
-                    commands.look(&stream.reservations.looking, names, mode)
+                    stream.reservations.looking.ask(commands, names, mode)
                 }
                 Output::Look => {
                     self.hold
@@ -308,7 +309,7 @@ impl Request {
                 }
                 Output::StorePeriod(span) => {
                     let pong = wire::as_period(self.pong(member, now, stream.database()));
-                    commands.ask_memory_policy(&mut stream.reservations);
+                    stream.reservations.ask_memory_policy(commands);
                     commands.begin_period(self.attempt.hold, names, mode, span, &pong);
                 }
                 Output::TrimPeriod => commands.trim_period(names, mode),
@@ -383,10 +384,10 @@ impl Request {
         let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref() else { return };
         let (names, pause) = (member.names, self.observer.pause(entry));
         let pong = &self.pong(member, now, stream.database());
-        let support = &mut stream.reservations;
-        support.term.mutation = member.contender.mutation();
-        commands.ask_memory_policy(support);
-        commands.claim(support, &ClaimArguments { names, entry, claim, pong, pause }, now);
+        let claims = &mut stream.reservations;
+        claims.term.mutation = member.contender.mutation();
+        claims.ask_memory_policy(commands);
+        claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, now);
         // A server that has refused a claim has refused the token behind it, too.
         if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
             commands.restore_token(names, token, kind);

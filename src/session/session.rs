@@ -15,7 +15,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{HealthChecks, Names, SharedConnectionId, Terms, Time};
 use crate::reservations::Quorum;
-use crate::resp::{Commands, ConnectionError, Login, RespStream, Server};
+use crate::resp::{Commands, Login};
+use crate::server::{ConnectionError, RespStream, Server};
 use crate::transport::Transport;
 
 /// How far a session is with a full list.

@@ -6,7 +6,7 @@ use super::session::Session;
 use super::usage::Usage;
 use crate::base::loss::LossReason;
 use crate::protocol::Mutant;
-use crate::resp::RespStream;
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 /// How long a holder that returns waits for each step of the login at a node of a cluster.

@@ -32,7 +32,7 @@ pub use crate::recipes::semaphore::places::plan as plan_places;
 pub use crate::recipes::semaphore::recipe::plan as plan_semaphore;
 pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
 pub use crate::resp::catalog::{SCRIPTS, script_of};
-use crate::resp::{Kind, RespVersion};
+use crate::server::{Kind, RespVersion};
 use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
 pub use crate::session::{AttemptId, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage};
 use crate::topology::Target;

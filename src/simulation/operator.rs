@@ -8,7 +8,8 @@ use crate::base::options::ClientOptions;
 use crate::observe::{Conversation, Observer, Reaped, View};
 use crate::protocol::Names;
 use crate::protocol::shape::Shape;
-use crate::resp::{Commands, Frame, Owner, RespStream, Server};
+use crate::resp::{Commands, Frame, Owner};
+use crate::server::{RespStream, Server};
 use crate::topology::Target;
 use crate::transport::Transport;
 

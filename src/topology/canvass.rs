@@ -10,7 +10,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::threads::spawn_finder;
 use crate::reservations::VOTE_EVERY;
-use crate::resp::{Commands, Dialogue, Server};
+use crate::resp::Commands;
+use crate::server::{Dialogue, Server};
 use crate::transport::Location;
 
 /// The time between two questions: while a majority names the master, and while none does.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
-use crate::resp::{Commands, Dialogue, Redirect, Redirects, Said, Server, refusal};
+use crate::resp::{Commands, Said, refusal};
+use crate::server::{Dialogue, Redirect, Redirects, Server};
 use crate::transport::{Address, Location};
 
 /// The number of slots.
@@ -375,7 +376,7 @@ impl fmt::Display for Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::Access;
+    use crate::server::Access;
 
     #[test]
     fn ranges_with_wrong_slots_are_refused() {

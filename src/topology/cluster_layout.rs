@@ -2,7 +2,8 @@
 
 use super::cluster::{Cluster, ClusterReport, PATIENCE, Range, SLOTS, hear, is_host};
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Dialogue, Said, Server, refusal};
+use crate::resp::{Commands, Said, refusal};
+use crate::server::{Dialogue, Server};
 use crate::transport::Location;
 
 /// All nodes of a cluster, as one of them sees it.

@@ -9,7 +9,8 @@ use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Terms, reservation_life};
 use crate::reservations::VOUCHES_FOR;
-use crate::resp::{Commands, Dialogue, NodeTimeout};
+use crate::resp::Commands;
+use crate::server::{Dialogue, NodeTimeout};
 use crate::transport::Address;
 
 /// The default of `cluster-node-timeout`. It stands in for that of a node that does not tell.

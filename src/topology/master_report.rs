@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
 use crate::reservations::Vote;
-use crate::resp::{Commands, Dialogue, Frame, Said, refusal};
+use crate::resp::{Commands, Frame, Said, refusal};
+use crate::server::Dialogue;
 use crate::transport::{Address, Location};
 
 /// The channel on which sentinels announce a new master.

@@ -1,11 +1,11 @@
 //! Finds the server: the one that a URL names, the master that sentinels name, or the node of a cluster that serves a
 //! slot.
 //!
-//! This folder may use `resp`, to ask sentinels and nodes, and the folders below it: `memory` and `transport`. It
+//! This folder may use `server` and `resp`, to ask sentinels and nodes, and also `memory` and `transport`. It
 //! reports a new master through a [`SentinelListener`].
 //!
 //! Start with [`Target`]: `url` reads a URL into one. A target finds the addresses, and the
-//! [`Server`](crate::resp::Server) at each. New URL parameters belong into `url`.
+//! [`Server`](crate::server::Server) at each. New URL parameters belong into `url`.
 
 mod addresses;
 mod canvass;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::master_report::{self, News};
 use super::sentinels::{LookupFailure, PATIENCE, Sentinels};
 use crate::base::error::Status;
-use crate::resp::Dialogue;
+use crate::server::Dialogue;
 use crate::transport::OwnSocket;
 
 /// The time between two questions. A subscription reports a new master earlier. The question also finds a sentinel that

@@ -13,7 +13,7 @@ use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::protocol::Mutation;
 use crate::reservations::{Ballot, VOUCHES_FOR};
-use crate::resp::{Dialogue, Server};
+use crate::server::{Dialogue, Server};
 use crate::transport::{Address, Location, Validity};
 
 /// How long connecting to one sentinel, and its answers, may take.

@@ -11,7 +11,8 @@ use super::sentinels::Sentinels;
 use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::reservations::ReservationTimes;
-use crate::resp::{Access, CurrentLogin, Dialogue, Kind, Login, Server};
+use crate::resp::Login;
+use crate::server::{Access, CurrentLogin, Dialogue, Kind, Server};
 use crate::transport::{Address, Found, Location, Tls, Validity};
 
 /// The topology of the servers, and the login. Its text form does not contain the login.

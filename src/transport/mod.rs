@@ -3,7 +3,7 @@
 //! This folder knows nothing of Redis. It may use only `base`: errors, options, and the list of sockets that a forked
 //! child closes. Nothing here blocks, except look-ups of host names, reading files, and the functions of `poll`.
 //!
-//! Start with [`Transport`], the trait that `resp` reads and writes. Then read [`Stream`], which implements it in
+//! Start with [`Transport`], the trait that `server` reads and writes. Then read [`Stream`], which implements it in
 //! production, and [`Address`], to which a stream connects.
 
 mod address;

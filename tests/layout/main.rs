@@ -9,22 +9,23 @@ use std::path::Path;
 use sources::{Arrow, arrows};
 
 /// Each layer, by its modules at the top of `src`, and those that it may use. What is not in here may use everything.
-const LAYERS: [(&str, &str); 15] = [
+const LAYERS: [(&str, &str); 16] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
     ("reservations", "protocol base"),
-    ("resp", "reservations transport protocol base"),
+    ("resp", "reservations protocol base"),
+    ("server", "resp reservations transport protocol base"),
     ("memory", "resp reservations transport base"),
-    ("topology", "memory resp reservations transport protocol base"),
-    ("session", "resp reservations transport protocol base"),
-    ("keepalive", "session topology resp transport protocol base"),
+    ("topology", "memory server resp reservations transport protocol base"),
+    ("session", "server resp reservations transport protocol base"),
+    ("keepalive", "session topology server resp transport protocol base"),
     ("machine", "session protocol base"),
     ("acquire", "machine keepalive session transport protocol base"),
-    ("api", "acquire machine keepalive topology resp protocol base"),
+    ("api", "acquire machine keepalive topology server resp protocol base"),
     ("recipes", "api acquire machine keepalive session resp protocol base"),
-    ("observe", "api keepalive topology resp protocol base"),
-    ("doctor", "observe api topology resp transport protocol base"),
+    ("observe", "api keepalive topology server resp protocol base"),
+    ("doctor", "observe api topology server resp transport protocol base"),
 ];
 
 fn of_src(root: &str) -> Vec<Arrow> {
@@ -117,6 +118,12 @@ const CLOCKS_AND_MUTEXES: [&str; 6] =
 fn the_machines_have_no_clock_no_mutex_and_no_log() {
     has_none(Path::new("machine"), &[&CLOCKS_AND_MUTEXES[..], &["Atomic", "log::"]].concat());
     has_none(Path::new("protocol"), &[&CLOCKS_AND_MUTEXES[..], &["log::"]].concat());
+}
+
+#[test]
+fn the_codec_has_no_time_no_shared_state_and_no_log() {
+    let more = ["Instant", "sync::atomic", "log::", "MasterTerm"];
+    has_none(Path::new("resp"), &[&CLOCKS_AND_MUTEXES[..], &more].concat());
 }
 
 #[test]

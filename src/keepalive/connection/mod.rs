@@ -23,7 +23,7 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::SharedConnectionId;
-use crate::resp::{Server, dial};
+use crate::server::{Server, dial};
 use crate::session::{AttemptId, Ended, Session, SharedDirectory};
 use crate::topology::SharedBallot;
 use crate::transport::{Address, Sockets, Stream};

@@ -14,7 +14,7 @@ use crate::base::options::MAX_SPAN;
 use crate::keepalive::spawn;
 use crate::observe::member::{Holder, Member};
 use crate::protocol::Names;
-use crate::resp::Dialogue;
+use crate::server::Dialogue;
 
 /// How long members may be silent if nothing else is known: at the beginning, and if the leader announces no time.
 const PATIENCE: Duration = Duration::from_secs(2);

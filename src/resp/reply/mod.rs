@@ -2,14 +2,12 @@
 
 mod counts;
 
-use std::sync::Once;
-
 use redis::{ServerErrorKind, Value};
 
 use super::answer::{Answer, Expect, LookPart, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
-use super::{listing, period, refusal, rule, script};
+use super::{listing, refusal, rule, script};
 use crate::base::error::{Cause, Error, Status};
 use crate::protocol::hold::Look;
 use crate::protocol::{Called, Count, Front, Ticket};
@@ -24,17 +22,17 @@ pub(crate) enum Refusal {
 }
 
 /// The facts about a connection that change the meaning of a reply.
-pub(super) struct Setting<'a> {
+pub(crate) struct Setting<'a> {
     /// The login while it is in progress.
-    pub(super) login: Option<&'a Login>,
+    pub(crate) login: Option<&'a Login>,
     /// Whether the server is a node of a cluster.
-    pub(super) in_cluster: bool,
-    pub(super) product: Product,
+    pub(crate) in_cluster: bool,
+    pub(crate) product: Product,
 }
 
 /// Reads the reply to a command. A plain ping has two counts in two replies: `receivers` keeps the first until the
 /// second comes.
-pub(super) fn read(
+pub(crate) fn read(
     expect: Expect,
     value: &Value,
     receivers: &mut u64,
@@ -143,7 +141,7 @@ pub(super) fn read(
 
 /// Whether the reply to the handshake shows that the server speaks only RESP2. It may be older than RESP3, or refuse
 /// `HELLO` in general or to this user.
-pub(super) fn knows_resp2_only(value: &Value) -> bool {
+pub(crate) fn knows_resp2_only(value: &Value) -> bool {
     let Value::ServerError(error) = value else {
         return false;
     };
@@ -157,17 +155,12 @@ pub(super) fn knows_resp2_only(value: &Value) -> bool {
 }
 
 /// Whether a reply that is due for `AUTH` belongs to the `HELLO` behind it.
-pub(super) fn is_to_hello(value: &Value) -> bool {
+pub(crate) fn is_to_hello(value: &Value) -> bool {
     let Value::ServerError(error) = value else {
         return matches!(value, Value::Map(_) | Value::Array(_));
     };
     let words = refusal::details(error);
     refusal::is_unknown(words) && words.to_ascii_uppercase().contains("HELLO")
-}
-
-/// Leaves out the server's words, which may repeat the password.
-pub(super) fn warn_of_refused_login(status: Status) {
-    log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
 }
 
 fn read_error(
@@ -204,19 +197,9 @@ fn read_error(
             let (code, words) = (code.to_owned(), refusal::clean(words));
             Ok(Answer::Said(Said::Refused { code, words }))
         }
-        Expect::Noted => {
-            warn_without_notes(error);
-            Ok(Answer::Noted { is_old: false })
-        }
-        Expect::LoginAgain => {
-            warn_of_refused_login(status);
-            Ok(Answer::Nothing)
-        }
-        Expect::Period(hold) => {
-            period::warn_of_refusal(error, setting.in_cluster);
-            Ok(Answer::Period { hold, is_stored: false })
-        }
-        Expect::NoteRemoved => Ok(Answer::Nothing),
+        Expect::Noted => Ok(Answer::Noted { is_old: false }),
+        Expect::Period(hold) => Ok(Answer::Period { hold, is_stored: false }),
+        Expect::LoginAgain | Expect::NoteRemoved => Ok(Answer::Nothing),
         Expect::Publish | Expect::Pong if code == "BUSY" => Ok(Answer::Nothing),
         // A refusal is an answer too. A server refuses pings if it cannot save its data, for example.
         Expect::Alive if !matches!(code, "LOADING" | "MASTERDOWN") => Ok(Answer::Alive),
@@ -225,10 +208,8 @@ fn read_error(
             Ok(Answer::ExactRefused(number, refusal::shown(error)))
         }
         Expect::ClientsById if code == "ERR" => Ok(Answer::NoListById),
-        Expect::Clients | Expect::ClientsById => {
-            Ok(Answer::Clients(Err(forbidden("CLIENT LIST", error))))
-        }
-        Expect::Killed => Ok(Answer::Killed(Err(forbidden("CLIENT KILL", error)))),
+        Expect::Clients | Expect::ClientsById => Ok(Answer::Clients(Err(refusal::shown(error)))),
+        Expect::Killed => Ok(Answer::Killed(Err(refusal::shown(error)))),
         Expect::ConnectionCheck if status != Status::Auth && !refusal::is_full(words) => {
             Ok(Answer::Nothing)
         }
@@ -311,31 +292,6 @@ fn missing_rule(expect: Expect, words: &str, in_cluster: bool) -> String {
     rule.map(|rule| format!(" (missing rule: {rule})")).unwrap_or_default()
 }
 
-/// Notes that the server refuses `CLIENT LIST` or `CLIENT KILL`. Without them, a waiter cannot end silent members, and
-/// has to wait until the server does. Logged once per process, because a waiter asks every second.
-fn forbidden(what: &str, error: &redis::ServerError) -> String {
-    static SAID: Once = Once::new();
-    let words = refusal::shown(error);
-    SAID.call_once(|| {
-        let answer = words.as_str();
-        log::warn!(command = what, answer; "the server refuses a command, so that silent clients cannot be disconnected");
-    });
-    words
-}
-
-/// Says once in a process that the server takes no note about a silent member.
-fn warn_without_notes(error: &redis::ServerError) {
-    static SAID: Once = Once::new();
-    SAID.call_once(|| {
-        let answer = refusal::shown(error);
-        log::warn!(
-            target: "portalock::setup", answer = answer.as_str();
-            "short acquires cannot get past a dead host without the rules {} {} {} {}",
-            rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
-        );
-    });
-}
-
 fn login_failure(
     expect: Expect,
     status: Status,
@@ -405,7 +361,7 @@ fn most_writers(value: &Value, product: Product) -> Result<u64, Refusal> {
 }
 
 /// The same, from the counts of the lock channel and of the readers.
-pub(super) fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
+pub(crate) fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
     let writers = counts::without_other_readers(members, readers);
     writers.filter(|_| product.counts_atomically()).unwrap_or(members)
 }
@@ -417,7 +373,7 @@ fn followed(value: &Value) -> Option<Vec<bool>> {
 }
 
 /// The count in the reply to `PUBSUB NUMSUB` for one channel.
-pub(super) fn members_of(value: &Value) -> Option<u64> {
+pub(crate) fn members_of(value: &Value) -> Option<u64> {
     match counts(value)?[..] {
         [count] => Some(count),
         _ => None,

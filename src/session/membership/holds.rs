@@ -9,7 +9,8 @@ use crate::protocol::hold::{Evidence, Input, Look};
 use crate::protocol::{
     Asker, MemberId, Mutant, Ping, Time, Verdict, announced_in, reserved_in, wire,
 };
-use crate::resp::{Commands, RespStream};
+use crate::resp::Commands;
+use crate::server::RespStream;
 use crate::session::events::RequestEvent;
 use crate::session::request::{Member, Request};
 use crate::transport::Transport;

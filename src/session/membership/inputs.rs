@@ -13,7 +13,8 @@ use crate::protocol::{
     Asker, Audience, Event, Input, Names, Phase, Ping, ReplyTo, Standing, State, Stop, Ticket,
     Timer,
 };
-use crate::resp::{self, Deferrable, RespStream, rule};
+use crate::resp::{self, rule};
+use crate::server::{Deferrable, RespStream};
 use crate::session::events::RequestEvent;
 use crate::session::usage::Usage;
 use crate::transport::Transport;

@@ -10,7 +10,8 @@ use crate::protocol::client_list::{ClientList, Listed};
 use crate::protocol::{
     Asker, Event, Input, MemberId, Mutant, Names, Phase, Ping, Record, Standing, State, wire,
 };
-use crate::resp::{Commands, RespStream, rule};
+use crate::resp::{Commands, rule};
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 impl Membership {

@@ -27,7 +27,8 @@ use crate::protocol::{
     Contender, Deadline, HolderId, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms,
     Time, Timer,
 };
-use crate::resp::{Commands, Owner, RespStream};
+use crate::resp::{Commands, Owner};
+use crate::server::RespStream;
 use crate::transport::Transport;
 
 /// After how much silence the system closes a connection without health checks.

@@ -7,7 +7,8 @@ use crate::protocol::{
     Answer, Asker, Audience, Event, Input, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State,
     hold, wire,
 };
-use crate::resp::{Commands, Count, Deferrable, Members, RespStream};
+use crate::resp::{Commands, Members};
+use crate::server::{Count, Deferrable, RespStream};
 use crate::session::events::RequestEvent;
 use crate::session::fault::Fault;
 use crate::transport::Transport;

@@ -7,7 +7,8 @@ use super::listing::present;
 use super::scan_state::{Presence, Reaping};
 use crate::protocol::wire;
 use crate::protocol::{Input, KnownBy, Mutant, Suspect};
-use crate::resp::{Commands, RespStream, rule};
+use crate::resp::{Commands, rule};
+use crate::server::RespStream;
 use crate::session::events::RequestEvent;
 use crate::transport::Transport;
 

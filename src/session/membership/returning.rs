@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::Membership;
 use crate::protocol::hold::Input;
 use crate::protocol::{MemberId, Mode, Mutant, ReplyTo, Standing, State, wire};
-use crate::resp::RespStream;
+use crate::server::RespStream;
 use crate::session::usage::Usage;
 use crate::transport::Transport;
 

@@ -11,7 +11,8 @@ use super::outputs::Urgency;
 use super::scan_state::Presence;
 use crate::protocol::client_list::Listed;
 use crate::protocol::{Input, Mutant};
-use crate::resp::{Commands, RespStream, rule};
+use crate::resp::{Commands, rule};
+use crate::server::RespStream;
 use crate::session::directory::{Demand, Directory, Edition, SharedDirectory};
 use crate::transport::Transport;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
-use crate::resp::Server;
+use crate::server::Server;
 use crate::topology::cluster::Cluster;
 use crate::topology::target::{Target, Topology};
 use crate::transport::StreamOptions;

@@ -21,7 +21,7 @@ pub use spelling::normalize_url;
 use super::target::{Target, Topology};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::ClientOptions;
-use crate::resp::Server;
+use crate::server::Server;
 use crate::transport::{StreamOptions, Tls};
 
 impl Target {

@@ -10,7 +10,8 @@ use super::error::{invalid, unknown};
 use super::scheme::unknown_scheme;
 use crate::base::error::Result;
 use crate::memory::Memory;
-use crate::resp::{Access, ClusterNode, Login, RespVersion, Server};
+use crate::resp::Login;
+use crate::server::{Access, ClusterNode, RespVersion, Server};
 use crate::transport::{Location, StreamOptions};
 
 /// Reads the URL of one server. The parameters for TLS are already removed.

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::answer::Said;
-use super::refusal;
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
+use crate::resp::{Said, refusal};
 
 /// What the nodes have last told a client.
 #[derive(Debug, Default)]

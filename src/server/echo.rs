@@ -5,16 +5,10 @@
 
 use redis::Value;
 
-use super::answer::Expect;
-use super::hello;
+use crate::resp::{Expect, hello};
 
 /// The setting of Valkey that turns the fault on and off.
 pub(crate) const GARBLING_SETTING: &str = "min-io-threads-avoid-copy-reply";
-
-/// The payload of the test. Valkey 9.1 garbles only strings of about 120 bytes and more.
-pub(super) const TEST_MESSAGE: &[u8] =
-    b"{\"portalock\":\"Each connection sends this message to itself once, \
-    to test whether the server delivers a message of this length to its sender without damage.\"}";
 
 /// The echo that a connection publishes after its first join.
 ///

@@ -4,8 +4,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// All sentinels subscribe to this channel at the servers that they watch.
-pub(crate) const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 /// For how long after a failover a master may go on before the sentinels make it a replica.
 pub(crate) const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
 

@@ -3,12 +3,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::answer::{Answer, Expect};
-use super::commands::Commands;
-use super::frame::Owner;
-use super::hello::Product;
-use super::reply::writers_at_most;
 use crate::protocol::{Audience, Mode, Name};
+use crate::resp::hello::Product;
+use crate::resp::reply::writers_at_most;
+use crate::resp::{Answer, Commands, Expect, Owner};
 
 /// The least time between two commands. Waiters that were counted together are due together, so each is put off only once.
 const SPACING: Duration = Duration::from_millis(10);

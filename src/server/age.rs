@@ -2,15 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use super::answer::field;
-use super::commands::Commands;
+use super::claims::Claims;
 use super::dialogue::Dialogue;
 use super::fixed_server::was_replica;
-use super::pause::millis_of;
-use super::reservations::Support;
 use crate::base::error::Result;
 use crate::protocol::{Mutation, Names};
 use crate::reservations::{AgeSource, Quorum, Replication, clock_key};
+use crate::resp::{Commands, field, millis_of};
 
 impl Dialogue<'_> {
     /// Returns the least age that a claim for this lock would go by. `None` if the server does not tell its time or its term.
@@ -19,7 +17,7 @@ impl Dialogue<'_> {
         names: &Names,
         quorum: Option<Quorum>,
     ) -> Result<Option<Duration>> {
-        let mut term = Support::new(self.server()).term;
+        let mut term = Claims::new(self.server()).term;
         let common = Names::master_key(names.slot());
         let own = self.server().way().map(|way| clock_key(&way, &common, Mutation::default()));
         let mut keys = Vec::from_iter(own.into_iter().chain([common]));

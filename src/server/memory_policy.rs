@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::answer::field;
+use crate::resp::field;
 
 /// Whether a client has had the answer to `INFO memory`. It asks no second time, also after a refusal.
 #[derive(Debug, Default)]

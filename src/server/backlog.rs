@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::commands::Commands;
-use super::frame::Owner;
+use crate::resp::{Commands, Owner};
 
 /// How many bytes of joins and leaves are in flight before further ones wait: about 250 joins.
 const WINDOW: usize = 128 * 1024;

@@ -9,9 +9,8 @@ use std::sync::{Arc, Once};
 
 use redis::Value;
 
-use super::answer::text_of;
-use super::{refusal, rule};
 use crate::base::error::{Error, Result, Status};
+use crate::resp::{NodeQuestions, refusal, rule, text_of};
 
 /// The node that all clients use, by the URL parameter `cluster_node`.
 #[derive(Debug)]
@@ -67,15 +66,6 @@ impl ClusterNode {
     pub(super) fn is_found(&self) -> bool {
         self.found.load(Ordering::Acquire)
     }
-}
-
-/// What a login asks a server that may be a node.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum NodeQuestions {
-    None,
-    Masters,
-    Id,
-    IdAndMasters,
 }
 
 /// The check on one connection.

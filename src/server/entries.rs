@@ -1,11 +1,9 @@
 //! Removes entries that another process has left on the server.
 
-use super::answer::{Expect, Said};
-use super::commands::Commands;
 use super::dialogue::Dialogue;
-use super::refusal;
 use crate::base::error::{Error, Result};
 use crate::protocol::{Names, StoredEntry};
+use crate::resp::{Commands, Expect, Said, refusal};
 
 impl Dialogue<'_> {
     /// Removes entries, each from the lock with these names.

@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 
 use redis::Value;
 
-use super::answer::{Expect, RoleQuestion, text_of};
-use super::cluster_node::{NodeCheck, NodeQuestions};
-use super::commands::Commands;
+use super::cluster_node::NodeCheck;
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::server::Server;
-use super::{hello, refusal, reply, rule, writer};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
+use crate::resp::{
+    Commands, Expect, NodeQuestions, RoleQuestion, hello, refusal, reply, rule, text_of, writer,
+};
 
 /// Commands that follow a question within this time rely on its answer. A reply takes about as long to cross a network,
 /// so a new one would not be much fresher.

@@ -8,28 +8,28 @@ use std::time::{Duration, Instant};
 
 use redis::{PushKind, Value};
 
-use super::answer::{Answer, ClaimPart, Expect, RoleQuestion, Side};
 use super::backlog::{Backlog, Deferrable, Deferred};
-use super::commands::Commands;
+use super::claims::Claims;
 use super::connection_error::ConnectionError;
 use super::counting::Counting;
 use super::echo::EchoTest;
-use super::frame::{Frame, Owner, Purpose};
 use super::framed::Framed;
-use super::hello::{self, Product};
-use super::login::Login;
 use super::naming::Naming;
 use super::redirect::{self, Node};
-use super::reply::{self, Refusal, Setting};
-use super::reservations::Support;
 use super::resp2::CommandSocket;
 use super::role::RoleWatch;
 use super::server::Server;
 use super::timeline::Timeline;
-use super::usual::{Match, Outcome};
 use super::version::RespVersion;
+use super::warnings;
 use crate::base::error::Status;
 use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
+use crate::resp::hello::{self, Product};
+use crate::resp::reply::{self, Refusal, Setting};
+use crate::resp::{
+    Answer, ClaimPart, Commands, Expect, Frame, Login, Match, Outcome, Owner, Purpose,
+    RoleQuestion, Side,
+};
 use crate::transport::Transport;
 
 /// Commands that were queued together and are not all answered.
@@ -88,7 +88,7 @@ pub(crate) struct RespStream<T> {
     /// What the answers so far prove.
     pub(crate) confirmation: Confirmation,
     pub(crate) timeline: Timeline,
-    pub(crate) reservations: Support,
+    pub(crate) reservations: Claims,
     pub(crate) counting: Counting,
     receivers: u64,
     /// Since when the server owes the next reply.
@@ -136,7 +136,7 @@ impl<T: Transport> RespStream<T> {
             confirmation: Confirmation::default(),
             answered_to: None,
             timeline: Timeline::new(now),
-            reservations: Support::new(server),
+            reservations: Claims::new(server),
             counting: Counting::new(now),
             receivers: 0,
             owed_since: None,
@@ -545,7 +545,7 @@ impl<T: Transport> RespStream<T> {
             return Err(ConnectionError::GarbledEcho);
         }
         if expect == Expect::LoginAgain && reply::is_to_hello(&value) {
-            reply::warn_of_refused_login(Status::Auth);
+            warnings::warn_of_refused_login(Status::Auth);
             self.refused(expect, now);
             return self.reply(value, now);
         }
@@ -656,6 +656,9 @@ impl<T: Transport> RespStream<T> {
         self.check_server(expect, value)?;
         self.naming.read(expect, value).map_err(ConnectionError::Refused)?;
         self.role.note_answer(expect, now);
+        if let Value::ServerError(error) = value {
+            warnings::warn_of_refusal(expect, error, self.node.is_some());
+        }
         let login = self.pending.as_ref().map(|pending| &pending.login);
         let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
         let answer = match self.reservations.read(expect, value, now) {
@@ -691,6 +694,7 @@ impl<T: Transport> RespStream<T> {
         }
         if let Expect::Hello | Expect::Role(RoleQuestion::Hello2) = expect {
             self.product = Product::of(value);
+            warnings::warn_if_untested(value);
         }
         if let Expect::Hello | Expect::ClientId = expect {
             self.client_id = hello::client_id(value);

@@ -4,9 +4,8 @@ use std::sync::Once;
 
 use redis::{ServerError, Value};
 
-use super::answer::Expect;
-use super::{refusal, rule};
 use crate::base::error::{Error, Result, Status};
+use crate::resp::{Expect, refusal, rule};
 
 /// What has become of the names of a connection's members.
 #[derive(Default)]

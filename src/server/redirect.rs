@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use redis::ServerError;
 
-use super::refusal;
 use crate::base::error::{Error, Status};
 use crate::base::mutex::lock;
+use crate::resp::refusal;
 use crate::transport::Location;
 
 /// What is known about the redirect of a slot.

@@ -6,9 +6,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::cluster_node::{ClusterNode, NodeCheck};
+use super::current_login::CurrentLogin;
 use super::fixed_server::FixedServer;
 use super::hidden_sentinels::HiddenSentinels;
-use super::login::CurrentLogin;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
 use super::outages::Outages;

@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use super::answer::field;
+use crate::resp::field;
 
 /// The warnings of one client. It gives each once.
 #[derive(Debug)]

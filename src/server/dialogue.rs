@@ -3,15 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::answer::{Answer, Said};
-use super::commands::Commands;
 use super::connection_error::ConnectionError;
 use super::dial::dial;
-use super::frame::{Frame, Owner};
 use super::resp_stream::RespStream;
 use super::server::Server;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
+use crate::resp::{Answer, Commands, Frame, Owner, Said};
 use crate::transport::{Address, OwnSocket, Sockets, Stream, Validity, await_any};
 
 /// A connection with a deadline.

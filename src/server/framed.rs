@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use redis::{Parser, Value};
 
 use super::connection_error::ConnectionError;
-use super::usual::{Match, compare};
+use crate::resp::{Match, compare};
 use crate::transport::Transport;
 
 /// A connection with more unwritten bytes than this is closed: the server has stopped reading.

@@ -2,9 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::answer::{Asked, Side};
-use super::commands::Commands;
 use super::framed::Framed;
+use crate::resp::{Asked, Commands, Side};
 use crate::transport::Transport;
 
 /// The second socket of a connection to a server that speaks only RESP2. There, a connection with subscriptions cannot

@@ -1,0 +1,54 @@
+//! Talks to one server: connects, logs in, matches replies with commands, and checks that the server is fit for locks.
+//!
+//! This folder may use `resp`, `transport`, `reservations` and the types of `protocol`. It receives the server as a value
+//! ([`Server`]); `topology`, above, finds it. The redis crate parses the replies. Its connection is not used: that one delivers
+//! replies and pushes through two queues, which loses the order between them, and the queue of section 4 of the protocol
+//! relies on that order.
+//!
+//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read [`Dialogue`], a stream that
+//! only the calling thread uses.
+
+mod age;
+mod backlog;
+mod claims;
+mod cluster_node;
+mod connection_error;
+mod counting;
+mod current_login;
+mod dial;
+mod dialogue;
+mod echo;
+mod entries;
+mod fixed_server;
+mod framed;
+mod hidden_sentinels;
+mod look;
+mod memory_policy;
+mod naming;
+mod node_timeout;
+mod outages;
+mod redirect;
+mod resp2;
+mod resp_stream;
+mod role;
+#[expect(clippy::module_inception, reason = "the folder is named for its main part")]
+mod server;
+mod timeline;
+mod version;
+mod warnings;
+
+pub(crate) use backlog::Deferrable;
+pub(crate) use cluster_node::ClusterNode;
+pub(crate) use connection_error::ConnectionError;
+pub(crate) use counting::Count;
+pub(crate) use current_login::CurrentLogin;
+pub(crate) use dial::dial;
+pub(crate) use dialogue::{Dialogue, IdleDialogue};
+pub(crate) use echo::GARBLING_SETTING;
+pub(crate) use fixed_server::{has_replicas, was_replica};
+pub(crate) use hidden_sentinels::DEMOTED_WITHIN;
+pub(crate) use node_timeout::NodeTimeout;
+pub(crate) use redirect::{Redirect, Redirects};
+pub(crate) use resp_stream::RespStream;
+pub(crate) use server::{Access, Kind, Server};
+pub(crate) use version::RespVersion;
