@@ -67,7 +67,7 @@ cmd_test() {
     # This one refuses HELLO to a user without the rule, and lists no connections by id.
     on_cousin redis-6.0 "replicas and full lists" replicas:: full_lists::
     # This server counts too high, and garbles what a connection publishes to itself.
-    on_cousin valkey-9.1-threads "the short set" "${SHORT_SET[@]}"
+    on_cousin valkey-9.1-threads "the short set" "${SHORT_SET[@]}" garbling::
     on_cousin redis-8.8-threads "the short set" "${SHORT_SET[@]}"
     finish tests "tests/redis, in memory"
     finish tests "optimised tests"

@@ -25,7 +25,7 @@ impl Client {
         // An acquire can outlast its timeout at a silent server, and the doctor must not.
         let started = thread::Builder::new().spawn(move || done.send(run(&client, &unused, until)));
         let outcome = match started {
-            Ok(_) => outcome.recv_timeout(timeout).unwrap_or_else(|_| Err(out_of_time())),
+            Ok(_) => outcome.recv_timeout(timeout).unwrap_or_else(|_| Ok(out_of_time())),
             Err(error) => Err(Error::new(Status::Internal, format!("no thread: {error}"))),
         };
         let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));
@@ -53,13 +53,14 @@ fn run(client: &Client, name: &str, until: Instant) -> Result<Finding> {
     holder.verify(left())?;
     holder.verify(left())?;
     holder.release()?;
-    granted.recv().map_err(|_| out_of_time())??;
+    let Ok(outcome) = granted.recv_timeout(left()) else { return Ok(out_of_time()) };
+    outcome?;
     waiter.release_wait(left())?;
     Ok(Finding::fine(NAME, "a lock was acquired, refused to a second client, and handed over"))
 }
 
-fn out_of_time() -> Error {
-    Error::new(Status::Timeout, "it did not finish in time")
+fn out_of_time() -> Finding {
+    Finding::unclear(NAME, "it did not finish in time", "", "allow more time with --timeout")
 }
 
 fn of_failure(error: &Error, is_named: bool) -> Finding {
@@ -73,7 +74,7 @@ fn of_failure(error: &Error, is_named: bool) -> Finding {
             );
         }
         Status::Denied if !is_named => "name one of your locks with --lock",
-        Status::Timeout | Status::Unresponsive => "allow more time with --timeout",
+        Status::Timeout | Status::Unresponsive => return out_of_time(),
         _ => "",
     };
     Finding::unclear(NAME, error.message(), "", fix)

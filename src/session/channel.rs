@@ -302,7 +302,7 @@ impl ChannelState {
                 Stopped::Waiting
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
-            Phase::Held if !self.memberships[at].request.hold.is_held() => Stopped::Waiting,
+            Phase::Held if !self.memberships[at].request.hold.is_held() => ungranted(stream),
             Phase::Held if stop != Stop::Release => return Stopped::Held,
             Phase::Held if asks => Stopped::Unproven,
             Phase::Held => Stopped::Held,
@@ -348,7 +348,7 @@ impl ChannelState {
         match is_held {
             true if asks => Stopped::Unproven,
             true => Stopped::Held,
-            false => Stopped::Waiting,
+            false => ungranted(stream),
         }
     }
 
@@ -661,4 +661,9 @@ impl ChannelState {
             ended.push(request);
         }
     }
+}
+
+/// How a request ends whose turn has come, but which was not told yet. It must not blame other members for the server's delay.
+fn ungranted<T: Transport>(stream: &RespStream<T>) -> Stopped {
+    if stream.delays_grants() { Stopped::Joining } else { Stopped::Waiting }
 }

@@ -52,7 +52,7 @@ impl Question {
     }
 }
 
-/// Shows a question that waits for the window whether the server answers those before it.
+/// Shows a question that is not sent yet whether the server answers the commands before it.
 pub struct Backlog {
     answered: Arc<AtomicU64>,
     seen: u64,
@@ -126,12 +126,16 @@ impl Inquiries {
         stream: &mut RespStream<T>,
         now: Instant,
     ) {
-        if self.in_flight < WINDOW {
-            return self.send(inquiry, stream, now);
-        }
-        if let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade) {
+        let has_room = self.in_flight < WINDOW;
+        // With RESP2 it also waits in the stream, a round trip for each earlier change of the socket.
+        if (!has_room || stream.transports().count() > 1)
+            && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
+        {
             let seen = self.answered.load(Ordering::Relaxed);
             inquirer.wait_for(Backlog { answered: self.answered.clone(), seen });
+        }
+        if has_room {
+            return self.send(inquiry, stream, now);
         }
         let waiting = &mut self.waiting[inquiry.question.priority() as usize];
         if waiting.len() == waiting.capacity() {
@@ -203,6 +207,11 @@ impl Inquiries {
         stream.queue(&mut commands, now, Some(&Owner { names: gate, serial }));
     }
 
+    /// Notes that the server has answered any command of the connection.
+    pub(super) fn note_progress(&self) {
+        self.answered.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Whether a reply for this owner belongs to an inquiry.
     pub(super) fn owns(owner: &Owner) -> bool {
         owner.serial >= SERIALS
@@ -225,7 +234,6 @@ impl Inquiries {
         }
         let Some(sent) = self.sent.pop_front() else { return };
         self.in_flight -= sent.weight;
-        self.answered.fetch_add(1, Ordering::Relaxed);
         if let Some(inquirer) = sent.inquirer.as_ref().and_then(Weak::upgrade) {
             inquirer.hear(sent.response().unwrap_or_else(Response::Refused));
         }

@@ -104,6 +104,11 @@ impl<T: Transport> Session<T> {
     }
 
     fn take(&mut self, frame: Frame, now: Instant) {
+        if let Some(inquiries) = &self.inquiries
+            && !matches!(frame, Frame::Message { .. })
+        {
+            inquiries.note_progress();
+        }
         match frame {
             Frame::Answer(answer) => self.answered(answer, now),
             Frame::Counted(answers) => {

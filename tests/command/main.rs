@@ -13,6 +13,7 @@ mod campaign;
 mod compatibility;
 mod crowd;
 mod doctor;
+mod doctor_trial;
 mod escapes;
 mod examples;
 mod exclusion;

@@ -11,6 +11,7 @@ use crate::portalock;
 use crate::process::{LONG, Program, Running};
 use crate::support::cut_off::Topology;
 use crate::support::network::BOTH_WAYS;
+use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 
 /// The jobs write into a journal when they take and leave a thing. The judge replays it.
@@ -309,4 +310,22 @@ fn options_that_contradict_each_other_are_refused() {
         let ended = portalock(&server).arg("run").args(&words).args(&["a", "true"]).run();
         assert!(ended.code() == 64 && ended.err.contains(words[0]), "{ended:?}");
     }
+}
+
+/// With RESP2 the commands for the permits take turns, which takes longer than the server has for one answer.
+#[test]
+fn a_run_gets_free_permits_from_a_distant_server_with_resp2() {
+    let server = Server::start();
+    let port = listen("127.0.0.1", server.port(), |near, far| {
+        forward(&near, &far, |bytes, to| {
+            std::thread::sleep(Duration::from_millis(200));
+            to.write_all(bytes)
+        });
+        forward(&far, &near, |bytes, to| to.write_all(bytes));
+    });
+    let url = format!("redis://127.0.0.1:{port}?protocol=resp2");
+    let words =
+        ["run", "--url", &url, "-n", "--permits", "4", "--take", "3", "jobs", "echo", "ran"];
+    let ended = portalock(&server).args(&words).run();
+    assert_eq!(ended.out, "ran\n", "{ended:?}");
 }

@@ -33,6 +33,7 @@ mod fencing;
 mod fencing_clock;
 mod full_lists;
 mod garbage;
+mod garbling;
 mod hand_over;
 mod health;
 mod interrupts;

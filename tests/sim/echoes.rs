@@ -2,10 +2,10 @@
 
 use portalock::Wait;
 
-use crate::agenda::{MS, SECOND};
+use crate::agenda::{MS, Moment, SECOND};
 use crate::dice::Dice;
 use crate::node::Echoes;
-use crate::scenarios::session;
+use crate::scenarios::{HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
 use crate::world::World;
 
@@ -19,19 +19,23 @@ fn without_other_faults(dice: &mut Dice, echoes: Echoes) -> Setup {
     Setup { echoes, faults: Vec::new(), latency: (100, 2 * MS), spike: None, ..setup }
 }
 
+fn violation_with_echoes_from(mut world: World, from: Moment) -> Option<String> {
+    world.start();
+    world.judge.trouble(None, 0, from);
+    while world.now < from {
+        world.step();
+    }
+    world.node.echoes = Echoes::Intact;
+    world.run_on().violation
+}
+
 #[test]
 fn all_waiters_are_served_after_a_time_without_echoes() {
     for seed in 1..=SEEDS {
         let mut dice = Dice::with_seed(seed);
         let end = dice.between(200 * MS, 2 * SECOND);
-        let mut world = World::new(without_other_faults(&mut dice, Echoes::Lost), dice);
-        world.start();
-        world.judge.trouble(None, 0, end);
-        while world.now < end {
-            world.step();
-        }
-        world.node.echoes = Echoes::Intact;
-        assert_eq!(world.run_on().violation, None, "seed {seed}");
+        let world = World::new(without_other_faults(&mut dice, Echoes::Lost), dice);
+        assert_eq!(violation_with_echoes_from(world, end), None, "seed {seed}");
     }
 }
 
@@ -47,5 +51,15 @@ fn no_lock_is_lost_on_a_server_that_garbles_echoes() {
         let outcome = world.run();
         assert_eq!((outcome.violation, outcome.stats.losses), (None, 0), "seed {seed}");
         assert!(outcome.stats.sections > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_dead_holder_is_reaped_after_a_time_without_echoes() {
+    for seed in 1..=SEEDS {
+        let mut dice = Dice::with_seed(seed);
+        let setup = silent_holder(&mut dice, session(4 * SECOND, 0), 1, HELD, 5 * SECOND);
+        let world = World::new(Setup { echoes: Echoes::Lost, is_resp2: false, ..setup }, dice);
+        assert_eq!(violation_with_echoes_from(world, 3 * SECOND), None, "seed {seed}");
     }
 }

@@ -62,6 +62,8 @@ pub enum Feature {
     SubscribeWhenFull,
     /// `PUBSUB NUMSUB` is always right. That of Valkey 9 is not.
     TrueCounts,
+    /// A fault of Valkey 9: with some settings it garbles what a RESP3 connection publishes to itself.
+    GarbledEchoes,
 }
 
 impl Feature {
@@ -74,6 +76,9 @@ impl Feature {
         match self {
             Self::Hello => accepts("HELLO 2"),
             Self::Resp3 => accepts("HELLO 2") && echoes_intact(server),
+            Self::GarbledEchoes => {
+                accepts("CONFIG SET min-io-threads-avoid-copy-reply 1") && !echoes_intact(server)
+            }
             Self::Users => accepts("ACL SETUSER ann"),
             Self::Tls => server.has_setting("tls-port"),
             Self::ChannelRules => accepts("ACL SETUSER ann resetchannels"),

@@ -166,10 +166,10 @@ impl Contender {
     }
 
     /// Handles the echo of a ping. If all listed members have received it, the time to answer
-    /// begins.
+    /// begins. If the server has lost that echo, a later one counts, which only gives the members more time.
     pub(super) fn note_echo(&mut self, now: Time, token: u128) {
         let number = self.number_of(token);
-        if let Some(scan) = self.reap_scan_mut().filter(|scan| number == Some(scan.timed)) {
+        if let Some(scan) = self.reap_scan_mut().filter(|scan| number >= Some(scan.timed)) {
             scan.since.get_or_insert(now);
         }
     }

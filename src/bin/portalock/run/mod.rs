@@ -20,7 +20,7 @@ mod watch;
 use std::sync::Arc;
 use std::time::Instant;
 
-use portalock::{Client, Lock, LockOptions, Mode};
+use portalock::{Client, Lock, LockOptions, Mode, Status};
 use rustix::process::Signal;
 
 use crate::arguments::{OnLost, Run};
@@ -177,7 +177,12 @@ fn is_over(lock: &Lock, inbox: &mut Inbox) -> Option<u8> {
         return Some(notice.code());
     }
     // This process may have been stopped since the grant, and other clients then end its connection.
-    lock.check().is_err().then_some(exit::LOST)
+    let checked = lock.check().or_else(|error| match (error.status(), lock.certain_for()) {
+        // A slow answer is not a loss. With RESP2, the checks of several locks take turns.
+        (Status::Timeout, Some(left)) => lock.verify(left.min(deadline::SESSION_TIMEOUT)),
+        _ => Err(error),
+    });
+    checked.is_err().then_some(exit::LOST)
 }
 
 /// The lock object of the run: a semaphore, a lock set, or one lock.
