@@ -244,7 +244,7 @@ typedef struct pl_acquired_callback {
 
 /**
  * The number of one grant of a lock object. A function that takes it never sees or ends a later hold of that
- * object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is no hold.
+ * object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
  *
  * A lost hold gets `PL_LOST` up to and including its release, also if the object was acquired again. The object
  * remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
@@ -895,8 +895,8 @@ void pl_lock_note_lost_term(struct pl_lock *lock);
  * @param error    receives the error; may be `NULL`
  * @retval PL_OK              the client is made
  * @retval PL_INVALID         an argument is not valid, or the password file or a file for TLS cannot be used
- * @retval PL_TLS             the system has no trusted certificate authorities
- * @retval PL_TOO_MANY_FILES  the certificate authorities of the system cannot be read, because too many
+ * @retval PL_TLS             the system has no trusted CAs
+ * @retval PL_TOO_MANY_FILES  the system's CAs cannot be read, because too many
  *                            files are open
  * @retval PL_UNSUPPORTED     the scheme of the URL is unknown
  * @retval PL_FORKED          a parent of this process already uses this `memory://` name, or was changing the
@@ -1527,7 +1527,7 @@ pl_status pl_lock_release(struct pl_lock *lock,
  * @retval PL_OK       the lock is released. `pl_lock_is_held` was true, and no loss is known. A loss whose news is
  *                     still on its way is not reported
  * @retval PL_TIMEOUT  the lock is released, but may have been lost: the server had not confirmed it within the
- *                     session timeout, for example because this process stood still
+ *                     session timeout, for example because this process stalled
  * @return any other status is as in `pl_lock_release`
  */
 pl_status pl_lock_release_nowait(struct pl_lock *lock,
@@ -1572,7 +1572,7 @@ void pl_lock_cancel(struct pl_lock *lock);
  * Returns whether the lock is held, as far as this process knows. Does not block, and makes no system call.
  *
  * The result is false for `NULL` and for a lock that was freed before. It is false as soon as the server has
- * not confirmed the lock for the session timeout. If this process stood still for that long and no other
+ * not confirmed the lock for the session timeout. If this process stalled for that long and no other
  * client has asked for the lock, the hold goes on after one round trip.
  *
  * A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.
@@ -1858,7 +1858,7 @@ void pl_locks_free(struct pl_locks *locks);
  * @retval PL_DENIED       the user has no permission to list or to end connections
  * @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
  * @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
- * @retval PL_INVALID      an argument is not valid, or the name is that of a semaphore; the message names its slots
+ * @retval PL_INVALID      an argument is not valid, or the name belongs to a semaphore; the message names its slots
  * @retval PL_FORKED       a parent of this process made the client
  * @return any other status says why the server cannot be used
  */
@@ -1976,7 +1976,7 @@ pl_status pl_client_options_set_keepalive(struct pl_client_options *options,
                                           struct pl_error **error);
 
 /**
- * Sets the certificate authorities that the client trusts, in place of those of the system.
+ * Sets the CAs that the client trusts, instead of the system's CAs.
  *
  * All TLS settings need a URL with TLS: `rediss://`, `rediss-sentinel://` or `rediss-cluster://`.
  * `pl_client_new` reads the files. It returns `PL_INVALID` for a file that cannot be used, and names
@@ -1985,7 +1985,7 @@ pl_status pl_client_options_set_keepalive(struct pl_client_options *options,
  *
  * @param options  the options
  * @param file     the path of a PEM file, or of a directory of PEM files; UTF-8. The default is the system's
- *                 authorities
+ *                 CAs
  * @param error    receives the error; may be `NULL`
  * @return `PL_OK` or `PL_INVALID`
  */
@@ -1997,8 +1997,8 @@ pl_status pl_client_options_set_tls_ca_file(struct pl_client_options *options,
  * Sets the certificate that the client sends to a server that asks for one.
  *
  * @param options      the options
- * @param certificate  the path of a PEM file with the certificate, and the certificates between it and an
- *                     authority; UTF-8. The default is none
+ * @param certificate  the path of a PEM file with the certificate, and the certificates between it and a
+ *                     CA; UTF-8. The default is none
  * @param key          the path of a PEM file with the private key, without a passphrase; UTF-8. It may
  *                     be the file of the certificate
  * @param error        receives the error; may be `NULL`
@@ -2304,7 +2304,7 @@ void pl_lock_options_free(struct pl_lock_options *options);
  * Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
  * this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
  *
- * All functions for locks take the object, but not in shared mode. A fencing token is that of the slot. An acquire
+ * All functions for locks take the object, but not in shared mode. A fencing token belongs to the slot. An acquire
  * fails with `PL_INVALID` if holders have another number of permits, unless it is resizable. docs/recipes.md has the
  * details.
  *
@@ -2338,7 +2338,7 @@ int32_t pl_lock_slot_at(const struct pl_lock *lock,
 
 /**
  * Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the plain
- * lock with this name. With one place, the fencing token is that of the plain lock, and there is no slot. Each waiter
+ * lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. Each waiter
  * costs the server as much as one for each place, so few should wait.
  *
  * @param client   the client; may be freed before the lock

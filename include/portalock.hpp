@@ -579,8 +579,8 @@ public:
         return *this;
     }
 
-    /// Sets the PEM file of the certificate authorities that the client trusts, in place of those of the
-    /// system. See pl_client_options_set_tls_ca_file.
+    /// Sets the PEM file of the CAs that the client trusts, instead of the
+    /// system's CAs. See pl_client_options_set_tls_ca_file.
     client_options &tls_ca_file(const std::string &file) noexcept
     {
         set(pl_client_options_set_tls_ca_file, detail::whole(file));
@@ -1427,7 +1427,7 @@ public:
 
     /// Returns whether the lock is held, as far as this process knows. Does not block, and makes no system
     /// call. It is false as soon as the server has not confirmed the lock for the session timeout. If this
-    /// process stood still for that long and no other client has asked for the lock, the hold goes on after one
+    /// process stalled for that long and no other client has asked for the lock, the hold goes on after one
     /// round trip.
     ///
     /// A lock without a session timeout, or one whose connection has just ended, may be lost while this is
@@ -2276,7 +2276,7 @@ inline detail::outcome mutex::make(
 /// mutex without the shared mode. So threads that want a permit each need an object each.
 ///
 /// An acquire throws errc::invalid if holders have another number of permits, unless lock_options::resizable is set.
-/// With lock_options::take it gets several permits. A fencing token is that of slot().
+/// With lock_options::take it gets several permits. A fencing token belongs to slot().
 class semaphore : public mutex {
 public:
     /// Makes an empty object.

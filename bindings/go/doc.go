@@ -23,7 +23,7 @@
 // If the network falls silent, that happens after the session timeout ([WithSessionTimeout]). The program then
 // has the grace ([WithGrace]) to stop its work, before another client can get the lock.
 //
-// A holder that stands still for a while may notice the loss too late, when another holder already works. A
+// A holder that stalls for a while may notice the loss too late, when another holder already works. A
 // resource is safe from this if it refuses old values of [Mutex.FencingToken].
 //
 // # Errors

@@ -104,7 +104,7 @@ func (m *Mutex) Lost() <-chan struct{} {
 }
 
 // Held returns whether the lock is held, as far as this process knows, without a system call. It is false as
-// soon as the server has not confirmed the lock for the session timeout. If this process stood still for that
+// soon as the server has not confirmed the lock for the session timeout. If this process stalled for that
 // long and no other client has asked for the lock, the hold goes on after one round trip.
 //
 // A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.

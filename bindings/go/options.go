@@ -86,8 +86,8 @@ func WithKeepalive(d time.Duration) ClientOption {
 	}}
 }
 
-// WithTLSCAFile sets the PEM file of the certificate authorities that the client trusts, in place of those of
-// the system. [NewClient] reads this file and the files of [WithTLSClientCertificate]. The client reads them
+// WithTLSCAFile sets the PEM file of the CAs that the client trusts, instead of
+// the system's CAs. [NewClient] reads this file and the files of [WithTLSClientCertificate]. The client reads them
 // again when they change.
 func WithTLSCAFile(file string) ClientOption {
 	return textOption(file, func(raw *C.pl_client_options, text *C.char, e **C.pl_error) C.pl_status {

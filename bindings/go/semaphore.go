@@ -183,5 +183,5 @@ func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
 // Held is [Mutex.Held] for the permit.
 func (p *Permit) Held() bool { return p.mutex.Held() }
 
-// FencingToken is [Mutex.FencingToken] for the permit. Each slot has tokens of its own, and this is that of Slot.
+// FencingToken is [Mutex.FencingToken] for the permit. Each slot has tokens of its own, and this one belongs to Slot.
 func (p *Permit) FencingToken() (uint64, error) { return p.mutex.FencingToken() }

@@ -408,7 +408,8 @@ fn warn_of_invisible_period() {
     static SAID: Once = Once::new();
     SAID.call_once(|| log::warn!(
         target: "portalock::setup",
-        "the server shows this client no periods, so a job can run in the period of a host whose process has ended: allow +exists, or use redis-cluster:// for a cluster"
+        "this client cannot see periods, so a job can run again during a period whose holder has exited: allow \
+         +exists, or use redis-cluster:// for a cluster"
     ));
 }
 
@@ -416,7 +417,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
     let holder = id.as_ref().map_or(&"-" as &dyn Display, |id| id);
     match notice {
         Notice::Trouble(error) => {
-            log::info!(channel, holder:%, state = "waiting", status:? = error.status(); "going on after: {error}");
+            log::info!(channel, holder:%, state = "waiting", status:? = error.status(); "continuing after: {error}");
         }
         Notice::Stalled(error) => log::warn!(
             channel, holder:%, state = "waiting", status:? = error.status();

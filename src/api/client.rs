@@ -44,8 +44,8 @@ impl Client {
     ///
     /// # Errors
     /// * `Invalid`: the URL is not valid, or the password file or a file for TLS cannot be used.
-    /// * `Tls`: the system has no trusted certificate authorities.
-    /// * `TooManyFiles`: the certificate authorities cannot be read, because too many files are open.
+    /// * `Tls`: the system has no trusted CAs.
+    /// * `TooManyFiles`: the CAs cannot be read, because too many files are open.
     /// * `Unsupported`: the scheme is unknown.
     /// * `Forked`: a parent of this process already uses this `memory://` name.
     pub fn new(url: &str, options: ClientOptions) -> Result<Self> {

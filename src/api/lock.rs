@@ -39,14 +39,16 @@ impl Lock {
         if channel.ends_with('\r') {
             log::warn!(
                 target: "portalock::setup", channel;
-                "the name ends in a carriage return, so it is another lock than the name without it: check for Windows line ends"
+                "the name ends in a carriage return, so it is a different lock from the name without it: check for \
+                 Windows line endings"
             );
         }
         let terms = core.handle().options.terms();
         if terms.believed_for().is_none_or(|believed| believed > terms.reap_after()) {
             static IS_SAID: AtomicBool = AtomicBool::new(false);
             if !IS_SAID.swap(true, Ordering::Relaxed) {
-                log::warn!(channel; "with these options a holder that is cut off may learn it after the next grant: set session_timeout");
+                log::warn!(channel; "with these options a holder that is cut off may find out only after the next \
+                                     grant: set session_timeout");
             }
         }
         let has_period = !core.handle().options.hold_at_least.is_zero();
@@ -273,7 +275,7 @@ impl Lock {
     /// call.
     ///
     /// It is `false` as soon as the server has not confirmed the lock for the session timeout. If this process
-    /// stood still for that long and no other client has asked for the lock, the hold goes on after one round trip.
+    /// stalled for that long and no other client has asked for the lock, the hold goes on after one round trip.
     ///
     /// A lock without a session timeout may be lost while this is `true`. [`check`](Self::check) does not have
     /// this gap.

@@ -126,7 +126,7 @@ impl ClientOptions {
     pub fn prefix(&mut self, prefix: &str) -> Result<&mut Self> {
         if prefix.len() > 512 || prefix.contains(char::is_control) {
             return Err(invalid(
-                "a prefix must have at most 512 bytes, and no control character such as a line end",
+                "a prefix must have at most 512 bytes, and no control character such as a newline",
             ));
         }
         prefix.clone_into(&mut self.prefix);
@@ -177,7 +177,7 @@ impl ClientOptions {
         Ok(self)
     }
 
-    /// Sets the certificate authorities that the client trusts, in place of those of the system: a PEM file,
+    /// Sets the CAs that the client trusts, instead of the system's CAs: a PEM file,
     /// or a directory of PEM files.
     ///
     /// All TLS settings need a URL with TLS. [`Client::new`](crate::Client::new) reads the files. It
@@ -189,7 +189,7 @@ impl ClientOptions {
     }
 
     /// Sets the certificate that the client sends to a server that asks for one: the PEM file of the
-    /// certificate, with the certificates between it and an authority, and the PEM file of the private key,
+    /// certificate, with the certificates between it and a CA, and the PEM file of the private key,
     /// without a passphrase. They may be the same file.
     pub fn tls_client_certificate(
         &mut self,

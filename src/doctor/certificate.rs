@@ -24,8 +24,8 @@ pub(super) fn judge(whose: &str, validity: Option<Validity>) -> Option<Finding> 
         Validity::Unverified => Finding::warning(
             SUBJECT,
             format!("the certificate of {whose} is not verified"),
-            "an attacker on the network can read and change everything, also the password",
-            "remove tls_insecure_no_verification, and set tls_ca_file to the authority's certificate",
+            "an attacker on the network can read and change everything, including the password",
+            "remove tls_insecure_no_verification, and set tls_ca_file to the CA certificate",
         ),
     })
 }
@@ -47,8 +47,7 @@ pub(crate) fn judge_own(validity: Validity) -> Finding {
 }
 
 fn ends(whose: &str, left: Duration) -> Finding {
-    let found =
-        format!("the certificate of {whose}, or of its authority, expires in {}", span(left));
+    let found = format!("the certificate of {whose}, or of its CA, expires in {}", span(left));
     let why = "after that, no client can connect, so no client can acquire a lock";
     let fix = "renew it, and let the server read it: CONFIG SET tls-cert-file, or a restart";
     by_urgency(left, SUBJECT, found, why, fix)

@@ -103,7 +103,7 @@ fn slots(layout: &Layout) -> Finding {
             format!("slots without a master: {}", unserved.join(", ")),
             "clients cannot acquire the locks in these slots, and no lock at all unless \
              cluster-require-full-coverage is no",
-            "run redis-cli --cluster fix, or CLUSTER ADDSLOTSRANGE at a master",
+            "run redis-cli --cluster fix, or CLUSTER ADDSLOTSRANGE on a master",
         );
     }
     if !layout.stands {
@@ -156,10 +156,10 @@ fn spare(place: &str) -> Finding {
 fn different_view(role: Role, dissent: Dissent, layout: &Layout) -> Finding {
     let state = if dissent.stands { "up" } else { "down" };
     let found = format!(
-        "reports that the cluster is {state}, and sees {} slots at other masters than {} does",
+        "reports that the cluster is {state}, and sees {} slots on different masters than {} does",
         dissent.slots, layout.asked
     );
-    let fix = "check the network between this node and the others, also the port of the cluster bus: CLUSTER NODES";
+    let fix = "check the network between this node and the others, including the cluster bus port: CLUSTER NODES";
     match role {
         Role::Master(_) => {
             let why = "it refuses the locks in its slots, or sends clients to the wrong node for other locks";
@@ -180,8 +180,8 @@ fn unreachable(role: Role, error: &Error) -> Finding {
             "create the same user there with ACL SETUSER: a cluster does not replicate users",
         ),
         Status::Tls => {
-            let fix = "give it a certificate for the host name that the cluster announces, from a trusted authority, \
-                        and let it accept the certificate of this client";
+            let fix = "give it a certificate for the host name that the cluster announces, from a trusted CA, \
+                        and let it accept this client's certificate";
             (true, fix)
         }
         _ => (
@@ -224,13 +224,13 @@ fn differences(nodes: &[Examined]) -> Vec<Finding> {
     let differing = by_name.into_iter().filter(|(_, values)| values.len() > 1);
     let finding = |(name, values): (&str, BTreeMap<&str, Vec<&str>>)| {
         let one =
-            |(value, places): (&&str, &Vec<&str>)| format!("{value} at {}", places.join(", "));
+            |(value, places): (&&str, &Vec<&str>)| format!("{value} on {}", places.join(", "));
         let found: Vec<_> = values.iter().map(one).collect();
         Finding::warning(
             name,
             format!("differs between the nodes: {}", found.join("; ")),
-            "after a failover or a move of slots, locks are at a node that behaves differently",
-            "use the same version and settings at all nodes",
+            "after a failover or a slot migration, locks are on a node that behaves differently",
+            "use the same version and settings on all nodes",
         )
     };
     differing.map(finding).collect()
@@ -259,7 +259,7 @@ fn merge(nodes: &[Examined]) -> Vec<Finding> {
                 node.findings.iter().any(|found| is_well(found, &finding.subject))
             };
             let count = nodes.iter().filter(well).count();
-            let found = format!("no problem at {count} nodes");
+            let found = format!("no problem on {count} nodes");
             merged.push(Finding::fine(&finding.subject, found));
         }
     }

@@ -99,7 +99,7 @@ fn of_failure(error: &Error) -> Option<Finding> {
             "protocol",
             words,
             "no client can log in, so no client can acquire a lock",
-            "use Redis 5 or newer; if there is a proxy, let it pass on the commands of the login",
+            "use Redis 5 or newer; if there is a proxy, let it forward the login commands",
         )),
         Status::Server if error.cause() == Some(Cause::TooManyClients) => Some(Finding::danger(
             "maxclients",

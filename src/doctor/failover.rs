@@ -47,8 +47,7 @@ fn plain_url(sentinels: i64) -> String {
 
 /// A finding for locks without `reconnect`, if sentinels watch the server behind a plain URL.
 pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
-    let why =
-        "after a failover the old master goes on for some seconds, and two clients can hold a lock";
+    let why = "after a failover the old master keeps running for a few seconds, and two clients can hold a lock";
     let fix = "use redis-sentinel://HOST:PORT,…/NAME, or reconnect with the URL parameter reservation_time: \
                see portalock doctor --reconnect";
     (sentinels > 0).then(|| {
@@ -73,14 +72,14 @@ pub(super) fn of_reservation_time(
     let set = target.least_reservation_time();
     (sentinels > 0).then(|| {
         if set >= longest + DEMOTED_WITHIN {
-            let found = format!("{} covers a failover, but no split of the network", span(set));
+            let found = format!("{} covers a failover, but not a network partition", span(set));
             return Finding::fine(NAME, found);
         }
         let seconds = (longest.max(OF_COMMAND) + DEMOTED_WITHIN).as_millis().div_ceil(1_000);
         Finding::danger(
             NAME,
             format!("sentinels: {}", plain_url(sentinels)),
-            "after a failover the old master goes on renewing reservations, while the new one grants the same locks",
+            "after a failover the old master keeps renewing reservations, while the new one grants the same locks",
             &format!(
                 "use redis-sentinel://HOST:PORT,…/NAME, or add reservation_time={seconds} to the URL of all clients"
             ),
@@ -97,7 +96,7 @@ pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Dura
     let seconds = enough.as_secs();
     let short = match (set, of_holder) {
         (Some(set), _) => format!("it is set to {}", span(set)),
-        (None, Some(least)) => format!("a holder has {} with its grace", span(least)),
+        (None, Some(least)) => format!("a holder has {} including its grace", span(least)),
         (None, None) => {
             let found = format!(
                 "a failover can take {outage}: leave it unset, or set at least {seconds} s"
@@ -119,7 +118,7 @@ pub(super) fn of_majority(target: &Target) -> Option<Finding> {
         Finding::warning(
             "majority",
             "with this URL, reservations rely on the answer of one sentinel",
-            "a sentinel that has just restarted, or stood still, can vouch for a master that was replaced: two clients \
+            "a sentinel that has just restarted, or stalled, can vouch for a master that was replaced: two clients \
              then hold the lock",
             "name all sentinels in the URL, and do not use sentinel_majority=ignored",
         )

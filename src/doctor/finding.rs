@@ -59,7 +59,7 @@ impl Finding {
 
     /// The same finding, with the names of the servers that have the problem.
     pub(super) fn at(self, servers: &str) -> Self {
-        let found = format!("{} (at {servers})", self.found);
+        let found = format!("{} (on {servers})", self.found);
         Self { found, ..self }
     }
 }

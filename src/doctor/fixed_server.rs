@@ -23,7 +23,8 @@ pub(super) fn objection(
         Finding::danger(
             NAME,
             format!("the URL has fixed_server=yes, but {evidence}"),
-            "after a failover the new master can count as old, and grant locks with reconnect whose holders still run",
+            "after a failover the new master can skip its pause, and grant locks with reconnect whose holders still \
+             run",
             "remove fixed_server=yes from the URL of all clients",
         )
     }))
@@ -49,7 +50,7 @@ fn evidence(dialogue: &mut Dialogue, sentinels: i64) -> Result<Option<&'static s
     let has = |name| number(&info, name).is_some_and(|count| count > 0);
     let signs = [
         (sentinels > 0, "sentinels watch the server"),
-        (has("cluster_enabled"), "the server is a node of a cluster"),
+        (has("cluster_enabled"), "the server is a cluster node"),
         (info.get("role").is_some_and(|role| role != "master"), "the server is a replica"),
         (has_replicas(&text), "the server has replicas"),
         (was_replica(&text), "the server seems to be a promoted replica"),

@@ -41,7 +41,7 @@ fn common(seen: &ServerInfo) -> Vec<Finding> {
         Err(words) => found.push(Finding::unclear(
             "INFO",
             format!("cannot read INFO: {words}"),
-            "a full server refuses new clients, and clients lose locks if the server stands still during a fork",
+            "a full server refuses new clients, and clients lose locks if the server stalls during a fork",
             "allow +info, or read INFO clients and INFO stats as another user",
         )),
     }
@@ -57,8 +57,9 @@ fn no_writes(words: &str) -> Finding {
     Finding::warning(
         "writes",
         format!("refused: {words}"),
-        "there are no fencing tokens, no locks with reconnect can be acquired, and large crowds are slower; a server that \
-         cannot save also ends the holds with reconnect, and a full Redis 8.8 grants no locks at all",
+        "there are no fencing tokens, no locks with reconnect can be acquired, and heavily contended locks are \
+         slower; a server that cannot save also ends the holds with reconnect, and a full Redis 8.8 grants no locks \
+         at all",
         "let the server save its data, or give it more memory",
     )
 }
@@ -105,9 +106,9 @@ fn server(seen: &ServerInfo) -> Finding {
     let found = format!("{name} {version}");
     let major: u32 = version.split('.').next().and_then(|part| part.parse().ok()).unwrap_or(0);
     if name == "valkey" && major >= 9 {
-        let why = "with some numbers of clients (8, 15, 16, 29) its PUBSUB NUMSUB is far too high: after a holder is \
-                   killed, a waiter may get the lock a second late, and readers of older releases of portalock enter \
-                   beside a writer";
+        let why = "with some numbers of clients (8, 15, 16, 29) its PUBSUB NUMSUB is far too high: after a holder \
+                   is killed, a waiter may get the lock a second late, and readers on older portalock releases can \
+                   get the lock while a writer holds it";
         return Finding::warning("server", found, why, "use Valkey 8 or Redis");
     }
     // `./dev cousins` runs the tests on these servers. Their version numbers go on from Redis 7.2.
@@ -162,7 +163,7 @@ fn role(seen: &ServerInfo) -> Finding {
         ),
         None => Finding::unclear(
             "role",
-            "the server does not tell its role",
+            "the server does not report its role",
             "locks on a replica are not safe",
             "allow +info, or read INFO replication as another user",
         ),
@@ -171,14 +172,15 @@ fn role(seen: &ServerInfo) -> Finding {
 
 fn hidden_role(seen: &ServerInfo) -> Option<Finding> {
     let rule = seen.role_needs?;
-    let found = "the server does not tell its role to the clients of this user";
+    let found = "the server does not report its role to the clients of this user";
     let fix = format!("ACL SETUSER … {rule}, and do not rename the command");
     Some(if seen.rights.contains(&(Right::Line, Permission::Given)) {
-        let why = "clients notice a replica only by a refused write: one with replica-read-only no grants locks \
-                   beside its master";
+        let why = "clients notice a replica only by a refused write: a replica with replica-read-only no grants \
+                   the same locks as its master";
         Finding::warning(rule, found, why, &fix)
     } else {
-        let why = "after a failover, the old master goes on granting locks, and its holders are never told";
+        let why =
+            "after a failover, the old master keeps granting locks, and its holders are never told";
         Finding::danger(rule, found, why, &fix)
     })
 }
@@ -208,8 +210,8 @@ fn mode(seen: &ServerInfo) -> Finding {
         ),
         other => Finding::unclear(
             "mode",
-            other.unwrap_or("the server does not tell its mode"),
-            "on a node of a cluster, locks work only with a redis-cluster:// URL",
+            other.unwrap_or("the server does not report its mode"),
+            "on a cluster node, locks work only with a redis-cluster:// URL",
             "check the setting cluster-enabled",
         ),
     }
@@ -220,9 +222,9 @@ fn replication(info: &Map) -> Option<Finding> {
     let status = info.get("master_link_status").filter(|status| *status != "up")?;
     Some(Finding::warning(
         "replication",
-        format!("the connection of the replica to its master is {status}"),
+        format!("the replica's connection to its master is {status}"),
         "it may not take over from its master; if it does, fencing counters go back to old values",
-        "read the log of the replica, and check masterauth and the network",
+        "read the replica's log, and check masterauth and the network",
     ))
 }
 
@@ -251,7 +253,7 @@ fn connections(info: &Map, config: Option<&Map>) -> Finding {
     let most = config.and_then(|config| number(config, "maxclients"));
     let most = most.or_else(|| number(info, "maxclients")).filter(|most| *most > 0);
     let (Some(used), Some(most)) = (number(info, "connected_clients"), most) else {
-        let found = "the server does not tell how many connections it has";
+        let found = "the server does not report how many connections it has";
         return Finding::unclear("maxclients", found, FULL, "read INFO clients on the server");
     };
     let found = format!("{used} of {most} connections are in use");
@@ -282,8 +284,8 @@ fn refusals(info: &Map) -> Option<Finding> {
 fn forks(info: &Map) -> Option<Finding> {
     let latest = Duration::from_micros(number(info, "latest_fork_usec")?);
     (latest > Duration::from_millis(250)).then(|| {
-        let found = format!("the latest fork stopped the server for {}", span(latest));
-        let why = "if a fork stops the server for most of session_timeout, holders lose their locks";
+        let found = format!("the latest fork stalled the server for {}", span(latest));
+        let why = "if a fork stalls the server for most of session_timeout, holders lose their locks";
         let fix = "keep less data on this server, turn off transparent huge pages, or use another server for locks";
         Finding::warning("forks", found, why, fix)
     })

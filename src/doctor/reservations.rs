@@ -117,7 +117,8 @@ pub(super) fn of_looks(
 ) -> Result<Option<Finding>> {
     let missing = missing_rules(dialogue, names, named, &TO_SEE)?;
     let found = format!(
-        "this user cannot see them without {missing}: it may take the lock of a holder with reconnect that is away"
+        "this user cannot see reservations without {missing}: it may take the lock of a holder with reconnect that \
+         is away"
     );
     Ok((!missing.is_empty()).then(|| Finding::fine("reservations", found)))
 }
@@ -160,7 +161,7 @@ fn missing_rules(
 fn of_rights(missing: &str) -> Finding {
     const NAME: &str = "reconnect";
     if missing.is_empty() {
-        return Finding::fine(NAME, "this user has all rights that reservations need");
+        return Finding::fine(NAME, "this user has all permissions that reservations need");
     }
     let why = "acquires with reconnect or fencing_clock fail, or waiters do not see a holder that is away";
     Finding::danger(
@@ -173,7 +174,7 @@ fn of_rights(missing: &str) -> Finding {
 
 fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Finding {
     const NAME: &str = "reservations";
-    let why = "a server that evicts a reservation ends its hold; if the holder is away, two clients hold the lock";
+    let why = "if the server evicts a reservation key, the hold ends; if the holder is away, two clients hold the lock";
     let unread = |words| format!("cannot read the settings: {words}");
     match (policy, config) {
         (Some(policy), _) if policy.evicts() => {
@@ -181,12 +182,12 @@ fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Fi
         }
         (_, Err(words)) if in_cluster => {
             let why = format!(
-                "{why}; so they can after a failover, if cluster-node-timeout is above 15 s"
+                "{why}; the same can happen after a failover, if cluster-node-timeout is above 15 s"
             );
             Finding::unclear(NAME, unread(words), &why, "allow +config|get")
         }
         (None, Err(words)) => Finding::unclear(NAME, unread(words), why, FIX),
-        _ => Finding::fine(NAME, "the server evicts none"),
+        _ => Finding::fine(NAME, "the server does not evict keys"),
     }
 }
 
@@ -202,7 +203,7 @@ fn of_replicas(dialogue: &mut Dialogue, config: &Reading) -> Result<Option<Findi
         Finding::warning(
             NAME,
             format!("{least}, and the master has no replica to spare"),
-            "while a replica is away, as after each failover, the master renews no reservation: holds with reconnect \
+            "while a replica is down, as after each failover, the master renews no reservation: holds with reconnect \
              end after their session timeout",
             "CONFIG SET min-replicas-to-write 0, or add a replica",
         )

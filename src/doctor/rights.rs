@@ -106,23 +106,23 @@ impl Right {
                 "this user cannot see whether a lock is free, so it cannot acquire any lock"
             }
             Self::Name => {
-                "other clients cannot find the connection of a holder: all wait for one that is stopped, and nobody can evict"
+                "other clients cannot find a holder's connection: a stalled holder blocks all waiters, and no \
+                 holder can be evicted"
             }
             Self::Publish => "waiters cannot ask who holds the lock, and holders cannot answer",
             Self::Unsubscribe => "a client can leave a lock only by closing its connection",
-            Self::List | Self::Kill => {
-                "if the process of a holder is stopped, all waiters wait for it"
-            }
+            Self::List | Self::Kill => "if a holder stalls, all waiters wait for it",
             Self::Script => {
-                "while a client subscribes by pattern, waiters do not get the lock; crowds are slower, \
-                 because each of their clients has to ask all others"
+                "while a client subscribes by pattern, waiters do not get the lock; contended locks are \
+                 slower, because each client has to ask all others"
             }
             Self::Token => {
-                "acquires with a fencing token fail; crowds of writers are slower, because the server cannot number them"
+                "acquires with a fencing token fail; contending writers are slower, because the server cannot \
+                 number them"
             }
             Self::Line => {
-                "without the key, crowds of writers are slower; without the command, the key that numbers them stays on \
-                 the server"
+                "without the key, contending writers are slower; without the command, the key that numbers them \
+                 stays on the server"
             }
             Self::Guard => {
                 "the library cannot see whether a master is cut off from the cluster, so it acquires no lock"
@@ -150,12 +150,12 @@ impl Right {
         let (found, fix) = match standing {
             Permission::Given => return None,
             Permission::Unknown => {
-                let found = "the doctor cannot test this right without a change on the server";
+                let found = "the doctor cannot test this permission without changing the server";
                 let fix = "allow +acl|dryrun, or compare the user's rules with docs/operations.md";
                 return Some(Finding::unclear(rule, found, self.purpose(), fix));
             }
             Permission::NoName if !named => {
-                let found = "this user has this right only for some names";
+                let found = "this user has this permission only for some names";
                 let why = "this user can use some locks, but not others";
                 let fix = "check a lock by its name: portalock doctor --lock NAME";
                 return Some(Finding::unclear(rule, found, why, fix));
@@ -185,7 +185,7 @@ pub(super) fn judge(rights: &[(Right, Permission)], named: bool, sharded: bool) 
     let finding = |(right, standing): &(Right, Permission)| right.finding(standing, named, sharded);
     let missing: Vec<_> = rights.iter().filter_map(finding).collect();
     match missing.is_empty() {
-        true => vec![Finding::fine("rights", "this user has all rights that locks need")],
+        true => vec![Finding::fine("rights", "this user has all permissions that locks need")],
         false => missing,
     }
 }

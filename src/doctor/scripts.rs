@@ -38,29 +38,30 @@ fn judge(answers: &[Said]) -> Finding {
     for said in answers {
         let Said::Refused { code, words } = said else { continue };
         if code == "NOPERM" && rule::is_about_names(words) {
-            let found = "this user may not use the keys with which the doctor runs them";
+            let found = "this user may not use the keys that the doctor's test scripts need";
             let fix = "name a lock with --lock, or run the doctor as a user with wider patterns";
-            return Finding::unclear(NAME, found, "the server may refuse them", fix);
+            return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
         let said = refusal::join(code, words);
         let found = match said.rsplit_once(" @") {
             Some((said, command)) => {
                 format!("the server refuses {} in a script: {said}", command.to_uppercase())
             }
-            None => format!("the server refuses them: {said}"),
+            None => format!("the server refuses the scripts: {said}"),
         };
         let fix = "remove the cause that the server names, or use another server";
         return Finding::danger(NAME, found, why, fix);
     }
     let tells = |back: usize, name: &str| matches!(answers.iter().nth_back(back), Some(Said::Text(info)) if info_fields(info).contains_key(name));
-    let runs = "the server runs those of reconnect and fencing_clock";
+    let runs = "the server runs the scripts for reconnect and fencing_clock";
     if tells(0, "master_replid") {
         Finding::fine(NAME, runs)
     } else if tells(1, "run_id") {
-        let limit = "clients know a new master by its run_id, and miss a process that was a replica in between";
+        let limit = "clients recognize a new master by its run_id, and miss a process that was a replica in between";
         Finding::fine(NAME, format!("{runs}; {limit}"))
     } else {
-        let found = "INFO has neither master_replid nor run_id, by which clients know a new master";
+        let found =
+            "INFO has neither master_replid nor run_id, by which clients recognize a new master";
         Finding::danger(NAME, found, why, "use another server")
     }
 }

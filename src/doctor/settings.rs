@@ -54,7 +54,8 @@ fn pubsub_limits(value: &str) -> Option<[u64; 3]> {
 fn output_buffer(config: &Map) -> Option<Finding> {
     const NAME: &str = "client-output-buffer-limit";
     let value = config.get(NAME)?;
-    let why = "the server ends the connection of a holder that does not read for a moment, and its lock is lost";
+    let why =
+        "the server disconnects a holder that does not read for a moment, and its lock is lost";
     let fix = "CONFIG SET client-output-buffer-limit \"pubsub 32mb 8mb 60\"";
     let Some([hard, soft, seconds]) = pubsub_limits(value) else {
         return Some(Finding::unclear(NAME, value, why, fix));
@@ -79,7 +80,7 @@ fn memory(config: &Map) -> Option<Finding> {
         _ => Finding::warning(
             NAME,
             value,
-            "the server ends the largest connections, also those of holders",
+            "the server closes the connections that use the most memory, even if they hold locks",
             "CONFIG SET maxmemory-clients 0",
         ),
     })
@@ -121,7 +122,7 @@ fn idle(config: &Map, is_resp2: bool) -> Option<Finding> {
         1..=CHECKED_EVERY if is_resp2 => Finding::warning(
             NAME,
             format!("{seconds} s"),
-            "with RESP2 a lock has a second connection, which is idle between health checks: if the server ends it, \
+            "with RESP2 a lock has a second connection, which is idle between health checks: if the server closes it, \
              the lock is lost",
             "CONFIG SET timeout 0, or set session_timeout to at most twice this time",
         ),
@@ -141,7 +142,7 @@ fn copies(config: &Map, info: Option<&Map>) -> Option<Finding> {
             NAME,
             format!("{least}, but only {good} replicas follow the master"),
             "until there are enough replicas, there are no fencing tokens, locks with reconnect are lost and cannot be \
-             acquired, and crowds of writers are slower",
+             acquired, and contending writers are slower",
             "start the replicas, or CONFIG SET min-replicas-to-write 0 if you need none",
         ),
         _ => Finding::fine(NAME, least.to_string()),

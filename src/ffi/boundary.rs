@@ -30,7 +30,7 @@ pub(super) fn guard(error: *mut *mut pl_error, body: impl FnOnce() -> Result<()>
 }
 
 fn panicked() -> Error {
-    Error::new(Status::Internal, "internal error of the library; please report it")
+    Error::new(Status::Internal, "internal error in the library; please report it")
 }
 
 /// Reads a string argument. Fails if it is `NULL` or not UTF-8.

@@ -28,8 +28,8 @@ opaque!(pl_client, Client, 4);
 /// @param error    receives the error; may be `NULL`
 /// @retval PL_OK              the client is made
 /// @retval PL_INVALID         an argument is not valid, or the password file or a file for TLS cannot be used
-/// @retval PL_TLS             the system has no trusted certificate authorities
-/// @retval PL_TOO_MANY_FILES  the certificate authorities of the system cannot be read, because too many
+/// @retval PL_TLS             the system has no trusted CAs
+/// @retval PL_TOO_MANY_FILES  the system's CAs cannot be read, because too many
 ///                            files are open
 /// @retval PL_UNSUPPORTED     the scheme of the URL is unknown
 /// @retval PL_FORKED          a parent of this process already uses this `memory://` name, or was changing the

@@ -198,7 +198,7 @@ pub extern "C" fn pl_lock_release(lock: *mut pl_lock, error: *mut *mut pl_error)
 /// @retval PL_OK       the lock is released. `pl_lock_is_held` was true, and no loss is known. A loss whose news is
 ///                     still on its way is not reported
 /// @retval PL_TIMEOUT  the lock is released, but may have been lost: the server had not confirmed it within the
-///                     session timeout, for example because this process stood still
+///                     session timeout, for example because this process stalled
 /// @return any other status is as in `pl_lock_release`
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_release_nowait(
@@ -264,7 +264,7 @@ pub extern "C" fn pl_lock_cancel(lock: *mut pl_lock) {
 /// Returns whether the lock is held, as far as this process knows. Does not block, and makes no system call.
 ///
 /// The result is false for `NULL` and for a lock that was freed before. It is false as soon as the server has
-/// not confirmed the lock for the session timeout. If this process stood still for that long and no other
+/// not confirmed the lock for the session timeout. If this process stalled for that long and no other
 /// client has asked for the lock, the hold goes on after one round trip.
 ///
 /// A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.

@@ -128,7 +128,7 @@ pub extern "C" fn pl_locks_free(locks: *mut pl_locks) {
 /// @retval PL_DENIED       the user has no permission to list or to end connections
 /// @retval PL_UNSUPPORTED  a holder is portalocker, which cannot be told
 /// @retval PL_UNCLEAR      a holder has not confirmed its eviction in time, or silent members stay
-/// @retval PL_INVALID      an argument is not valid, or the name is that of a semaphore; the message names its slots
+/// @retval PL_INVALID      an argument is not valid, or the name belongs to a semaphore; the message names its slots
 /// @retval PL_FORKED       a parent of this process made the client
 /// @return any other status says why the server cannot be used
 #[unsafe(no_mangle)]

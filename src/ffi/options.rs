@@ -210,7 +210,7 @@ pub extern "C" fn pl_client_options_set_keepalive(
     set_client(options, error, |options| options.keepalive(span("the keepalive", ms)?).map(drop))
 }
 
-/// Sets the certificate authorities that the client trusts, in place of those of the system.
+/// Sets the CAs that the client trusts, instead of the system's CAs.
 ///
 /// All TLS settings need a URL with TLS: `rediss://`, `rediss-sentinel://` or `rediss-cluster://`.
 /// `pl_client_new` reads the files. It returns `PL_INVALID` for a file that cannot be used, and names
@@ -219,7 +219,7 @@ pub extern "C" fn pl_client_options_set_keepalive(
 ///
 /// @param options  the options
 /// @param file     the path of a PEM file, or of a directory of PEM files; UTF-8. The default is the system's
-///                 authorities
+///                 CAs
 /// @param error    receives the error; may be `NULL`
 /// @return `PL_OK` or `PL_INVALID`
 #[unsafe(no_mangle)]
@@ -237,8 +237,8 @@ pub extern "C" fn pl_client_options_set_tls_ca_file(
 /// Sets the certificate that the client sends to a server that asks for one.
 ///
 /// @param options      the options
-/// @param certificate  the path of a PEM file with the certificate, and the certificates between it and an
-///                     authority; UTF-8. The default is none
+/// @param certificate  the path of a PEM file with the certificate, and the certificates between it and a
+///                     CA; UTF-8. The default is none
 /// @param key          the path of a PEM file with the private key, without a passphrase; UTF-8. It may
 ///                     be the file of the certificate
 /// @param error        receives the error; may be `NULL`

@@ -16,7 +16,7 @@ use crate::protocol::{MAX_NAME_BYTES, Mode};
 /// Makes a lock object for one permit of a semaphore. Sends nothing to the server. At most `permits` objects with
 /// this name hold at a time, and each has a slot of its own (`pl_lock_slot`). Waiters are served in order.
 ///
-/// All functions for locks take the object, but not in shared mode. A fencing token is that of the slot. An acquire
+/// All functions for locks take the object, but not in shared mode. A fencing token belongs to the slot. An acquire
 /// fails with `PL_INVALID` if holders have another number of permits, unless it is resizable. docs/recipes.md has the
 /// details.
 ///
@@ -62,7 +62,7 @@ pub extern "C" fn pl_lock_slot_at(lock: *const pl_lock, index: usize) -> i32 {
 }
 
 /// Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the plain
-/// lock with this name. With one place, the fencing token is that of the plain lock, and there is no slot. Each waiter
+/// lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. Each waiter
 /// costs the server as much as one for each place, so few should wait.
 ///
 /// @param client   the client; may be freed before the lock

@@ -165,7 +165,7 @@ impl Credentials {
     fn read_login(&self, file: &mut LoginFile) -> Result<()> {
         if let Some(login) = file.read_again(&self.target)? {
             self.set(login);
-            log::info!("the client uses the credentials of the changed file");
+            log::info!("the client uses the credentials from the changed file");
         }
         Ok(())
     }

@@ -212,8 +212,8 @@ impl KeepAlive {
             return;
         };
         if catch_unwind(AssertUnwindSafe(|| task.attend())).is_err() {
-            log::error!("a fault of the library ended one connection");
-            task.abandon("a fault of the library ended the connection");
+            log::error!("an internal library error closed one connection");
+            task.abandon("an internal library error closed the connection");
         }
     }
 }

@@ -28,7 +28,7 @@ impl Pool {
         let pool = self.clone();
         let started = spawn("portalock-evict", move || {
             if let Err(error) = pool.serve_eviction(&names, &eviction, is_open) {
-                log::warn!(channel = names.channel(); "a request for an eviction has failed: {error}");
+                log::warn!(channel = names.channel(); "an eviction request failed: {error}");
             }
         });
         started.unwrap_or_else(|error| log::warn!("no thread for an eviction: {error}"));

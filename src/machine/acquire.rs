@@ -430,7 +430,7 @@ impl<C: Clone> Acquire<C> {
         let ahead = match attempt.ahead {
             _ if self.blames_silence(cx) => Err(attempt.silence.describe()),
             Some(ahead) => Ok(ahead),
-            None => Err("the time was too short for the answers".to_owned()),
+            None => Err("the timeout expired before the answers arrived".to_owned()),
         };
         let obstacle = attempt.obstacle.and_then(|obstacle| describe(obstacle, cx.now));
         let holder = obstacle.unwrap_or_else(|| holder.to_owned());

@@ -42,6 +42,6 @@ pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
 }
 
 pub(super) fn orphan_error(name: &str) -> Error {
-    let why = "a reservation of an earlier attempt was not removed in time";
+    let why = "a reservation from an earlier attempt was not removed in time";
     Error::new(Status::Server, format!("it is unclear whether lock {name:?} is held: {why}"))
 }

@@ -636,7 +636,7 @@ impl<C: Clone> Machine<C> {
         }
         let cause = Loss {
             reason: LossReason::Unresponsive,
-            message: "the process has stood still".to_owned(),
+            message: "the process has stalled".to_owned(),
         };
         self.desert(match &self.state {
             State::Suspended(_, returning) => returning.loss(),

@@ -97,8 +97,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
             }
         }
         if !self.has_ended_a_writer() && self.may_return()? {
-            let text =
-                "a holder is away and cannot be told: it returns, or its reservation expires";
+            let text = "a holder is away and cannot be notified: it keeps the lock until it returns or \
+                 its reservation expires";
             return Err(self.incomplete(Status::Unclear, text));
         }
         let absent: Vec<_> = periods.into_iter().filter(|holder| !self.is_told(holder)).collect();
@@ -115,7 +115,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
             self.observer.server.send(commands);
             self.answer(rule::END_PERIOD).map_err(|error| {
                 // A refusal inside a script names no rule.
-                let text = format!("a period stays: {error} (it takes {})", rule::END_PERIOD);
+                let text =
+                    format!("a period remains: {error} (removing it needs {})", rule::END_PERIOD);
                 Error::new(error.status(), text)
             })?;
             // The key of a period may have kept reservations beyond their time.
@@ -212,8 +213,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         for answer in before.holders() {
             let (pong, holder) = (&answer.pong, answer.holder());
             let (MemberId::Hex(id), false) = (&pong.record.id, holder.foreign) else {
-                let text =
-                    "the holder is a client of portalocker, which cannot be told; end its process";
+                let text = "the holder is a portalocker client, which cannot be notified; stop its process";
                 return Err(self.incomplete(Status::Unsupported, text));
             };
             let connection = pong.record.shared_id.map_or(id.0, |shared| shared.0);
@@ -396,7 +396,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
     }
 
     fn unconfirmed(&self) -> Error {
-        let text = "a holder has not confirmed its eviction: it may stand still, be away, be unable to log in again, or lack +client|setname";
+        let text = "a holder has not confirmed its eviction: it may be stalled, be away, be unable to log in again, \
+                    or lack +client|setname";
         self.incomplete(Status::Unclear, text)
     }
 

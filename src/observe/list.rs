@@ -170,7 +170,7 @@ impl Client {
     fn list_all(&self, pattern: &str, timeout: Duration, with_pauses: bool) -> Result<Listing> {
         self.check_process()?;
         if pattern.is_empty() {
-            return Err(Error::new(Status::Invalid, "the pattern is empty; * fits all locks"));
+            return Err(Error::new(Status::Invalid, "the pattern is empty; * matches all locks"));
         }
         check_length("the pattern", pattern)?;
         let timeout = timeout.min(MAX_SPAN);

@@ -158,7 +158,7 @@ impl Observer<'_> {
         }
         for _ in stored() {
             accepted(self.said()?, rule::END_PERIOD).map_err(|error| {
-                Error::new(error.status(), format!("no hold is left, but a pause stays: {error}"))
+                Error::new(error.status(), format!("no hold is left, but a pause remains: {error}"))
             })?;
         }
         Ok(Pause::of_all(stored().filter_map(|(_, left)| Pause::of(*left))))

@@ -124,7 +124,7 @@ impl Observer<'_> {
                 if let Some(time) = suspect.announced().filter(|time| *time > LONGEST_REAP) {
                     let seconds = time.as_secs();
                     let text = format!(
-                        "a silent client may go on working for {seconds} s; an acquire gets past it after that time"
+                        "a silent client may keep working for {seconds} s; an acquire can take over after that time"
                     );
                     return Err(Error::new(Status::Unclear, text));
                 }

@@ -48,8 +48,8 @@ pub struct Candidate {
 impl fmt::Display for UnknownSubscribers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (who, answer) = match self.count {
-            1 => ("1 subscriber".to_owned(), "does not answer and is no known client"),
-            count => (format!("{count} subscribers"), "do not answer and are no known clients"),
+            1 => ("1 subscriber".to_owned(), "does not answer and is not a known client"),
+            count => (format!("{count} subscribers"), "do not answer and are not known clients"),
         };
         write!(f, "{who} of the lock's channel {answer}")?;
         if let Some(refusal) = &self.refusal {

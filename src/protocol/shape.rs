@@ -173,7 +173,7 @@ impl fmt::Display for InnerNameError {
         match self {
             Self::Name(role, error) => {
                 let (ending, number) = role.ending().unwrap_or_default();
-                write!(f, "with {ending}{number} behind it, {error}")
+                write!(f, "with {ending}{number} appended, {error}")
             }
             Self::Braces => f.write_str(
                 "in a cluster the name of a semaphore can have braces only as a hash tag",

@@ -273,7 +273,7 @@ fn describe(why: Unusable, info: &Value) -> Error {
         Unusable::NoReplicationId => without_replication_id(info),
         Unusable::Unsteady => Error::new(
             Status::Unsupported,
-            "each reply has another replication id, and reconnect needs one server behind a connection",
+            "each reply has a different replication id, and reconnect needs one server behind a connection",
         ),
         Unusable::NoQuorum => Error::new(
             Status::Unreachable,
@@ -293,7 +293,7 @@ fn without_replication_id(info: &Value) -> Error {
     };
     Error::new(
         status,
-        format!("the server does not tell its replication id, which reconnect needs: {why}"),
+        format!("the server does not report its replication id, which reconnect needs: {why}"),
     )
 }
 

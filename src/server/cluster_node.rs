@@ -118,7 +118,7 @@ impl NodeCheck {
         match self {
             Self::Unsuspected(node) if mode == "cluster" => {
                 node.found.store(true, Ordering::Release);
-                return Err(Error::new(Status::Server, "the server is a node of a cluster"));
+                return Err(Error::new(Status::Server, "the server is a cluster node"));
             }
             Self::Suspected { is_alone, .. } if mode != "cluster" => *is_alone = true,
             _ => {}
@@ -173,7 +173,7 @@ fn is_id(text: &str) -> bool {
 fn wrong_url(which: &str, url: &str, id: Option<&str>) -> Error {
     let pin = id.map(|id| format!(", or add the same URL parameter cluster_node={id} in all, so that they use only this node"));
     let text = format!(
-        "the server is a node of a cluster {which}, and each master would grant the same lock; use {url} in all clients{}",
+        "the server is a cluster node {which}, and each master would grant the same lock; use {url} in all clients{}",
         pin.unwrap_or_default()
     );
     Error::new(Status::Unsupported, text)

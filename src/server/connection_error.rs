@@ -61,7 +61,7 @@ impl ConnectionError {
                 Error::new(Status::NotRedis, format!("{server} is not a Redis server{hint}"))
             }
             Self::Garbage(false) => {
-                let text = format!("{server} sent an answer that does not fit the command");
+                let text = format!("{server} sent an answer that does not match the command");
                 Error::new(Status::NotRedis, text)
             }
         }

@@ -24,7 +24,8 @@ impl MemoryPolicy {
         {
             log::warn!(
                 target: "portalock::setup", policy;
-                "a full server evicts periods and reservations, so a job can run twice: set maxmemory-policy to noeviction"
+                "a full server evicts period and reservation keys, so a job can run twice: set maxmemory-policy to \
+                 noeviction"
             );
         }
     }

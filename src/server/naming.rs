@@ -58,7 +58,7 @@ fn warn(answer: &str) {
     SAID.call_once(|| {
         log::warn!(
             target: "portalock::setup", answer;
-            "the server refuses CLIENT SETNAME, so a holder that stands still cannot be disconnected, and none can be \
+            "the server refuses CLIENT SETNAME, so a holder that stalls cannot be disconnected, and none can be \
              evicted (missing rule: {})",
             rule::NAME
         );

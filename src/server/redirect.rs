@@ -64,11 +64,11 @@ impl Node {
     fn moved(&self, words: &str) -> String {
         let name = &self.name;
         if let Some((slot, location)) = self.read_moved(words) {
-            let text = format!("slot {slot} of the cluster is at {location}, and not at {name}");
+            let text = format!("slot {slot} of the cluster is on {location}, not on {name}");
             lock(&self.redirects.0).insert(slot, location);
             return text;
         }
-        format!("{name} does not serve the lock's slot of the cluster")
+        format!("{name} does not serve the lock's hash slot")
     }
 
     fn read_moved(&self, words: &str) -> Option<(u16, Location)> {

@@ -213,7 +213,8 @@ impl RoleWatch {
         SAID.call_once(|| {
             log::warn!(
                 target: "portalock::setup", answer = answer.as_str();
-                "the server does not tell its role, so a replica may go unnoticed (missing rule: {}, or {} without HELLO)",
+                "the server does not report its role, so a replica may go unnoticed (missing rule: {}, or {} \
+                 without HELLO)",
                 rule::HELLO, rule::ROLE
             );
         });
@@ -231,10 +232,7 @@ fn not_the_master(role: &str, mode: Option<&str>) -> Error {
         "replica" | "slave" => "is a replica".to_owned(),
         role => format!("has the role {}", refusal::clean(role)),
     };
-    let hint = if mode == Some("cluster") {
-        "; it is a node of a cluster: use redis-cluster://"
-    } else {
-        ""
-    };
+    let hint =
+        if mode == Some("cluster") { "; it is a cluster node: use redis-cluster://" } else { "" };
     Error::new(Status::Server, format!("the server {what}, and locks need the master{hint}"))
 }

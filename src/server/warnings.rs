@@ -42,7 +42,8 @@ fn warn_without_reaping(command: &str, error: &ServerError) {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
         let answer = refusal::shown(error);
-        log::warn!(command, answer = answer.as_str(); "the server refuses a command, so that silent clients cannot be disconnected");
+        log::warn!(command, answer = answer.as_str(); "the server refuses a command, so silent clients cannot be \
+                                                       disconnected");
     });
 }
 

@@ -19,7 +19,7 @@ use crate::transport::Transport;
 
 const UNCONFIRMED: &str = "the server has not renewed the reservation within the session timeout";
 const TAKEN: &str = "another client has taken the lock";
-const GONE: &str = "the reservation is gone: it has expired, or was removed or evicted";
+const GONE: &str = "the reservation is gone: it has expired, or its key was removed or evicted";
 
 /// The part of a membership that belongs to one acquire.
 pub(crate) struct Request {
@@ -398,7 +398,7 @@ impl Request {
         let (reason, text) = match (why, self.refusal.take()) {
             (Failure::Unknown, refusal) => {
                 let answer = refusal.map(|error| format!(": {error}")).unwrap_or_default();
-                let text = format!("it is unknown whether a period runs{answer}");
+                let text = format!("it is unknown whether a period is active{answer}");
                 return Fault {
                     reason: LossReason::Protocol,
                     error: Error::new(Status::Server, text).into(),

@@ -356,7 +356,7 @@ fn refused(server: &Server, code: &str, words: &str) -> Error {
             Error::new(Status::Denied, format!("{server} says: {said} {rules}"))
         }
         _ if words.contains("cluster support disabled") => {
-            let text = format!("{server} is not a node of a cluster: {said}");
+            let text = format!("{server} is not a cluster node: {said}");
             Error::new(Status::Unsupported, text)
         }
         status => Error::new(status, format!("{server} says: {said}")),
@@ -364,7 +364,7 @@ fn refused(server: &Server, code: &str, words: &str) -> Error {
 }
 
 fn nonsense(server: &Server) -> Error {
-    Error::new(Status::NotRedis, format!("{server} is not a node of a cluster"))
+    Error::new(Status::NotRedis, format!("{server} is not a cluster node"))
 }
 
 impl fmt::Display for Cluster {

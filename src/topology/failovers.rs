@@ -138,7 +138,7 @@ impl Target {
             NodeTimeout::in_answer(said).unwrap_or_else(|| {
                 log::warn!(
                     target: "portalock::setup",
-                    "the node does not tell its cluster-node-timeout (+config|get): reconnect is safe only up to 15 s"
+                    "the node does not report its cluster-node-timeout (+config|get): reconnect is safe only up to 15 s"
                 );
                 NODE_TIMEOUT
             })

@@ -44,7 +44,7 @@ impl Tls {
         if let Some(options) = self.loaded().files.as_ref().and_then(TlsFiles::changed) {
             let loaded = Arc::new(Loaded::read(options)?);
             *lock(&self.0) = loaded;
-            log::info!("new connections use the changed files for TLS");
+            log::info!("new connections use the changed TLS files");
         }
         Ok(())
     }
@@ -291,7 +291,7 @@ impl Session {
     fn pull(&mut self, socket: &mut (impl Read + Write)) -> io::Result<bool> {
         match self.connection.read_tls(socket) {
             Ok(0) if self.connection.is_handshaking() => {
-                let text = "the server ended the connection in the TLS handshake";
+                let text = "the server closed the connection during the TLS handshake";
                 return Err(io::Error::new(io::ErrorKind::ConnectionReset, text));
             }
             Ok(_) => self.steps += u32::from(self.connection.is_handshaking()),

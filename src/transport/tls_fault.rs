@@ -26,7 +26,9 @@ fn reason(alert: AlertDescription) -> &'static str {
     match alert {
         CertificateRequired | NoCertificate => "it requires a client certificate",
         // Servers send `DecryptError` if an authority has the name of a trusted one, but another key.
-        UnknownCA | DecryptError => "it does not trust the authority of this client's certificate",
+        UnknownCA | DecryptError => {
+            "it does not trust the CA that signed this client's certificate"
+        }
         CertificateExpired => "this client's certificate has expired",
         CertificateRevoked => "this client's certificate is revoked",
         UnsupportedCertificate => {
@@ -68,7 +70,7 @@ fn flaw(fault: &CertificateError) -> String {
     use CertificateError::*;
     let words = match fault {
         // `BadSignature`: an authority has the name of a trusted one, but another key.
-        UnknownIssuer | BadSignature => "is not signed by a trusted authority",
+        UnknownIssuer | BadSignature => "is not signed by a trusted CA",
         Expired | ExpiredContext { .. } => "has expired",
         NotValidYet | NotValidYetContext { .. } => "is not valid yet",
         NotValidForNameContext { expected, presented } if presented.is_empty() => {
@@ -93,12 +95,11 @@ fn flaw(fault: &CertificateError) -> String {
         // The verifier has no variants for these errors. Only their names tell them apart.
         Other(other) => match other.0.to_string().as_str() {
             "CaUsedAsEndEntity" => {
-                "belongs to an authority (CA:TRUE); give the server its own certificate (CA:FALSE), signed by \
-                 that authority"
+                "belongs to a CA (CA:TRUE); give the server its own certificate (CA:FALSE), signed by that CA"
             }
-            "UnsupportedCertVersion" => "is of X.509 version 1; issue one of version 3",
+            "UnsupportedCertVersion" => "is X.509 version 1; issue a version 3 certificate",
             "EndEntityUsedAsCa" => {
-                "is signed with a certificate that is not an authority's (CA:FALSE)"
+                "is signed with a certificate that is not a CA certificate (CA:FALSE)"
             }
             _ => UNACCEPTABLE,
         },

@@ -167,7 +167,7 @@ fn a_server_without_a_cluster_is_refused() {
     let url = format!("redis-cluster://127.0.0.1:{}", server.port());
     let error = lone_lock(&url, "jobs").acquire(wait(LONG)).unwrap_err();
     assert_eq!(error.status(), Status::Unsupported, "{error}");
-    assert!(error.message().contains("not a node of a cluster"), "{error}");
+    assert!(error.message().contains("not a cluster node"), "{error}");
     let error = client(&url).examine(None, LONG).unwrap_err();
     assert_eq!(error.status(), Status::Unsupported, "{error}");
     let away = lone_lock("redis-cluster://127.0.0.1:1", "jobs");

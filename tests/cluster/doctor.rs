@@ -58,7 +58,7 @@ fn a_new_cluster_has_no_problems() {
     };
     assert_eq!(found("nodes"), "3 masters and 3 replicas; 6 of these nodes were checked");
     assert_eq!(found("slots"), "every slot has a master");
-    assert_eq!(found("rights"), "this user has all rights that locks need");
+    assert_eq!(found("rights"), "this user has all permissions that locks need");
     assert!(found("server").starts_with("redis "), "{}", found("server"));
     assert!(all.iter().filter(|finding| finding.subject == "round trip").count() < 6, "{all:?}");
 }
@@ -74,7 +74,7 @@ fn nodes_with_different_settings_are_named() {
     };
     set(4, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
     let parts =
-        ["volatile-lru at ", &address(&cluster, 4), "noeviction at ", &address(&cluster, 0)];
+        ["volatile-lru on ", &address(&cluster, 4), "noeviction on ", &address(&cluster, 0)];
     assert_one_problem(&url, None, "maxmemory-policy", Severity::Warning, &parts);
     set(4, &["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
 
@@ -100,7 +100,7 @@ fn nodes_with_different_settings_are_named() {
     for rule in line.split(' ').filter(|word| word.starts_with('+') && !optional.contains(word)) {
         set(5, &["ACL", "SETUSER", "portalock", "reset"]);
         allow(5, rule);
-        let parts = ["may not run the command (at ", &address(&cluster, 5)];
+        let parts = ["may not run the command (on ", &address(&cluster, 5)];
         assert_one_problem(&url, Some("jobs"), rule, severity(rule), &parts);
     }
     set(5, &["ACL", "SETUSER", "portalock", "reset"]);
@@ -198,7 +198,7 @@ fn a_node_with_another_view_of_the_cluster_is_named() {
     forget.cmd("CLUSTER").arg("ADDSLOTSRANGE").arg(SLOTS[1]).arg(SLOTS[2] - 1);
     forget.exec(&mut cluster.nodes[1].connection()).unwrap();
     let parts = [
-        "reports that the cluster is down, and sees 10922 slots at other masters",
+        "reports that the cluster is down, and sees 10922 slots on different masters",
         &address(&cluster, 1),
     ];
     assert_one_problem(&url, None, "view", Severity::Danger, &parts);

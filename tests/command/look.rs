@@ -148,7 +148,7 @@ fn reap_spares_a_member_that_announces_a_long_time() {
     stop(holder.pid());
     let ended = portalock(&server).args(&["reap", "--timeout", "1", "x"]).run();
     assert_eq!((ended.code(), server.members("x")), (2, 1), "{ended:?}");
-    assert!(ended.err.contains("may go on working"), "{ended:?}");
+    assert!(ended.err.contains("may keep working"), "{ended:?}");
 }
 
 /// A user who has access only to locks whose names begin with `app`.

@@ -197,7 +197,7 @@ fn a_waiter_for_a_permit_reports_a_problem_once() {
     let waiter = run("true");
     assert!(wait_until(LONG, || server.members("gpu-permit-3") == 2));
     server.kill();
-    waiter.await_err("goes on trying");
+    waiter.await_err("keeps trying");
     std::thread::sleep(Duration::from_millis(300));
     let said = waiter.err();
     assert_eq!(said.lines().count(), said.lines().collect::<BTreeSet<_>>().len(), "{said}");

@@ -211,7 +211,7 @@ fn a_run_follows_the_credentials_in_its_file() {
         std::fs::write(&file, new).unwrap();
         running.await_err("the old credentials stay in use");
         server.run::<()>(&["ACL", "SETUSER", "ann", "resetpass", ">hunter2"]);
-        running.await_err("uses the credentials of the changed file");
+        running.await_err("uses the credentials from the changed file");
         drop(running.input());
         let ended = running.wait();
         assert!(ended.code() == 0 && !ended.err.contains("hunter"), "{ended:?}");

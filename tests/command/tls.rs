@@ -32,7 +32,7 @@ fn tls_can_be_set_up_by_options() {
     }
     for (words, code, says) in [
         ([&trusted[..2], &shown].concat(), 69, "certificate is not valid for"),
-        ([&trusted[2..], &shown].concat(), 69, "not signed by a trusted authority"),
+        ([&trusted[2..], &shown].concat(), 69, "not signed by a trusted CA"),
         (trusted.to_vec(), 69, "refused the TLS connection"),
         ([&trusted[..], &shown[..2]].concat(), 64, "the private key in"),
         ([&trusted[..], &shown[2..]].concat(), 64, "--tls-key needs --tls-cert"),

@@ -33,7 +33,7 @@ fn with_a_timeout_run_keeps_trying_to_connect() {
     assert_eq!(ended.code(), 69, "{ended:?}");
     assert!(begun.elapsed() >= Duration::from_millis(700));
     let waiting = portalock(&server).args(&["run", "-w", "60", "x", "echo", "ran"]).start();
-    waiting.await_err("goes on trying");
+    waiting.await_err("keeps trying");
     server.restart();
     let ended = waiting.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (0, "ran\n"));
@@ -63,7 +63,7 @@ fn a_silent_server_or_holder_does_not_extend_the_timeout() {
         let ended = portalock(&server).args(words).run();
         let (all, took) = (begun.elapsed(), ended.took);
         assert_eq!(ended.code(), code, "{words:?}: {ended:?}");
-        assert!(!ended.err.contains("goes on trying"), "{words:?}: {ended:?}");
+        assert!(!ended.err.contains("keeps trying"), "{words:?}: {ended:?}");
         // The program may have started a while before the test notices.
         assert!(all >= Duration::from_millis(300), "{words:?}: {all:?}");
         assert!(took < Duration::from_millis(1600), "{words:?}: {took:?}");
@@ -111,7 +111,7 @@ fn a_server_that_hangs_up_before_the_login_ends_a_run() {
 fn a_refused_token_is_reported_while_the_run_waits() {
     let server = Server::with(&[("maxmemory", "1"), ("maxmemory-policy", "noeviction")]);
     let waiting = portalock(&server).args(&["run", "--fence-env", "x", "echo", "ran"]).start();
-    waiting.await_err("goes on trying");
+    waiting.await_err("keeps trying");
     server.run::<()>(&["CONFIG", "SET", "maxmemory", "0"]);
     let ended = waiting.wait();
     assert_eq!((ended.code(), ended.out.as_str()), (0, "ran\n"), "{ended:?}");
@@ -159,7 +159,7 @@ fn a_waiter_outlasts_a_restart_of_the_server() {
         .out
         .contains("waiting")));
     server.kill();
-    waiting.await_err("goes on trying");
+    waiting.await_err("keeps trying");
     server.restart();
     assert_eq!(holder.wait().code(), 75);
     let ended = waiting.wait();
@@ -182,7 +182,7 @@ fn wrong_arguments_are_refused_with_status_64() {
     for (words, said) in [
         (&["run"][..], "NAME"),
         (&["run", "x"], "CMD"),
-        (&["run", "x", "-u", "true"], "--url names the server"),
+        (&["run", "x", "-u", "true"], "--url sets the server"),
         (&["run", "-F", "x", "true"], "-F is not supported"),
         (&["run", "-w", "-1", "x", "true"], "-1"),
         (&["run", "-w", "soon", "x", "true"], "not a number"),

@@ -111,7 +111,7 @@ mod log {
             let channel = record.key_values().get("channel".into());
             let is_ours = channel.is_some_and(|channel| channel.to_string() == "storm");
             let message = record.args().to_string();
-            if is_ours && message.starts_with("ending a connection") {
+            if is_ours && message.starts_with("closing a connection") {
                 KILLED.lock().unwrap().push(message);
             }
         }

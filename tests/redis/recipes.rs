@@ -85,7 +85,7 @@ fn wrong_arguments_are_refused_with_their_cause() {
         (failure(client.semaphore("a", 0, plain())), "not 0"),
         (failure(client.semaphore("a", 257, plain())), "not 257"),
         (failure(client.semaphore("", 1, plain())), "empty"),
-        (failure(client.semaphore(&"a".repeat(1020), 1, plain())), "-permits-1 behind"),
+        (failure(client.semaphore(&"a".repeat(1020), 1, plain())), "-permits-1 appended"),
         (failure(client.semaphore("a", 1, shared.clone())), "shared"),
         (failure(semaphore(&client, "a", 1).try_acquire_shared()), "shared"),
         (failure(plain().take(0)), "at least 1"),

@@ -135,7 +135,7 @@ fn wrong_and_expired_certificates_are_refused() {
     let secure = Secure::start(&authority, "no");
     let unknown = Authority::new();
     let text = refusal(&secure.trusting(&unknown));
-    assert!(text.contains("not signed by a trusted authority"), "{text}");
+    assert!(text.contains("not signed by a trusted CA"), "{text}");
 
     let wrong = secure.client(|options| {
         options.tls_ca_file(authority.ca()).tls_server_name("other.example");
@@ -194,7 +194,7 @@ fn a_server_can_demand_a_client_certificate() {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     for ((certificate, key), said) in [
-        (of_unknown_authority, "the authority of this client's certificate"),
+        (of_unknown_authority, "the CA that signed this client's certificate"),
         (for_servers, "not valid for clients"),
     ] {
         let text = refusal(&secure.client(|options| {
@@ -321,7 +321,7 @@ fn a_url_can_have_the_tls_options() {
     }
     let me = format!("ssl_certfile={both}");
     for (query, part) in [
-        (format!("{me}&ssl_ca_certs={other}"), "not signed by a trusted authority"),
+        (format!("{me}&ssl_ca_certs={other}"), "not signed by a trusted CA"),
         (
             format!("{me}&ssl_ca_certs={ca}&tls_server_name=other.example"),
             "is not valid for \"other.example\"",
@@ -364,7 +364,7 @@ fn the_certificate_of_an_authority_is_refused_with_advice() {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     });
     let text = refusal(&Secure::showing(&authority, &own, "no").trusting(&authority));
-    assert!(text.contains("CA:TRUE") && text.contains("signed by that authority"), "{text}");
+    assert!(text.contains("CA:TRUE") && text.contains("signed by that CA"), "{text}");
 }
 
 #[test]

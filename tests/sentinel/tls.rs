@@ -69,7 +69,7 @@ fn errors_distinguish_a_bad_certificate_from_missing_tls() {
     };
     let error = acquire(&trusting(&estate.url(), &Authority::new()), 15_000);
     assert_eq!(error.status(), Status::Tls, "{error}");
-    assert!(error.message().contains("not signed by a trusted authority"), "{error}");
+    assert!(error.message().contains("not signed by a trusted CA"), "{error}");
     let sentinel = estate.url_of(&[0]);
     let sentinel = sentinel.trim_start_matches("rediss-sentinel://").trim_end_matches("/locks");
     assert!(error.message().contains(sentinel), "{error}");

@@ -104,7 +104,7 @@ impl Authority {
             (self.certify(self.host, past), "has expired".to_owned()),
             (
                 self.issue(&Self::new().issuer, self.host, |_| {}),
-                "is not signed by a trusted authority".to_owned(),
+                "is not signed by a trusted CA".to_owned(),
             ),
         ]
     }

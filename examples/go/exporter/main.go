@@ -56,7 +56,7 @@ func write(w io.Writer, s portalock.Stats) {
 	outcomes(w, s)
 	single(w, "hand_overs_total", "counter", "Waiters that got the lock because another client had left.", s.HandOvers)
 	single(w, "losses_total", "counter", "Held locks that were lost.", s.Losses)
-	single(w, "reaps_total", "counter", "Silent members whose connections this client has ended.", s.Reaps)
+	single(w, "reaps_total", "counter", "Silent holders and waiters that this client disconnected.", s.Reaps)
 	single(w, "health_checks_total", "counter", "Health checks that were sent.", s.HealthChecks)
 	single(w, "connections_total", "counter", "Connections that were made.", s.Connections)
 	single(w, "held", "gauge", "Locks that are held now.", s.Held)

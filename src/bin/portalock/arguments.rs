@@ -11,7 +11,7 @@ use crate::pages;
 /// Distributed locks held by a live Redis subscription
 ///
 /// Runs commands under a lock that many hosts share, and shows who holds a lock. A lock is free as soon as the
-/// process that holds it has ended.
+/// process that holds it exits.
 ///
 /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
 #[derive(Debug, Parser)]
@@ -33,8 +33,8 @@ pub struct Server {
     /// The server: redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DB], unix:///PATH[?db=N&user=USER&pass=PASSWORD],
     /// redis[s]-sentinel://HOST[:PORT][,...]/MASTER or redis[s]-cluster://HOST[:PORT][,...]
     ///
-    /// Every user of this host can read the URL in the list of processes. If it has a password, put it into a file
-    /// (--url-file) or into PORTALOCK_URL.
+    /// Every user on this host can see the URL in the process list. If it has a password, put the URL in a file
+    /// (--url-file) or in PORTALOCK_URL.
     #[arg(long, global = true, value_name = "URL", value_hint = ValueHint::Url)]
     pub url: Option<String>,
     /// Read the server's URL from the first line of this file; - is standard input
@@ -46,7 +46,7 @@ pub struct Server {
     /// Read the password from the first line of this file, and again when it changes
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub password_file: Option<PathBuf>,
-    /// Put this text before each lock name on the server
+    /// Add this prefix to each lock name on the server
     #[arg(long, global = true, value_name = "TEXT")]
     pub prefix: Option<String>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub struct Server {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "TLS, with a rediss://, rediss-sentinel:// or rediss-cluster:// URL")]
 pub struct Tls {
-    /// Trust the authorities in this PEM file instead of those of the system
+    /// Trust the CAs in this PEM file instead of the system's CAs
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub tls_ca: Option<PathBuf>,
     /// The client's certificate, a PEM file
@@ -66,7 +66,7 @@ pub struct Tls {
     /// The private key for --tls-cert, if it is in another PEM file
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub tls_key: Option<PathBuf>,
-    /// The name in the server's certificate, if it is not the host of the URL
+    /// The name in the server's certificate, if it is not the host in the URL
     #[arg(long, global = true, value_name = "NAME")]
     pub tls_server_name: Option<String>,
     /// Accept any certificate. An attacker on the network can then read and change everything
@@ -79,23 +79,23 @@ pub struct Tls {
 pub enum Command {
     /// Run a command under a lock
     ///
-    /// Waits for the lock, runs the command, and releases the lock when the command has ended. No other client
-    /// holds the lock meanwhile, on any host. The short options are those of flock(1).
+    /// Waits for the lock, runs the command, and releases the lock when the command exits. No other client
+    /// holds the lock meanwhile, on any host. The short options match flock(1).
     ///
     /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
     #[command(after_long_help = pages::RUN.text())]
     Run(Run),
     /// Show who holds a lock and who waits for it
     ///
-    /// Lists the holders of each lock, then its waiters in the order of the queue. Each client describes itself, and
-    /// its times are by its own clock. This takes no place in the queue. It also shows the pause in which a new
+    /// Lists the holders of each lock, then its waiters in queue order. Each client describes itself, and
+    /// its times come from its own clock. This command does not join the queue. It also shows the pause in which a new
     /// server grants no lock with --reconnect, once a client has tried to acquire it.
     #[command(after_long_help = pages::HOLDERS.text())]
     Holders(Holders),
     /// Show all locks that are in use
     ///
-    /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster those of all
-    /// masters. It sends nothing to the channels of other programs. The table also shows locks that a new server pauses.
+    /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster, across all
+    /// masters. It sends nothing to other programs' channels. The table also shows locks that a new server pauses.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
     /// Show who leads an election
@@ -107,31 +107,31 @@ pub enum Command {
     /// Wait until a lock is free, without taking it
     ///
     /// Checks at least once a second, until no client holds the lock or waits for it. Another client may have the
-    /// lock by the time that this ends. To hold the lock, use `portalock run`.
+    /// lock by the time this command exits. To hold the lock, use `portalock run`.
     #[command(after_long_help = pages::WAIT.text())]
     Wait(Wait),
     /// Disconnect holders and waiters that do not answer
     ///
     /// Asks the holders and waiters of the lock for a sign of life, and disconnects each one that does not answer. Its
-    /// process is stopped, or its host has vanished and the server has not noticed. Waiters do this by themselves, so
+    /// process has stalled, or its host has vanished and the server has not noticed. Waiters do this by themselves, so
     /// this is for locks that have no waiters.
     ///
-    /// It first waits for the session timeout and grace of a silent client, so that this client has stopped its work.
+    /// It first waits out a silent client's session timeout and grace, so that the client has stopped working.
     #[command(after_long_help = pages::REAP.text())]
     Reap(Reap),
-    /// End the hold of a job that hangs
+    /// Take a lock from a job that hangs
     ///
-    /// Tells each holder that it has lost the lock. It has its grace before the next client gets the lock, and keeps
-    /// its other locks. A holder that does not answer is disconnected. The user needs the right to CLIENT KILL.
+    /// Tells each holder that it has lost the lock. The holder gets its grace before the next grant, and keeps
+    /// its other locks. A holder that does not answer is disconnected. The user needs permission to run CLIENT KILL.
     ///
-    /// It also ends a stored pause: the longer wait at a new server that a client has asked for, because it knows of a
-    /// holder with a longer session timeout or grace. That holder may still run, so first make sure that it has ended.
-    /// The ordinary pause of a new server stays.
+    /// It also ends a stored pause: the longer wait on a new server that a client has asked for, because it knows of a
+    /// holder with a longer session timeout or grace. That holder may still be running, so make sure it has exited.
+    /// A new server's ordinary pause is not affected.
     #[command(after_long_help = pages::EVICT.text())]
     Evict(Evict),
     /// Check a server for problems that endanger locks
     ///
-    /// Checks the kind of server, its settings, the permissions of the user, and the time of a round trip. For each
+    /// Checks the kind of server, its settings, the user's permissions, and the round-trip time. For each
     /// problem it says why it matters, and how to fix it. It changes nothing on the server.
     #[command(after_long_help = pages::DOCTOR.text())]
     Doctor(Doctor),
@@ -140,7 +140,7 @@ pub enum Command {
 /// The arguments of `portalock run`.
 #[derive(Debug, Args)]
 pub struct Run {
-    /// Hold the lock alone; this is the default
+    /// Hold the lock exclusively; this is the default
     #[arg(short = 'x', visible_short_alias = 'e', long, overrides_with = "shared")]
     #[arg(help_heading = "Lock")]
     pub exclusive: bool,
@@ -154,40 +154,40 @@ pub struct Run {
     pub permits: Option<u32>,
     /// With --permits: hold K of them, all or none; PORTALOCK_SLOTS says which
     ///
-    /// The run gets them in its turn. While it is the first waiter, it may hold some of them.
+    /// The run waits its turn for the permits. While it is first in the queue, it may already hold some of them.
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=256))]
     #[arg(requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub take: Option<u32>,
-    /// With --permits: accept holders with another N, and take only slots below this one
+    /// With --permits: accept holders with a different N, and take only slots below this run's N
     ///
-    /// The holders never exceed the greatest N in use. Without this option another N is an error.
+    /// The holders never exceed the greatest N in use. Without this option, a different N is an error.
     #[arg(long, requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
     #[arg(help_heading = "Lock")]
     pub resizable: bool,
-    /// Hold this lock too, alone: all locks or none, without a deadlock; can be repeated
+    /// Hold this lock too, exclusively: all locks or none, without a deadlock; can be repeated
     #[arg(long, value_name = "NAME", help_heading = "Lock")]
     pub with: Vec<String>,
-    /// Like --with, together with other readers
+    /// Like --with, but shared with other readers
     #[arg(long, value_name = "NAME", help_heading = "Lock")]
     pub with_shared: Vec<String>,
-    /// Keep the lock until this time after the grant, even if the command ends earlier
+    /// Keep the lock for at least this long after the grant, even if the command exits earlier
     ///
-    /// With -n, a short job that several hosts start at about the same time runs once. The server keeps this time, also if
-    /// portalock is killed. portalock ends after this time.
+    /// With -n, a short job that several hosts start at about the same time runs once. The server keeps the lock even
+    /// if portalock is killed. portalock exits when the period is over.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub hold_at_least: Option<Duration>,
-    /// With --hold-at-least: end together with the command, and leave the rest of the time to the server
+    /// With --hold-at-least: exit with the command, and let the server keep the lock for the rest of the period
     #[arg(long, requires = "hold_at_least", help_heading = "Lock")]
     pub no_linger: bool,
-    /// After a loss, wait for the lock again and restart the command; stop when the command ends by itself
+    /// After a loss, wait for the lock again and restart the command; stop when the command exits on its own
     #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
     pub campaign: bool,
-    /// Do not wait, whatever -w says. If another client holds the lock, end with the conflict exit code
+    /// Do not wait, whatever -w says. If another client holds the lock, exit with the conflict exit code
     #[arg(short, long, visible_alias = "nb", help_heading = "Lock")]
     pub nonblock: bool,
-    /// The longest wait, then end with the conflict exit code; 0 is the same as -n
+    /// Wait at most this long, then exit with the conflict exit code; 0 is the same as -n
     ///
     /// Without -w and -n the wait has no limit, but it ends if the server cannot be reached at the start. With -w,
     /// portalock tries to reach the server during this time.
@@ -199,7 +199,7 @@ pub struct Run {
     pub conflict_exit_code: u8,
     /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a year
     ///
-    /// After this time the lock is lost. Other clients wait for this time and that of --grace before they take the
+    /// After this time the lock is lost. Other clients wait for this time plus --grace before they take the
     /// lock from a silent holder. The default is 10 seconds, and with --reconnect at least the time of a failover.
     #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
@@ -207,19 +207,19 @@ pub struct Run {
     /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
     ///
     /// In return, the next command waits for the session timeout and the grace if this host dies, and after a server's
-    /// start or a failover. It says so when it meets that pause. Give all clients of the lock this option, and the
+    /// start or a failover. portalock reports that pause. Give all clients of the lock this option, and the
     /// same times.
     #[arg(long, help_heading = "Lock")]
     pub reconnect: bool,
-    /// A text for clients that ask who holds the lock, up to 256 bytes
+    /// A label shown to clients that ask who holds the lock, up to 256 bytes
     #[arg(long, value_name = "TEXT", help_heading = "Lock")]
     pub label: Option<String>,
-    /// Draw a fencing token, a number that rises with each exclusive grant, for PORTALOCK_FENCING_TOKEN
+    /// Get a fencing token, a number that increases with each exclusive grant, for PORTALOCK_FENCING_TOKEN
     #[arg(long, help_heading = "Lock")]
     pub fence_env: bool,
     /// Like --fence-env, with a token that is at least the server's time in microseconds
     ///
-    /// Tokens then rise even if the server loses its counter.
+    /// Tokens then increase even if the server loses its counter.
     #[arg(long, help_heading = "Lock")]
     pub fence_clock: bool,
     /// Let the fencing counter expire this long after the latest token; all clients of the lock need --fence-clock
@@ -234,7 +234,7 @@ pub struct Run {
     #[arg(long, value_enum, value_name = "WHAT", default_value_t = OnLost::Kill)]
     #[arg(help_heading = "Command")]
     pub on_lost: OnLost,
-    /// How long the command has to end before it is killed, with --on-lost=kill
+    /// How long the command has to exit before it is killed, with --on-lost=kill
     ///
     /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has ended before the next
     /// one starts.
@@ -284,11 +284,11 @@ impl Run {
     pub fn refusal(&self) -> Option<&'static str> {
         if self.unlock {
             return Some(
-                "-u is not supported: portalock releases the lock when the command ends; --url names the server",
+                "-u is not supported: portalock releases the lock when the command ends; --url sets the server",
             );
         }
         let text =
-            "-F is not supported: portalock holds the lock, and has to run beside the command";
+            "-F is not supported: portalock holds the lock, and has to run alongside the command";
         self.no_fork.then_some(text)
     }
 }
@@ -296,11 +296,11 @@ impl Run {
 /// What happens to a command whose lock is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OnLost {
-    /// Send SIGTERM, and after the time of --grace SIGKILL to what is left
+    /// Send SIGTERM, then SIGKILL to any process left after --grace
     Kill,
     /// Send only SIGTERM
     Term,
-    /// Let it go on, and end with its exit status
+    /// Let the command continue, and exit with its status
     Ignore,
 }
 
@@ -324,13 +324,13 @@ pub struct Holders {
 /// The arguments of `portalock list`.
 #[derive(Debug, Args)]
 pub struct List {
-    /// The names to show: a pattern of Redis, with *, ?, [a-z] and \
+    /// The names to show: a Redis glob pattern, with *, ?, [a-z] and \
     #[arg(default_value = "*")]
     pub pattern: String,
     /// Print one line of JSON, an array with an object for each lock
     #[arg(long)]
     pub json: bool,
-    /// How long to wait for each answer of a server
+    /// How long to wait for each reply from a server
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = positive_seconds)]
     pub timeout: Duration,
 }
@@ -338,7 +338,7 @@ pub struct List {
 /// The arguments of `portalock leader`.
 #[derive(Debug, Args)]
 pub struct Leader {
-    /// The lock of the election
+    /// The election's lock
     pub name: String,
     /// Print JSON, an object on one line
     #[arg(long)]
@@ -366,7 +366,7 @@ pub struct Wait {
     /// Check only once, whatever -w says
     #[arg(short, long, visible_alias = "nb")]
     pub nonblock: bool,
-    /// The longest wait, then end with the conflict exit code; 0 is the same as -n
+    /// Wait at most this long, then exit with the conflict exit code; 0 is the same as -n
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS", value_parser = seconds)]
     pub wait: Option<Duration>,
     /// The exit status if -n or -w ends the wait, 0 to 255
@@ -410,7 +410,7 @@ pub struct Doctor {
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
-    /// Take a lock that no other client uses, about twenty times, and show what this process has counted
+    /// Take a lock that no other client uses, about twenty times, and show this process's statistics
     #[arg(long)]
     pub stats: bool,
     /// How long the whole check may take

@@ -17,7 +17,7 @@ pub fn leader(client: &Client, arguments: &Leader) -> Outcome {
             Ok(None) => (None, "nobody", exit::CONFLICT),
             Err(error) if error.status() == Status::Unclear => (None, "unclear", exit::UNCLEAR),
             Err(error) if arguments.watch && error.is_retryable() => {
-                say(&format!("{}; portalock goes on trying", error.message()));
+                say(&format!("{}; portalock keeps trying", error.message()));
                 continue;
             }
             Err(error) => return Err(error.into()),

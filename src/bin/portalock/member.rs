@@ -31,7 +31,7 @@ pub fn who(member: &Holder) -> String {
         (Some(label), Some(place)) => format!("{label} ({place})"),
         (Some(name), None) | (None, Some(name)) => name,
         (None, None) if member.foreign => "a client of portalocker".to_owned(),
-        (None, None) => "a client that does not tell its name".to_owned(),
+        (None, None) => "an unnamed client".to_owned(),
     }
 }
 
@@ -124,7 +124,7 @@ pub mod tests {
         one.host = None;
         assert_eq!(who(&one), "a\u{fffd}[2J (process 7)");
         (one.label, one.pid) = (None, None);
-        assert_eq!(who(&one), "a client that does not tell its name");
+        assert_eq!(who(&one), "an unnamed client");
         one.foreign = true;
         assert_eq!(who(&one), "a client of portalocker");
         assert_eq!(age(&one, 500), Some(Duration::ZERO));

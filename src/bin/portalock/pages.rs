@@ -28,7 +28,7 @@ pub struct Page {
 /// Exit statuses of every subcommand.
 const COMMON: &[(u8, &str)] = &[
     (exit::USAGE, "the command line or the server's URL is wrong"),
-    (exit::NO_INPUT, "the file of --url-file cannot be read"),
+    (exit::NO_INPUT, "the file given to --url-file cannot be read"),
     (exit::UNAVAILABLE, "the server cannot be used, or this process can open no more files"),
     (exit::SOFTWARE, "an error in portalock itself"),
     (exit::NO_OUTPUT, "standard output cannot be written to"),
@@ -45,7 +45,8 @@ pub const LOG_VARIABLE: &str = "PORTALOCK_LOG";
 
 const LOG: (&str, &str) = (
     LOG_VARIABLE,
-    "the level of the library's log on standard error: off, error, warn, info or debug; by default it only warns of an unsafe setup",
+    "the library's log level on standard error: off, error, warn, info or debug; by default it only warns of an \
+     unsafe setup",
 );
 
 /// The page of the whole command.
@@ -61,12 +62,12 @@ pub const ALL: Page = Page {
 /// The page of `portalock run`.
 pub const RUN: Page = Page {
     exits: &[
-        (exit::OK, "the command has succeeded; other statuses of the command are passed on too"),
+        (exit::OK, "the command succeeded; its other exit statuses are passed on too"),
         (
             exit::CONFLICT,
             "another client holds the lock, and -n or -w ended the wait; -E sets another status",
         ),
-        (exit::DATA, "with --fence-env: the key of the counter holds something else"),
+        (exit::DATA, "with --fence-env: the counter's key holds something else"),
         (
             exit::LOST,
             "the lock was lost while the command ran, or the server has not confirmed the release",
@@ -112,7 +113,7 @@ pub const RUN: Page = Page {
         ),
         (
             "portalock run -w 2.5 -E 75 db -c 'pg_dump shop >shop.sql'",
-            "wait at most 2.5 s for the lock, then end with status 75",
+            "wait at most 2.5 s for the lock, then exit with status 75",
         ),
         (
             "portalock run --permits 4 gpu -- ./train.sh",
@@ -127,7 +128,7 @@ pub const RUN: Page = Page {
         ),
         (
             "portalock run --url-file /etc/portalock.url -v db -- ./migrate",
-            "keep the password out of the list of processes",
+            "keep the password out of the process list",
         ),
     ],
 };
@@ -165,7 +166,7 @@ pub const LEADER: Page = Page {
     exits: &[
         (exit::OK, "there is a leader"),
         (exit::CONFLICT, "nobody leads"),
-        (exit::UNCLEAR, "a client does not answer, and may lead"),
+        (exit::UNCLEAR, "a client does not answer, and may be the leader"),
     ],
     environment: &[URL, LOG],
     examples: &[
@@ -177,9 +178,9 @@ pub const LEADER: Page = Page {
 /// The page of `portalock evict`.
 pub const EVICT: Page = Page {
     exits: &[
-        (exit::OK, "no hold from before the call is left, and no stored pause"),
+        (exit::OK, "all holds from before the call have ended, and no stored pause remains"),
         (exit::CONFLICT, "nobody holds the lock, and no pause is stored"),
-        (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber stays"),
+        (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber remains"),
     ],
     environment: &[URL, LOG],
     examples: &[("portalock evict nightly-report", "take the lock from a job that hangs")],
@@ -198,7 +199,7 @@ pub const WAIT: Page = Page {
     environment: &[URL, LOG],
     examples: &[(
         "portalock wait -w 60 migration && ./start.sh",
-        "start when no migration runs, if that is within a minute",
+        "wait up to a minute for the migration to finish, then start",
     )],
 };
 
@@ -212,14 +213,14 @@ pub const REAP: Page = Page {
         ),
     ],
     environment: &[URL, LOG],
-    examples: &[("portalock reap nightly-report", "free the lock from a process that is stopped")],
+    examples: &[("portalock reap nightly-report", "free a lock held by a stalled process")],
 };
 
 /// The page of `portalock doctor`.
 pub const DOCTOR: Page = Page {
     exits: &[
         (exit::OK, "no problem"),
-        (exit::CONFLICT, "locks work, but are in danger under load or when something else fails"),
+        (exit::CONFLICT, "locks work, but are at risk under load or when something else fails"),
         (exit::UNCLEAR, "no problem is known, but the doctor could not check everything"),
         (exit::DANGER, "locks do not work, or are not safe"),
     ],
@@ -231,7 +232,7 @@ pub const DOCTOR: Page = Page {
         ),
         (
             "portalock doctor --url-file /etc/portalock.url --lock nightly-report",
-            "also check whether the user of that URL may use this lock",
+            "also check whether the user in that URL may use this lock",
         ),
         (
             "portalock doctor --json | jq '.findings[] | select(.severity != \"fine\")'",

@@ -263,7 +263,7 @@ fn failure(expect: Expect, status: Status, error: &redis::ServerError, in_cluste
     if matches!(expect, Expect::Subscribed(_)) && in_cluster && refusal::is_unknown(words) {
         text.push_str("; it has no sharded channels, which Redis 7.0 and newer have");
     } else if error.code() == "MOVED" {
-        text.push_str("; it is a node of a cluster: use redis-cluster://");
+        text.push_str("; it is a cluster node: use redis-cluster://");
     } else if status == Status::Denied {
         text.push_str(&missing_rule(expect, words, in_cluster));
     }
@@ -309,7 +309,7 @@ fn login_failure(
         Status::Unsupported if expect == Expect::Hello => {
             "the server does not support RESP3; Redis 6 and newer do"
         }
-        Status::Unsupported => "the server does not know a command of the login",
+        Status::Unsupported => "the server does not know a login command",
         _ if refusal::is_full(words) => "the server has no room for another client",
         _ => "the server refuses the login",
     }

@@ -71,7 +71,7 @@ impl Membership {
         log::warn!(
             channel = self.owner.names.channel(), holder:% = self.contender.id(), state = "waiting",
             connection = suspect.client;
-            "ending a connection that does not answer"
+            "closing a connection that does not answer"
         );
         commands.kill(suspect.client);
         // Not after the answer: the acquire, or its process, may have ended by then.

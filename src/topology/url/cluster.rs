@@ -15,7 +15,7 @@ use crate::transport::StreamOptions;
 /// Reads a URL. `rest` is the part after the scheme and its colon.
 pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     let Some(rest) = rest.strip_prefix("//") else {
-        return Err(invalid("the URL names no node of the cluster"));
+        return Err(invalid("the URL names no cluster node"));
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     if let Some(pair) =
@@ -29,7 +29,7 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     }
     let (login, hosts) = server::split_login(authority);
     let node = |host: &str| match host {
-        "" => Err(invalid("the host of a node of the cluster is empty in the URL")),
+        "" => Err(invalid("a cluster node's host is empty in the URL")),
         host => server::parse(&format!("redis://{login}{host}?{query}"), options),
     };
     let seeds = hosts.split(',').map(node).collect::<Result<Vec<_>>>()?;

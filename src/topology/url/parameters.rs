@@ -145,7 +145,7 @@ impl Parameters {
         match self.get("fixed_server") {
             None | Some("no") => Ok(false),
             Some("yes") => Ok(true),
-            Some(_) => Err(invalid("the URL parameter fixed_server is yes or no")),
+            Some(_) => Err(invalid("the URL parameter fixed_server must be yes or no")),
         }
     }
 
@@ -154,9 +154,8 @@ impl Parameters {
         self.fill("username", &mut login.user)?;
         self.fill("password", &mut login.password)?;
         let Some(db) = self.get("db") else { return Ok(()) };
-        let db = db
-            .parse::<u32>()
-            .map_err(|_| invalid("db in the URL is not the number of a database"))?;
+        let db =
+            db.parse::<u32>().map_err(|_| invalid("db in the URL is not a database number"))?;
         if kind == Kind::Cluster && db != 0 {
             return Err(invalid("the URL has the parameter db; a cluster has database 0 only"));
         }

@@ -150,7 +150,7 @@ fn put<T>(slot: &mut Option<T>, name: &str, value: T) -> Result<()> {
 }
 
 fn twice(name: &str) -> Error {
-    invalid(format!("{name} in the URL is set twice: in the URL, or there and by an option"))
+    invalid(format!("{name} in the URL is set twice: it is repeated, or also set by an option"))
 }
 
 /// Whether the parameter turns the check of the server's certificate on.

@@ -67,5 +67,5 @@ fn a_false_fixed_server_is_a_danger() {
     assert_eq!(finding(&master.url(), "fixed_server"), None);
 
     let node = Server::with(&[("cluster-enabled", "yes")]);
-    assert!(objection(&node).unwrap().ends_with("node of a cluster"));
+    assert!(objection(&node).unwrap().ends_with("cluster node"));
 }

@@ -90,6 +90,6 @@ fn a_policy_that_evicts_periods_is_found_also_without_config() {
             (Severity::Fine, Severity::Fine)
         };
         assert_eq!(severities, expected, "{found:?}");
-        assert_eq!(found.why.contains("periods and reservations"), evicts, "{found:?}");
+        assert_eq!(found.why.contains("period and reservation keys"), evicts, "{found:?}");
     }
 }

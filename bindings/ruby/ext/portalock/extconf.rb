@@ -54,7 +54,7 @@ rescue SystemCallError
   do_without_cargo("cargo is missing.")
 end
 
-found = version_of_cargo or do_without_cargo("cargo does not tell its version.")
+found = version_of_cargo or do_without_cargo("cargo does not report its version.")
 do_without_cargo("cargo is too old: #{found}.") if Gem::Version.new(found) < Gem::Version.new(NEEDED)
 
 debug = ENV["PORTALOCK_BUILD_TYPE"] == "Debug"

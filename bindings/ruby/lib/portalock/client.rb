@@ -28,8 +28,8 @@ module Portalock
     # @param prefix [String, nil] a text before all lock names of the client on the server, such as "staging:"
     # @param password_file [String, nil] a file whose first line is the password. Like the files for TLS, it is
     #   read again when it changes
-    # @param tls_ca_file [String, nil] the PEM file of the certificate authorities that the client trusts. The
-    #   default is the system's authorities
+    # @param tls_ca_file [String, nil] the PEM file of the CAs that the client trusts. The
+    #   default is the system's CAs
     # @param tls_client_certificate [Array<String>, String, nil] the PEM files of the certificate and of the private
     #   key that the client sends to a server that asks for them, or one file with both
     # @param tls_server_name [String, nil] the host name or IP address that the server's certificate must

@@ -66,7 +66,7 @@ module Portalock
     end
 
     def pointer
-      raise NotHeld, "this is a hold of the parent process" if @inbox.handle.inherited?
+      raise NotHeld, "this hold belongs to the parent process" if @inbox.handle.inherited?
 
       @inbox.handle.pointer
     end

@@ -10,7 +10,7 @@ module Portalock
     CONFLICTS = %i[enqueue wait discard].freeze
     SYMBOL_KEY = "key: %s is a constant, so all jobs share one limit. Write it as a string, or use a proc such as " \
                  "->(id) { id } for a limit per argument"
-    NO_GROUP = "a further limit without group: renames the lock of the one before it, so workers with and without it " \
+    NO_GROUP = "a further limit without group: renames the previous limit's lock, so workers with and without it " \
                "do not limit each other. Give each limit that you add a group: of its own"
     private_constant :CONFLICTS, :SYMBOL_KEY, :NO_GROUP
 
@@ -52,7 +52,7 @@ module Portalock
     # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again
     # @raise [ArgumentError]
     def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, delay: 5, **options)
-      raise ArgumentError, "on_conflict is one of #{CONFLICTS}" unless CONFLICTS.include?(on_conflict)
+      raise ArgumentError, "on_conflict must be one of #{CONFLICTS}" unless CONFLICTS.include?(on_conflict)
       raise ArgumentError, "delay must be above 0" unless delay.to_f.positive?
 
       @to = to
@@ -86,21 +86,21 @@ module Portalock
       known = Client.instance_method(:lock).parameters.filter_map { |kind, name| name if kind == :key }
       unknown = @options.keys - (known - %i[take resizable])
       raise ArgumentError, "portalock_limit has no option #{unknown.join(", ")}" if unknown.any?
-      raise ArgumentError, "only a limit to 1 can be shared" if @options[:shared] && @to != 1
+      raise ArgumentError, "only a limit of 1 can be shared" if @options[:shared] && @to != 1
 
       Arguments.timeout(@options[:timeout]) unless @options[:timeout] == :default
       Arguments.options(:lock, @options.except(:shared, :timeout)) { nil }
     end
 
     def number_of(to)
-      to.is_a?(Integer) && to.between?(1, 256) ? to : raise(ArgumentError, "to is 1 to 256, not #{to.inspect}")
+      to.is_a?(Integer) && to.between?(1, 256) ? to : raise(ArgumentError, "to: must be 1 to 256, not #{to.inspect}")
     end
 
     def name_of(group)
       case group
       when nil, false then nil
       when String, Symbol, Module, Integer then group.to_s
-      else raise ArgumentError, "a group is a text, not a #{group.class}"
+      else raise ArgumentError, "a group must be a string, not a #{group.class}"
       end
     end
   end

@@ -177,7 +177,7 @@ module Portalock
     # thread holds it.
     #
     # It is false as soon as the server has not confirmed the lock for the session timeout. If this process
-    # stood still for that long and no other client has asked for the lock, the hold goes on after one round
+    # stalled for that long and no other client has asked for the lock, the hold goes on after one round
     # trip.
     #
     # A lock without a session timeout, or one whose connection has just ended, may be lost while this is true.

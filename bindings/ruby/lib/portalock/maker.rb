@@ -56,7 +56,7 @@ module Portalock
       end
 
       def mode_of(mode)
-        MODES.fetch(mode) { raise Invalid, "a mode is :shared or :exclusive, not #{mode.inspect}" }
+        MODES.fetch(mode) { raise Invalid, "the mode must be :shared or :exclusive, not #{mode.inspect}" }
       end
 
       def array(type, values)

@@ -107,7 +107,7 @@ module Portalock
     # @raise [Denied] the user may not end connections
     # @raise [Unsupported] the holder is portalocker
     # @raise [Unclear] a holder has not confirmed
-    # @raise [Invalid] the name is that of a semaphore. The message names the slots that can be evicted
+    # @raise [Invalid] the name belongs to a semaphore. The message names the slots that can be evicted
     def evict(name, timeout: 5)
       arguments = [pointer, Arguments.text(name, "the name"), Arguments.milliseconds(timeout)]
       Native.aside { Native.fetch(:pl_evict, :uint32, *arguments) }

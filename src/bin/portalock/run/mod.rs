@@ -50,8 +50,7 @@ pub fn run(
         return Err(Failure::new(exit::USAGE, why));
     }
     if arguments.campaign && arguments.on_lost == OnLost::Ignore {
-        let why =
-            "--campaign has to end the command after a loss, so it cannot have --on-lost=ignore";
+        let why = "--campaign has to stop the command after a loss, so it cannot be used with --on-lost=ignore";
         return Err(Failure::new(exit::USAGE, why));
     }
     let mut inbox = Inbox::open(client)?;

@@ -150,7 +150,7 @@ fn announce(arguments: &Run) {
     if let Some(name) = arguments.names().find(|name| outer.contains(name)) {
         let name = quote(name);
         say(&format!(
-            "this process already runs under {name}: it may wait for its own end; use -n or -w"
+            "this process already runs under {name}: it may deadlock waiting for itself; use -n or -w"
         ));
     }
 }
@@ -320,7 +320,7 @@ impl Waiting<'_> {
     fn say_trouble(&mut self, error: &Error) {
         if self.left().is_some() {
             self.live.erase();
-            say(&format!("{}; portalock goes on trying", error.message()));
+            say(&format!("{}; portalock keeps trying", error.message()));
         }
     }
 

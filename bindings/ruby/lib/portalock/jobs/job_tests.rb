@@ -43,7 +43,7 @@ module Portalock
         default.ping
         default
       rescue Refused, Unreachable, Forked => e
-        Log.write(:warn, "the limits of jobs hold only within this process of tests: #{e.message}", :tests)
+        Log.write(:warn, "job limits apply only within this process during tests: #{e.message}", :tests)
         Client.new("memory://jobs-#{Process.pid}")
       end
     end

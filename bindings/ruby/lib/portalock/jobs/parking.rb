@@ -145,7 +145,7 @@ module Portalock
     def safely
       yield
     rescue StandardError => e
-      Log.write(:warn, "parked jobs cannot be kept in their order: #{e.class}: #{e.message}", :parking)
+      Log.write(:warn, "parked jobs cannot be kept in order: #{e.class}: #{e.message}", :parking)
       false
     end
   end
