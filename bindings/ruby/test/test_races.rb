@@ -26,6 +26,24 @@ class RacesTest < PortalockTest
     end
   end
 
+  def test_an_acquire_waits_until_an_unwanted_grant_is_released
+    holder = held_elsewhere
+    lock = client.lock(lock_name)
+    inbox = lock.instance_variable_get(:@inbox)
+    releasing = Queue.new
+    inbox.define_singleton_method(:release_unused) { releasing.close && sleep(0.2) && super() }
+    # As if the grant had overtaken the cancel of a killed pump.
+    inbox.define_singleton_method(:cancel) { |_| nil }
+    thread = waiter(lock) do
+      assert_raises(Portalock::Cancelled) { lock.acquire(timeout: LONG) }
+      release(holder)
+      releasing.pop
+      lock.synchronize(timeout: LONG) { true }
+    end
+    inbox.instance_variable_get(:@attempt).finish(Portalock.const_get(:Native)::CANCELLED, "given up") { nil }
+    assert thread.join(LONG)&.value
+  end
+
   private
 
   def close_lock = @lock.close

@@ -101,8 +101,8 @@ module Portalock
       wait if @under_way
     end
 
-    # Records that it got the lock at its start, unless another end was reported, or the caller no longer wants the
-    # lock. Needs the mutex.
+    # Records that it got the lock, unless another end was reported, or the caller no longer wants the lock.
+    # Needs the mutex.
     # @return [Boolean]
     def take
       return false if @status || @orphaned

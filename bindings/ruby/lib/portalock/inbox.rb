@@ -102,14 +102,15 @@ module Portalock
 
     # Records the end of an attempt. Releases the lock if it was granted and no thread waits for it.
     def acquired(status, message)
-      attempt = @mutex.synchronize do
-        was = @attempt
-        @attempt = nil
-        was
+      attempt = unwanted = nil
+      @mutex.synchronize do
+        attempt = @attempt
+        unwanted = status == Native::OK && !attempt&.take
+        @attempt = nil unless unwanted
       end
-      return attempt.finish(status, message) { release_unused } if attempt
+      return attempt.finish(status, message) { give_back(attempt) if unwanted } if attempt
 
-      release_unused if status == Native::OK
+      release_unused if unwanted
     ensure
       @gate.wake
     end
@@ -176,6 +177,13 @@ module Portalock
     end
 
     private
+
+    # The attempt is forgotten last, because the library would refuse the next acquire during the release.
+    def give_back(attempt)
+      release_unused
+    ensure
+      forget(attempt)
+    end
 
     # The event of a grant may be on its way, and a closed handle could not give its period back.
     def give_unseen_period_back
