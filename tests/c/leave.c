@@ -1,5 +1,6 @@
 /* Ends with a held lock, in the way that argv[2] names. argv[1] is the server's URL. */
 #include "check.h"
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <unistd.h>
@@ -44,11 +45,12 @@ static void *exit_here(void *unused)
     exit(0);
 }
 
-/* The test closes the connections all the time. A SIGPIPE would end the program. */
+/* The test closes the connections all the time, and at last standard input. A SIGPIPE would end the program. */
 static void write_to_closed_connections(void)
 {
     CHECK(signal(SIGPIPE, SIG_DFL) != SIG_ERR);
-    for (long long end = check_ms() + 1500; check_ms() < end;) {
+    struct pollfd input = {STDIN_FILENO, POLLIN, 0};
+    for (long long end = check_ms() + 1500; check_ms() < end || poll(&input, 1, 0) == 0;) {
         pl_lock_release(lock, NULL);
         pl_lock_acquire(lock, 500, NULL);
     }

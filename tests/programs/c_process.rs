@@ -285,11 +285,14 @@ fn a_closed_connection_raises_no_sigpipe() {
     let mut process = program.start(&[&server.url(), "sigpipe"]);
     let mut said = String::new();
     BufReader::new(process.stdout.take().unwrap()).read_line(&mut said).unwrap();
-    writeln!(process.stdin.take().unwrap(), "go").unwrap();
+    writeln!(process.stdin.as_mut().unwrap(), "go").unwrap();
     let mut killed = 0;
     let over = wait_until(LONG, || {
         for kind in ["pubsub", "normal"] {
             killed += server.run::<u64>(&["CLIENT", "KILL", "TYPE", kind]);
+        }
+        if killed > 30 {
+            process.stdin = None;
         }
         process.try_wait().unwrap().is_some()
     });
