@@ -196,6 +196,8 @@ class JobsTest < JobsCase
     await("fetched", 1, times: 2)
     locks.start
     await("ends", 1)
+    # A job whose release meets the stopped server would report a lost lock.
+    KINDS.each { |kind| eventually { log.match?(/#{kind}\(#{name}\) holder=\w+ state=released/) } }
     Process.kill(:STOP, locks.pid)
     enqueue("Discarded", "a", 2, key: "another")
     await("fetched", 2, times: 2)
