@@ -151,6 +151,11 @@ package_part() {
 }
 
 cmd_package() {
+    if [ "${1:-}" = released ]; then
+        count_steps
+        released_tests "${@:2}"
+        exit 0
+    fi
     if [ "${1:-}" = check ]; then
         check_packaging
         return

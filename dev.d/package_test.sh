@@ -52,8 +52,8 @@ tested_packages() {
 }
 
 export PACKING PACKAGES
-# The last version without a line, and the releases 0.1.0, whose line has no seats, 0.2.0 and 0.3.0.
-BEFORE=(c940fa5 8f6f558 58f3679 4972b41)
+# The last version without a line, and the releases 0.1.0, whose line has no seats, 0.2.0, 0.3.0 and 0.4.0.
+BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915)
 
 # sources_at REVISION FOLDER: puts the sources of an earlier version into an empty folder.
 sources_at() { rm -rf "$2" && mkdir -p "$2" && git archive "$1" | tar -x -C "$2"; }
@@ -84,8 +84,8 @@ need_semver_checks() {
 }
 
 # The sources whose Rust API this version has to offer. Set it to each release, and to each incompatible change that the
-# change log lists (docs/compatibility.md).
-export RUST_API=4972b41
+# change log lists (docs/compatibility.md). dev.d/package_released.sh runs the tests of this commit.
+export RUST_API=03f22915
 
 rust_api() {
     local dir=$PACKING/rust-api
@@ -138,6 +138,12 @@ test_aarch64() {
     in_system bookworm-arm64 gem
 }
 
+test_container() {
+    prepare "tools for the container" need buildah buildah jq jq curl curl ip iproute2 pgrep procps redis-cli redis-tools &&
+        SYSTEMS=$SYSTEMS/minimal prepare "a minimal Debian 12" need_system bookworm-amd64 apt &&
+        tests "examples/container" packaging/test/container "$SYSTEMS/minimal/bookworm-amd64" "$PACKAGES"
+}
+
 test_packages() {
     local triple
     count_steps
@@ -158,7 +164,9 @@ test_packages() {
     test_aarch64
     prepare "cargo-semver-checks" need_semver_checks
     prepare "Ruby's libraries, for the gem that cargo builds" need_ruby
-    prepare "a server, for the earlier versions" need_redis
+    prepare "a server, for the container and the earlier versions" need_redis
+    test_container
+    released_tests
     check "the Rust API" bash -c rust_api
     check "the gem that cargo builds" bash -c source_gem
     check "the recipe for Conan" bash -c conan_package

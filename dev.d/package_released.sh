@@ -1,0 +1,42 @@
+# shellcheck shell=bash
+# `./dev package released`: runs the C, C++, Go and Ruby tests of the last release against today's library, headers and
+# bindings. A failure means that a program written for that release may no longer work.
+
+# What is taken from the release. The tests in Rust compile the others, and start their servers.
+RELEASED_PATHS=(tests/{c,cpp,programs,support} tests/{cluster,sentinel}/c.rs examples bindings/ruby/test 'bindings/go/*_test.go')
+
+# leave_out FILE TEST: switches a test off. Fails if there is no such test, so that the list cannot go stale.
+leave_out() {
+    grep -qE "^ *(fn|func|def) $2\b" "$1" || { echo "dev: $1 has no test $2" && return 1; }
+    sed -i -E "s/^fn $2\b/#[ignore] &/; s/^( *(func|def) )($2)\b/\1left_out_\3/" "$1"
+}
+
+# released_tree FOLDER: puts today's sources and the tests of the release together. Today's files keep their times, so
+# cargo compiles the library again only after a change.
+released_tree() {
+    local file name suite
+    rm -rf "$1" && mkdir -p "$1" &&
+        git ls-files -z -- "${RELEASED_PATHS[@]/#/:!}" | tar --null -T - -c | tar -x -C "$1" &&
+        git archive "$RUST_API" -- "${RELEASED_PATHS[@]}" | tar -x --touch -C "$1" || return
+    # These suites have one C program each, which is not worth a build of the whole suite.
+    for suite in cluster sentinel; do
+        echo "#[path = \"../$suite/c.rs\"] mod c_$suite;" >>"$1/tests/programs/main.rs"
+    done
+    while read -r file name; do
+        leave_out "$1/$file" "$name" || return
+    done < <(grep -vE '^(#|$)' packaging/test/left-out.txt)
+}
+
+# released_tests [FILTER...]
+released_tests() {
+    local dir=$PACKING/released
+    # What choose_runner exports must not reach the steps after this one.
+    local -x CARGO_PROFILE_DEV_DEBUG PORTALOCK_ASSETS
+    choose_runner
+    PORTALOCK_ASSETS=$dir/assets
+    prepare "tools that the tests need" need_for_tests &&
+        prepare "the tests of $RUST_API" released_tree "$dir/source" || return
+    dev.d/link-dependencies "$TARGET/debug" "$dir/target/debug"
+    tests "the tests of $RUST_API with this version" env -C "$dir/source" "CARGO_TARGET_DIR=$dir/target" CARGO_INCREMENTAL=0 \
+        "${RUN[@]}" --test programs -- "$@"
+}
