@@ -26,8 +26,8 @@
  * - A signal handler may call only pl_version, pl_status_name and pl_status_retryable. Every other function can
  *   deadlock there, also pl_lock_cancel. A signal does not end a wait. Let the handler set a flag or write to a
  *   pipe, or take signals with sigwait, as examples/c/shutdown.c does.
- * - A handler or debugger that suspends one thread inside a call can pause all locks of the process, unless that
- *   thread was waiting for a reply. Choose a session timeout that covers such a pause.
+ * - A handler or debugger that suspends one thread inside a call can stall all locks of the process, unless that
+ *   thread was waiting for a reply. Choose a session timeout that covers such a stall.
  * - The signal mask of the library's threads, on which callbacks run, blocks all signals except those of a
  *   crash, such as SIGSEGV. A thread or process that a callback starts inherits this mask, and would ignore
  *   SIGTERM. Give it another with pthread_sigmask or posix_spawnattr_setsigmask, as examples/c/leader.c does.
@@ -2091,7 +2091,7 @@ pl_status pl_lock_options_set_check_interval(struct pl_lock_options *options,
                                              struct pl_error **error);
 
 /**
- * Sets how long a holder believes in its lock without a confirmation of the server. The lock survives a pause
+ * Sets how long a holder believes in its lock without a confirmation of the server. The lock survives a stall
  * of holder, network or server of less than three quarters of this time.
  *
  * @param options  the options

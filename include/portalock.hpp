@@ -651,7 +651,7 @@ public:
     }
 
     /// Sets how long a holder believes in its lock without a confirmation of the server: 100 ms to a year, 4 s
-    /// by default. The lock survives a pause of holder, network or server of less than three quarters of this
+    /// by default. The lock survives a stall of holder, network or server of less than three quarters of this
     /// time.
     template <class Rep, class Period>
     lock_options &session_timeout(std::chrono::duration<Rep, Period> span) noexcept

@@ -158,7 +158,7 @@ func WithCheckInterval(d time.Duration) MutexOption {
 }
 
 // WithSessionTimeout sets how long a holder believes in its lock without a confirmation of the server: 100 ms
-// to a year, 4 s by default. The lock survives a pause of holder, network or server of less than three quarters
+// to a year, 4 s by default. The lock survives a stall of holder, network or server of less than three quarters
 // of this time.
 func WithSessionTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {

@@ -296,7 +296,7 @@ impl LockOptions {
     }
 
     /// Sets how long a holder believes in its lock without a confirmation of the server: 100 ms to a year. The
-    /// default is 4 s. The lock survives a pause of holder, network or server of less than three quarters of
+    /// default is 4 s. The lock survives a stall of holder, network or server of less than three quarters of
     /// this time. With [`reconnect`](Self::reconnect), the default outlasts a failover of the sentinels or the cluster.
     pub fn session_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         if span < Duration::from_millis(100) {

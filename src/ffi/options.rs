@@ -373,7 +373,7 @@ pub extern "C" fn pl_lock_options_set_check_interval(
     })
 }
 
-/// Sets how long a holder believes in its lock without a confirmation of the server. The lock survives a pause
+/// Sets how long a holder believes in its lock without a confirmation of the server. The lock survives a stall
 /// of holder, network or server of less than three quarters of this time.
 ///
 /// @param options  the options

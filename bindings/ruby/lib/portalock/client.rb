@@ -81,7 +81,7 @@ module Portalock
     #   how long to back off for portalocker: one to three times this. The
     #   default is 0.25
     # @param session_timeout [Numeric] how long a holder believes in its lock without a confirmation of the
-    #   server: 0.1 or more. The lock survives a pause of less than three quarters of this. The default is 4
+    #   server: 0.1 or more. The lock survives a stall of less than three quarters of this. The default is 4
     # @param grace [Numeric] how long the program then has to stop its work, before another client can get the
     #   lock. The default is 0.5
     # @param unavailable_timeout [Numeric] the least silence after which a waiter ends the connection of a
