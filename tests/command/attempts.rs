@@ -100,7 +100,7 @@ fn a_run_that_has_never_reached_the_server_has_nothing_to_remove() {
 /// Starts a run as a shell does. In a session of its own, the system would not stop it.
 fn start_as_job(server: &Server, words: &str) -> Running {
     let mut command = Command::new(env!("CARGO_BIN_EXE_portalock"));
-    command.env("PORTALOCK_URL", server.url()).args(words.split(' '));
+    command.env("PORTALOCK_URL", server.url_without_fallback()).args(words.split(' '));
     command.stdin(Stdio::null()).process_group(0);
     // SAFETY: plain system calls between fork and exec.
     unsafe {

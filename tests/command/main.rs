@@ -49,6 +49,6 @@ use support::Server;
 /// The command in a session of its own, so that the terminal of the test run does not matter.
 fn portalock(server: &Server) -> process::Program {
     let mut program = process::Program::new(env!("CARGO_BIN_EXE_portalock"));
-    program.env("PORTALOCK_URL", &server.url());
+    program.env("PORTALOCK_URL", &server.url_without_fallback());
     program
 }

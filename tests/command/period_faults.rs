@@ -1,9 +1,12 @@
 //! `--hold-at-least` when the server cannot show a period, loses it, or stores one whose job does not start.
 
+use std::io::Write;
+use std::sync::{Arc, Mutex};
+
 use crate::portalock;
 use crate::process::{Ended, LONG, Running, await_end};
 use crate::support::locks::lone_lock;
-use crate::support::{Server, signal, wait_until};
+use crate::support::{Server, field, relay, signal, wait_until};
 
 /// Starts the line that `choosing.md` has for cron.
 fn cron(server: &Server, patience: &[&str]) -> Running {
@@ -42,15 +45,33 @@ fn no_job_runs_again_while_the_server_loads_its_period() {
 
 /// Starts a run, and returns when the server has its command for the period, but has not executed it.
 fn storing(server: &Server) -> Running {
-    server.run::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]);
-    let run = cron(server, &["-n"]);
-    assert!(wait_until(LONG, || server.clients().iter().any(|line| line.contains("cmd=eval"))));
+    // An earlier pause would hold up the test message of the new connection.
+    let admin = Arc::new(Mutex::new(Some(server.connection())));
+    let unused = admin.clone();
+    let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
+        let admin = admin.clone();
+        relay::forward(&far, &near, |bytes, to| to.write_all(bytes));
+        relay::forward(&near, &far, move |bytes, to| {
+            // Only the script that stores a period has this command.
+            if String::from_utf8_lossy(bytes).contains("hset")
+                && let Some(mut admin) = admin.lock().unwrap().take()
+            {
+                redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec(&mut admin).unwrap();
+            }
+            to.write_all(bytes)
+        });
+    });
+    let run = cron(server, &["-n", "--url", &format!("redis://127.0.0.1:{port}")]);
+    assert!(wait_until(LONG, || unused.lock().unwrap().is_none()));
+    let is_paused_script =
+        |line: &String| line.contains("cmd=eval") && field(line, "flags").contains('b');
+    assert!(wait_until(LONG, || server.clients().iter().any(is_paused_script)));
     run
 }
 
 #[test]
 fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
-    needs!(WritePause);
+    needs!(WritePause, Resp3);
     let server = Server::start();
     let first = storing(&server);
     first.signal(libc::SIGSTOP);
@@ -65,7 +86,7 @@ fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
 
 #[test]
 fn a_signal_while_the_period_is_stored_leaves_the_job_to_another_host() {
-    needs!(WritePause);
+    needs!(WritePause, Resp3);
     let server = Server::start();
     let first = storing(&server);
     first.signal(libc::SIGTERM);

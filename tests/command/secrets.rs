@@ -6,6 +6,7 @@ use std::process::Stdio;
 use crate::portalock;
 use crate::process::Program;
 use crate::support::Server;
+use crate::support::features::{Feature, has};
 
 const PASSWORD: &str = "hunter2-s3cret";
 
@@ -72,7 +73,10 @@ fn a_url_that_is_not_utf8_is_replaced() {
     let ended = program.run();
     assert_eq!(ended.code(), 0, "{ended:?}");
     assert!(ended.out.contains("PORTALOCK_NAME=x\n"), "{ended:?}");
-    assert!(ended.out.contains(&format!("PORTALOCK_URL={}\n", server.url())), "{ended:?}");
+    assert!(
+        ended.out.contains(&format!("PORTALOCK_URL={}\n", server.url_without_fallback())),
+        "{ended:?}"
+    );
 }
 
 /// The inner run has the URL without its password. So the same server refuses it.
@@ -216,7 +220,10 @@ fn a_run_follows_the_credentials_in_its_file() {
         let ended = running.wait();
         assert!(ended.code() == 0 && !ended.err.contains("hunter"), "{ended:?}");
     }
-    assert_eq!(server.command_counts()["auth"], 2);
+    // With RESP2 each new connection sends `AUTH`, too.
+    if has(Feature::Resp3) {
+        assert_eq!(server.command_counts()["auth"], 2);
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ const ERASED: &str = "\r\x1b[K";
 /// The command on a terminal.
 pub fn on_terminal(server: &Server, columns: u16, words: &[&str]) -> Pty {
     let mut command = Command::new(env!("CARGO_BIN_EXE_portalock"));
-    command.args(words).env("PORTALOCK_URL", server.url()).env("TERM", "xterm");
+    command.args(words).env("PORTALOCK_URL", server.url_without_fallback()).env("TERM", "xterm");
     Pty::start(command, columns)
 }
 
@@ -101,7 +101,9 @@ fn no_status_line_without_a_capable_terminal() {
     let ended = portalock(&server).args(&["run", "-w", "1.5", "x", "true"]).run();
     assert_eq!((ended.code(), ended.out.as_str(), ended.err.as_str()), (1, "", ""));
     let mut command = Command::new(env!("CARGO_BIN_EXE_portalock"));
-    command.args(["run", "-w", "1.5", "x", "true"]).env("PORTALOCK_URL", server.url());
+    command
+        .args(["run", "-w", "1.5", "x", "true"])
+        .env("PORTALOCK_URL", server.url_without_fallback());
     let mut dumb = Pty::start(
         {
             command.env("TERM", "dumb");
@@ -186,7 +188,7 @@ fn the_status_line_adds_no_member_and_few_messages() {
 pub fn shell(server: &Server) -> Pty {
     let mut command = Command::new("bash");
     command.args(["--norc", "--noprofile", "-i"]).env("PS1", "> ").env("TERM", "xterm");
-    command.env("PORTALOCK_URL", server.url()).env_remove("PROMPT_COMMAND");
+    command.env("PORTALOCK_URL", server.url_without_fallback()).env_remove("PROMPT_COMMAND");
     command.env("HISTFILE", "/dev/null").env("portalock", env!("CARGO_BIN_EXE_portalock"));
     let mut shell = Pty::start(command, 200);
     shell.await_shown("> ");
@@ -358,7 +360,7 @@ fn ctrl_z_without_a_shell_does_not_stop_the_wait() {
     let mut command = Command::new("/bin/sh");
     let portalock = env!("CARGO_BIN_EXE_portalock");
     command.args(["-c", &format!("'{portalock}' run x echo ran; echo over")]);
-    command.env("PORTALOCK_URL", server.url()).env("TERM", "xterm");
+    command.env("PORTALOCK_URL", server.url_without_fallback()).env("TERM", "xterm");
     let mut terminal = Pty::start(command, 80);
     terminal.await_shown("1 of 1 in the queue");
     terminal.type_in("\x1a");

@@ -258,7 +258,7 @@ fn arrange(cell: &Cell, server: &Server) -> (Vec<Lock>, Network) {
 fn check(state: State) {
     for_all_kinds(state, |kind| {
         let server = settled();
-        let cell = Cell { kind, state, url: &server.url(), name: NAME.to_owned() };
+        let cell = Cell { kind, state, url: &server.url_without_fallback(), name: NAME.to_owned() };
         let mut scene = arrange(&cell, &server);
         cell.check_views();
         cell.check_reap();
@@ -328,7 +328,7 @@ fn cell(kind: Kind, state: State, url: &str) -> Cell<'_> {
 #[test]
 fn a_plain_lock_beside_a_semaphore_is_held_and_has_no_permit() {
     let server = Server::start();
-    let url = server.url();
+    let url = server.url_without_fallback();
     let [semaphore, plain] =
         [Kind::Semaphore, Kind::Lock].map(|kind| cell(kind, State::Held, &url));
     let _locks = (semaphore.arrange(), plain.fill(&url, "plain"));
@@ -342,7 +342,7 @@ fn a_plain_lock_beside_a_semaphore_is_held_and_has_no_permit() {
 #[test]
 fn holders_names_those_who_answer_and_the_address_of_a_silent_one() {
     let server = Server::start();
-    let url = server.url();
+    let url = server.url_without_fallback();
     let cell = cell(Kind::Lock, State::StoppedWaiter, &url);
     let _scene = arrange(&cell, &server);
     let is_waiter = |line: &String| {
@@ -356,7 +356,8 @@ fn holders_names_those_who_answer_and_the_address_of_a_silent_one() {
 #[test]
 fn the_hold_of_a_holder_that_is_away_dates_from_its_grant() {
     let server = settled();
-    let (url, network) = (server.url(), Network::to(&server.tcp_url(), &[server.port()]));
+    let (url, network) =
+        (server.url_without_fallback(), Network::to(&server.tcp_url(), &[server.port()]));
     let cell = cell(Kind::Lock, State::Away, &url);
     let begun = store_pause(&server, NAME) - 3_600_000;
     server.run::<()>(&["PEXPIRE", "job-lock-hold", "2000"]);
@@ -373,7 +374,7 @@ fn the_hold_of_a_holder_that_is_away_dates_from_its_grant() {
 #[test]
 fn a_refused_run_and_the_polls_of_wait_look_at_one_kind_on_one_connection() {
     let server = Server::start();
-    let url = server.url();
+    let url = server.url_without_fallback();
     let cell = cell(Kind::Lock, State::Held, &url);
     let _holder = cell.arrange();
     let mut admin = server.connection();
@@ -392,7 +393,7 @@ fn a_refused_run_and_the_polls_of_wait_look_at_one_kind_on_one_connection() {
 #[test]
 fn wait_does_not_call_a_name_free_that_has_changed_its_kind() {
     let server = Server::start();
-    let url = server.url();
+    let url = server.url_without_fallback();
     let plain = cell(Kind::Lock, State::Held, &url).arrange();
     let polls = || server.command_counts().get("time").copied().unwrap_or(0);
     let mut waiting = crate::portalock(&server).args(&["wait", NAME]).start();

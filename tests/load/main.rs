@@ -64,6 +64,8 @@ impl Case {
 fn the_cost_of_a_disturbance_grows_only_with_the_locks_and_passes() {
     // Without it each search for a silent member lists all clients, so its cost grows with them.
     needs!(ClientListById);
+    // The limits are those for one connection for each member.
+    needs!(Resp3);
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let locks = number("PORTALOCK_LOAD_LOCKS", LOCKS);
     assert!(locks >= LOCKS, "the small size would have no lock at the disturbed node of a cluster");

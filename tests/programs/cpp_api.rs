@@ -90,11 +90,20 @@ fn a_child_cannot_use_inherited_objects() {
 
 #[test]
 fn the_tls_options_take_effect() {
-    needs!(Tls);
+    needs!(Tls, ChannelRules);
     let [authority, distrusted] = [(); 2].map(|()| Authority::new());
     let secure = Secure::start(&authority, "yes");
     let (certificate, key) = authority.certify("client", |_| {});
-    secure.server.run_acl(&["ACL", "SETUSER", "ann", "on", ">first", "&staging:*", "+@all"]);
+    secure.server.run_acl(&[
+        "ACL",
+        "SETUSER",
+        "ann",
+        "on",
+        ">first",
+        "resetchannels",
+        "&staging:*",
+        "+@all",
+    ]);
     let files = [authority.ca(), certificate, key, distrusted.ca()];
     let program = build(GCC, "c++17", &[], &["tests/cpp/tls.cpp"]);
     let status = program.command().arg(secure.url()).args(files).status().unwrap();

@@ -33,7 +33,7 @@ fn fencing_tokens_rise_over_clients_and_hand_overs() {
 fn fencing_tokens_continue_an_existing_counter() {
     let server = Server::start();
     server.run::<()>(&["SET", "fenced-fence", "41"]);
-    let lock = fenced_lock(&client(&server.url()), "fenced");
+    let lock = fenced_lock(&client(&server.url_without_fallback()), "fenced");
     lock.acquire(Wait::Default).unwrap();
     assert_eq!(lock.fencing_token(), Some(42));
 }
@@ -41,7 +41,7 @@ fn fencing_tokens_continue_an_existing_counter() {
 #[test]
 fn an_acquire_of_a_free_lock_draws_one_token() {
     let server = Server::start();
-    let lock = fenced_lock(&client(&server.url()), "fenced");
+    let lock = fenced_lock(&client(&server.url_without_fallback()), "fenced");
     lock.acquire(Wait::Default).unwrap();
     assert_eq!(server.command_counts().get("incr"), Some(&1));
 }

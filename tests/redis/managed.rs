@@ -22,7 +22,7 @@ fn locks_work_without_the_commands_that_providers_deny() {
     let rules = "default on nopass ~* &* +@all -config -acl -cluster -client +client|setname \
                  -debug -monitor -save -shutdown -replicaof";
     let server = Server::with(&[("user", &known_rules(rules))]);
-    let url = server.url();
+    let url = server.url_without_fallback();
     let held = fenced_lock(&client(&url), "jobs");
     held.acquire(wait(5_000)).unwrap();
     assert_eq!(held.fencing_token(), Some(1));

@@ -249,7 +249,7 @@ fn a_loss_is_counted_once() {
 
 #[test]
 fn reaped_members_and_the_wait_for_them_are_counted() {
-    needs!(ClientListById);
+    needs!(ClientListById, Resp3);
     with_each_kind_of_client(|server, client| {
         let lock = warm(&client, "silent");
         let mut worker = Worker::spawn(&server.url(), "silent");

@@ -119,7 +119,8 @@ fn echoes_intact(server: &Server) -> bool {
     socket.write_all(commands.as_bytes()).unwrap();
     let mut replies = Vec::new();
     socket.read_to_end(&mut replies).unwrap();
-    String::from_utf8_lossy(&replies).contains(&format!("own\r\n$200\r\n{text}\r\n"))
+    String::from_utf8_lossy(&replies)
+        .contains(&format!("message\r\n$3\r\nown\r\n$200\r\n{text}\r\n"))
 }
 
 /// Asks a server of its own, so the answer changes no statistics and depends on no settings of a test.

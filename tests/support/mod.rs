@@ -201,6 +201,15 @@ impl Server {
         format!("unix://{}{}", self.socket().display(), wanted_protocol())
     }
 
+    /// Like [`url`](Self::url), but it asks for RESP2 if the client would fall back to it. That fallback repeats the first join,
+    /// and can cost a warning and a fencing token.
+    pub fn url_without_fallback(&self) -> String {
+        if self.in_memory.is_some() || features::has(features::Feature::Resp3) {
+            return self.url();
+        }
+        format!("unix://{}?protocol=resp2", self.socket().display())
+    }
+
     /// Returns the URL with the TCP port.
     pub fn tcp_url(&self) -> String {
         format!("redis://127.0.0.1:{}{}", self.port(), wanted_protocol())

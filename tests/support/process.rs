@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use super::features::{Feature, has};
 use super::{die_with_parent, signal, wait_until};
 
 /// Longer than any working program takes on a busy machine.
@@ -81,8 +82,10 @@ impl Running {
         self.text("out")
     }
 
+    /// Its standard error, without the warning that every client gives on a server that garbles RESP3 by default.
     pub fn err(&self) -> String {
-        self.text("err")
+        let is_usual = |line: &str| line.contains("garbles RESP3") && !has(Feature::Resp3);
+        self.text("err").split_inclusive('\n').filter(|line| !is_usual(line)).collect()
     }
 
     fn text(&self, name: &str) -> String {

@@ -5,6 +5,7 @@ use std::sync::mpsc::channel;
 
 use portalock::{Client, ClientOptions, Status, Wait};
 
+use crate::support::features::{Feature, has};
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, field, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, sharing_client, status};
@@ -55,8 +56,11 @@ fn holder_and_waiter_log_in_again_and_never_hold_together() {
             clients
                 .iter()
                 .for_each(|client| client.set_credentials(Some("bob"), "second").unwrap());
-            await_connections(&server, "ann", 0);
-            server.run::<()>(&["ACL", "DELUSER", "ann"]);
+            // With RESP2 a subscriber cannot log in again.
+            if has(Feature::Resp3) {
+                await_connections(&server, "ann", 0);
+                server.run::<()>(&["ACL", "DELUSER", "ann"]);
+            }
             assert_eq!(clients[0].holders("jobs", LONG).unwrap().len(), 2);
             assert!(!waiting.is_finished());
             holder.release_wait(LONG).unwrap();

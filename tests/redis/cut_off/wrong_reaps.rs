@@ -105,7 +105,7 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
     dead.silence(BOTH_WAYS);
     let scanner = client(&scanning.url);
     holder.stops_before(GRACE, || granted(&lock(&scanner, "hot")));
-    if has(Feature::ClientListById) {
+    if has(Feature::ClientListById) && has(Feature::Resp3) {
         assert!(visits.load(SeqCst) >= 2, "the visitor was not there at both lists");
     }
     own.release_wait(LONG).unwrap();

@@ -27,7 +27,17 @@ fn a_far_holder_of_a_permit_is_shown_and_a_paused_one_is_not_taken_for_gone() {
 fn a_long_list_is_complete() {
     needs!(ChannelRules);
     let server = Server::with(&[]);
-    server.run_acl(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&jobs*", "+@all"]);
+    server.run_acl(&[
+        "ACL",
+        "SETUSER",
+        "app",
+        "on",
+        ">secret",
+        "~*",
+        "resetchannels",
+        "&jobs*",
+        "+@all",
+    ]);
     let (mut connection, stem) = (server.connection(), "x".repeat(1_000));
     let mut hidden = connection.as_pubsub();
     let channels = |number| [format!("{stem}{number}"), format!("{stem}{number}-{:032x}", 3)];

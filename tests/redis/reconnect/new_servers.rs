@@ -6,6 +6,7 @@ use portalock::{LossReason, Mode, Status, Wait};
 
 use super::{has_returned, held, settled, waiter};
 use crate::proxy::Proxy;
+use crate::support::features::{Feature, has};
 use crate::support::locks::{client, lone_lock, sharing_client, watch};
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
 use crate::support::{Server, wait_until};
@@ -19,13 +20,16 @@ fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
     let holder = held(&own, "job", Mode::Exclusive);
     let losses = watch(&holder);
     let (next, granted) = waiter(&client(&server.tcp_url()), options(), Mode::Exclusive);
+    // A fallback to RESP2 can cost a token.
+    let token = holder.fencing_token();
+    assert!(token == Some(1001) || token == Some(1002) && !has(Feature::Resp3));
     server.restart();
     assert!(has_returned(&own, 1));
     assert!(granted.recv_timeout(TIMEOUT + GRACE + ms(1_200)).is_err());
-    assert_eq!(holder.fencing_token(), Some(1001));
+    assert_eq!(holder.fencing_token(), token);
     holder.release().unwrap();
     granted.recv_timeout(LONG).unwrap();
-    assert!(next.fencing_token() > Some(1001) && losses.try_recv().is_err());
+    assert!(next.fencing_token() > token && losses.try_recv().is_err());
 }
 
 #[test]
@@ -64,7 +68,8 @@ fn a_server_that_loads_old_data_serves_plain_locks_and_gets_the_token_of_a_holde
     assert!(has_returned(&own, 1));
     holder.verify(LONG).unwrap();
     assert!(server.run::<String>(&["INFO", "errorstats"]).contains("errorstat_LOADING"));
-    assert_eq!(server.run::<u64>(&["GET", "job-fence"]), 1_001);
+    assert_eq!(server.run::<u64>(&["GET", "job-fence"]), holder.fencing_token().unwrap());
+    assert!(holder.fencing_token() > Some(1_000));
 }
 
 #[test]
