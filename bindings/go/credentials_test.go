@@ -10,8 +10,19 @@ import (
 	"time"
 )
 
-func TestALockSurvivesAChangeOfUser(t *testing.T) {
+// startWithUsers skips the test if the server has no users with rules for channels, as before Redis 6.2.
+func startWithUsers(t *testing.T) *server {
 	s := start(t)
+	setting, err := s.command("CONFIG GET acl-pubsub-default")
+	must(t, err)
+	if setting == "" {
+		t.Skip("the server has no rules for channels")
+	}
+	return s
+}
+
+func TestALockSurvivesAChangeOfUser(t *testing.T) {
+	s := startWithUsers(t)
 	run := func(words string) string {
 		answer, err := s.command(words)
 		must(t, err)
@@ -20,8 +31,8 @@ func TestALockSurvivesAChangeOfUser(t *testing.T) {
 	isGone := func(user string) func() bool {
 		return func() bool { return !strings.Contains(run("CLIENT LIST"), "user="+user) }
 	}
-	run("ACL SETUSER ann on >first ~* &staging:* +@all")
-	run("ACL SETUSER bob on >second ~* &staging:* +@all")
+	run("ACL SETUSER ann on >first ~* resetchannels &staging:* +@all")
+	run("ACL SETUSER bob on >second ~* resetchannels &staging:* +@all")
 	file := filepath.Join(t.TempDir(), "password")
 	must(t, os.WriteFile(file, []byte("first\n"), 0o600))
 	client, err := NewClient(s.url()+"?user=ann",
@@ -41,7 +52,7 @@ func TestALockSurvivesAChangeOfUser(t *testing.T) {
 }
 
 func TestOnlyACampaignAfterALostTermWaitsForALatePassword(t *testing.T) {
-	s := start(t)
+	s := startWithUsers(t)
 	run := func(words string) {
 		_, err := s.command(words)
 		must(t, err)

@@ -38,7 +38,11 @@ func launch(settings ...string) (*server, error) {
 }
 
 func (s *server) run() error {
-	s.process = exec.Command("redis-server", append([]string{"--port", "0", "--unixsocket", s.socket(),
+	program := os.Getenv("PORTALOCK_SERVER")
+	if program == "" {
+		program = "redis-server"
+	}
+	s.process = exec.Command(program, append([]string{"--port", "0", "--unixsocket", s.socket(),
 		"--save", "", "--appendonly", "no", "--dir", s.dir, "--loglevel", "warning"}, s.settings...)...)
 	s.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := s.process.Start(); err != nil {

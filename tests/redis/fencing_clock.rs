@@ -48,7 +48,7 @@ fn a_counter_expires_only_when_the_clock_has_passed_it() {
     let first = token(&order);
     assert!(wait_until(LONG, || server.run::<Vec<String>>(&["KEYS", "*"]) == ["ahead-fence"]));
     assert!(token(&order) > first);
-    assert_eq!(token(&ahead), high + 2);
+    assert_eq!(token(&ahead), high + steps + 1);
 }
 
 #[test]

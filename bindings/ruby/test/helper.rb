@@ -39,7 +39,8 @@ class RedisServer
   end
 
   def start
-    @pid = spawn(*DIE_WITH_PARENT, "redis-server", "--port", "0", "--unixsocket", @socket, "--save", "",
+    program = ENV.fetch("PORTALOCK_SERVER", "redis-server")
+    @pid = spawn(*DIE_WITH_PARENT, program, "--port", "0", "--unixsocket", @socket, "--save", "",
                  "--dir", @dir, *@settings, out: File::NULL, err: File::NULL)
     deadline = Time.now + 10
     until answers?

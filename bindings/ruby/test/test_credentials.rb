@@ -6,7 +6,9 @@ require_relative "helper"
 class CredentialsTest < PortalockTest
   def setup
     super
-    %w[ann bob].each { |user| server.run("ACL", "SETUSER", user, "on", ">of-#{user}", "~*", "&staging:*", "+@all") }
+    %w[ann bob].each do |user|
+      server.run("ACL", "SETUSER", user, "on", ">of-#{user}", "~*", "resetchannels", "&staging:*", "+@all")
+    end
     @file = File.join(Dir.mktmpdir, "password")
     File.write(@file, "of-ann\n")
     @client = client("#{server.url}?user=ann", password_file: @file, prefix: "staging:", idle_timeout: 0.01)
