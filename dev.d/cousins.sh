@@ -161,13 +161,13 @@ on_cousin() {
 
 # cmd_cousins [NAME...]
 cmd_cousins() {
-    local names=("$@") name suites=${PORTALOCK_COUSIN_SUITES:-redis interop command chaos}
+    local names=("$@") name chosen=${PORTALOCK_COUSIN_SUITES:-redis interop command chaos}
     [ $# != 0 ] || mapfile -t names < <(cousin_list | sed 's/ .*//')
     count_steps
     choose_optimised_build
     need_redis && need_peers || exit
     for name in "${names[@]}"; do
-        prepare "installation of $name" need_cousin "$name" && cousin_tests "$name" "$name" "$suites"
+        prepare "installation of $name" need_cousin "$name" && cousin_tests "$name" "$name" "$chosen"
     done
     exit 0
 }

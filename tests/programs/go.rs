@@ -70,6 +70,7 @@ fn the_examples_of_the_documentation_print_what_they_say() {
 /// This test is not in the run with all checks.
 #[test]
 fn the_tls_options_take_effect() {
+    needs!(Tls);
     run_tests(go("bindings/go").args(["test", "-vet=off", "-run=^TestTLS"]), 1);
 }
 

@@ -66,6 +66,7 @@ fn credentials_can_change() {
 
 #[test]
 fn the_tls_options_take_effect() {
+    needs!(Tls);
     passes("test_tls.rb");
 }
 
