@@ -5,9 +5,15 @@ use portalock::{Finding, Severity};
 
 use crate::support::cluster::{Cluster, SLOTS, slot_of};
 use crate::support::features::is_finding_of_version;
-use crate::support::locks::problems;
 use crate::support::wait_until;
 use crate::{LONG, client};
+
+/// The findings that are not fine, without those that every server of this version gets.
+fn problems(url: &str, name: Option<&str>) -> Vec<Finding> {
+    let mut found = crate::support::locks::problems(url, name);
+    found.retain(|finding| !is_finding_of_version(&finding.subject));
+    found
+}
 
 /// As [`problems`], but waits until there are this many. After a start or a change, nodes need a second to report how
 /// much of its master's data a replica has.
@@ -15,7 +21,6 @@ fn await_problems(count: usize, url: &str, name: Option<&str>) -> Vec<Finding> {
     let mut found = Vec::new();
     let done = || {
         found = problems(url, name);
-        found.retain(|finding| !is_finding_of_version(&finding.subject));
         found.len() == count
     };
     let _ = wait_until(LONG, done);
@@ -59,7 +64,8 @@ fn a_new_cluster_has_no_problems() {
     assert_eq!(found("nodes"), "3 masters and 3 replicas; 6 of these nodes were checked");
     assert_eq!(found("slots"), "every slot has a master");
     assert_eq!(found("rights"), "this user has all permissions that locks need");
-    assert!(found("server").starts_with("redis "), "{}", found("server"));
+    let product = found("server").split(' ').next().unwrap();
+    assert!(["redis", "valkey", "redict"].contains(&product), "{}", found("server"));
     assert!(all.iter().filter(|finding| finding.subject == "round trip").count() < 6, "{all:?}");
 }
 
