@@ -15,8 +15,10 @@ pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> O
             let in_queue = host.subscribers(readers) + host.subscribers(writers);
             let to: &[&[u8]] = if host.subscribers(channel) == in_queue {
                 &[writers, response]
-            } else {
+            } else if host.subscribers(channel).max(host.subscribers(readers)) < 1 << 22 {
                 &[channel]
+            } else {
+                &[]
             };
             to.iter().for_each(|channel| host.send(channel, ping));
             &[channel, readers]

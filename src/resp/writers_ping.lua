@@ -8,7 +8,8 @@ if all_know_the_queue then
   -- The other readers need not hear it. The reader's own response channel gives it the echo.
   redis.call('PUBLISH', writers, ping)
   redis.call('PUBLISH', response, ping)
-else
+elseif math.max(counts[2], counts[4]) < 2 ^ 22 then
+  -- With a count that cannot be true, the reader would ignore the answers, and ping again in another way.
   redis.call('PUBLISH', channel, ping)
 end
 return {unpack(counts, 1, 4)}

@@ -27,6 +27,7 @@ fn start(server: &Server, count: usize) -> Crowd {
 
 fn held(server: &Server) -> Lock {
     let holder = lone_lock(&server.url(), NAME);
+    holder.on_lost(Some(Box::new(|loss| eprintln!("the first holder: {loss:?}"))));
     holder.acquire(wait(5_000)).unwrap();
     holder
 }

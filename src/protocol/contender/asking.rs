@@ -199,6 +199,11 @@ impl Contender {
             Count::Exact(members) => (members, members),
             Count::Beside { members, .. } if trust_members => (members, members),
             Count::Beside { receivers, members } => (receivers, members),
+            // Valkey 9 miscounts while it resizes a table, and each leave and join advances that work. So readers that come
+            // together can repair the count. If each pinged all others instead, the pongs would starve their health checks.
+            Count::Unknown if number == 0 && self.wants == Mode::Shared => {
+                return self.back_off(Return::As(self.id));
+            }
             Count::Unknown => {
                 // The result of a plain `PUBLISH` to all members needs no other count.
                 (self.miscounted, self.precision) = (true, Precision::Plain);

@@ -8,6 +8,7 @@ use super::{NAME, held, meter, start};
 use crate::ms;
 use crate::support::Server;
 use crate::support::crowd::Crowd;
+use crate::support::features::{Feature, has};
 use crate::support::meter::{Cost, Meter};
 
 /// The greatest number of hand-overs that are measured together.
@@ -105,7 +106,9 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     std::thread::sleep(ms(500));
     let at_rest = meter.at_rest(ms(3_000));
     println!("at rest each sends {:.2} commands a second", at_rest.commands / 1000.0);
-    assert!(at_rest.commands <= 1.1 * 1000.0, "{at_rest:?}");
+    // Valkey 9 miscounts from 897 to 1,024 subscribers. The line then seems shorter, so its waiters ask the members sooner.
+    let most = if has(Feature::TrueCounts) { 1.1 } else { 2.2 };
+    assert!(at_rest.commands <= most * 1000.0, "{at_rest:?}");
 
     let begun = meter.begin();
     let mut late = Crowd::at(&server.url(), NAME, 30);
