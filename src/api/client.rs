@@ -120,6 +120,12 @@ impl Client {
         self.converse(None, timeout, |dialogue| dialogue.round_trip())
     }
 
+    /// For the command: waits until the server has answered what this client has sent.
+    #[doc(hidden)]
+    pub fn flush(&self, timeout: Duration) -> Result<()> {
+        self.pool.flush(timeout.min(MAX_SPAN))
+    }
+
     /// For the command: the end of a message about a pause, which names `fixed_server` if the URL could have it.
     #[doc(hidden)]
     pub fn pause_hint(&self) -> &'static str {

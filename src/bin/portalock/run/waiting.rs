@@ -27,6 +27,8 @@ const PING_LIMIT: Duration = Duration::from_secs(2);
 
 /// How long a run that is refused looks for a pause, and with `-v` for a period.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
+/// How long a silent server can delay a stop of this process.
+const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 /// How the wait has ended.
 pub enum WaitEnd {
@@ -217,6 +219,8 @@ impl Waiting<'_> {
         let _ = self.lock.release();
         self.live.erase();
         await_removals(self.lock);
+        // With RESP2, the command that leaves the queue may still wait for an earlier reply, and a stopped process sends nothing.
+        let _ = self.client.flush(LEAVE_LIMIT);
         voice::settle();
         self.handle_pending_signals(inbox);
         while let (Some(signal), None) = (self.stop.take(), self.signal) {
