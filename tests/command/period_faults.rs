@@ -22,7 +22,6 @@ fn has_run(server: &Server) -> bool {
 
 #[test]
 fn no_job_runs_again_while_the_server_loads_its_period() {
-    needs!(SlowLoading);
     let mut server = Server::start();
     assert!(has_run(&server));
     server.save_for_loading(60);

@@ -138,8 +138,6 @@ fn a_waiter_that_may_not_reap_logs_one_warning() {
 /// Each acquire comes to the lock channel only when the one before it gives up.
 #[test]
 fn overlapping_short_acquires_get_past_a_dead_host() {
-    // Otherwise each attempt needs full lists, and their client fetches only one a second.
-    needs!(ClientListById);
     let server = Server::start();
     side_by_side(&[false, true], |shares, name| {
         let network = Topology::of(&server).network();

@@ -1,6 +1,7 @@
 //! A server that takes long to load its data. It restarts for that, because `DEBUG RELOAD` crashes Redis 7.2 and newer while a
 //! lock is held.
 
+use super::features::{Feature, has};
 use super::process::LONG;
 use super::{Server, wait_until};
 
@@ -20,7 +21,15 @@ impl Server {
     /// Restarts the server, and returns while it loads what it has saved.
     pub fn begin_loading(&mut self) {
         self.kill();
-        self.child = Some(self.spawn(&SLOWLY));
+        let slowly: &[&str] = if has(Feature::SlowLoading) {
+            &SLOWLY
+        } else {
+            // An older server replays a log of sleeps instead, and answers its clients after every thousand.
+            let sleep = redis::cmd("DEBUG").arg("SLEEP").arg("0.00001").get_packed_command();
+            std::fs::write(self.dir().join("appendonly.aof"), sleep.repeat(1_000_000)).unwrap();
+            &["--appendonly", "yes"]
+        };
+        self.child = Some(self.spawn(slowly));
         let is_loading = || self.ping().is_err_and(|error| error.code() == Some("LOADING"));
         assert!(wait_until(LONG, is_loading), "the server does not begin to load");
     }
@@ -29,7 +38,7 @@ impl Server {
     pub fn finish_loading(&mut self) {
         let mut hurry = redis::cmd("CONFIG");
         if hurry.arg(&["SET", "key-load-delay", "0"]).exec(&mut self.connection()).is_err() {
-            // Redis 6 changes no setting while it loads.
+            // Before version 7, Redis changes no setting while it loads.
             self.restart();
         }
         assert!(wait_until(LONG, || self.ping().is_ok()), "the server goes on loading");

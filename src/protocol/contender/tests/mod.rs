@@ -172,6 +172,17 @@ fn a_ping_whose_echo_is_lost_is_repeated() {
     assert_eq!(bench.pong(1, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
 }
 
+#[test]
+fn after_a_wrong_count_a_reader_joins_once_more_before_it_pings_all() {
+    let mut bench = Bench::new(Mode::Shared);
+    bench.on(joined(1 << 40, 0));
+    assert_eq!(bench.on(Input::Asked { number: 0, count: Count::Unknown }), [Output::Leave]);
+    assert_eq!(bench.on(Input::Unsubscribed), [Output::Join { number: 1, seated: false }]);
+    bench.on(joined(1 << 40, 0));
+    let outputs = bench.on(Input::Asked { number: 1, count: Count::Unknown });
+    assert!(matches!(outputs[..], [Output::Ask { audience: Audience::All, .. }]), "{outputs:?}");
+}
+
 /// Garbage on the response channel must not count as the answer of the holder.
 #[test]
 fn a_pong_before_the_echo_does_not_count() {
