@@ -86,12 +86,12 @@ from_debian() {
         chmod +x "$dir/server"
 }
 
-# Another cousin, with eight I/O threads. They spin, and at full priority they would starve the clients on a small machine.
+# Another cousin, with eight I/O threads.
 from_threaded() {
     local dir=$1 other=$2
     need_cousin "$other" || return
     # shellcheck disable=SC2016
-    printf '#!/bin/sh\nexec nice -n 8 "${0%%/*}/../%s/server" "$@" --io-threads 8\n' "$other" >"$dir/server" && chmod +x "$dir/server"
+    printf '#!/bin/sh\nexec "${0%%/*}/../%s/server" "$@" --io-threads 8\n' "$other" >"$dir/server" && chmod +x "$dir/server"
 }
 
 library_path() {

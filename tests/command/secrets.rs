@@ -68,7 +68,8 @@ fn a_url_that_is_not_utf8_is_replaced() {
     use std::os::unix::ffi::OsStrExt;
     let server = Server::start();
     let odd = std::ffi::OsStr::from_bytes(b"unix:///s?pass=hunter2\xff");
-    let mut program = portalock(&server).args(&["--url", &server.url(), "run", "x", "env"]);
+    let mut program =
+        portalock(&server).args(&["--url", &server.url_without_fallback(), "run", "x", "env"]);
     program.command().env("PORTALOCK_URL", odd);
     let ended = program.run();
     assert_eq!(ended.code(), 0, "{ended:?}");

@@ -171,7 +171,7 @@ fn a_portalock_writer_before_a_portalocker_reader(version: Version) {
 fn fencing_tokens_rise_across_portalock_and_portalocker() {
     let server = Server::start();
     let mut theirs = V4_5_0.spawn(&server, NAME);
-    let ours = fenced_lock(&client(&server.tcp_url()), NAME);
+    let ours = fenced_lock(&client(&server.url_without_fallback()), NAME);
     for round in 0..3u64 {
         ours.acquire(portalock::Wait::Default).unwrap();
         assert_eq!(ours.fencing_token(), Some(round * 2 + 1));

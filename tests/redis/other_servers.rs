@@ -35,7 +35,7 @@ fn word(old: &str, new: &str) -> Change {
 
 /// Gives the reply to `HELLO` the field by which this product is known.
 fn named(product: &str) -> Change {
-    word("version", &format!("{product}_version"))
+    word("proto", &format!("{product}_version"))
 }
 
 /// Another reader seems to join between the count of the members and that of the readers: both are 2.

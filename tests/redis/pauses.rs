@@ -175,6 +175,8 @@ fn a_process_paused_during_its_join_asks_again() {
         let mut paused = Worker::spawn(&server.url(), "jobs");
         paused.expect("x 5000", "got x");
         paused.expect("r", "released");
+        // With RESP2, the join would wait in the process for the last reply to the release.
+        std::thread::sleep(ms(300));
         server.stop();
         paused.tell("x 20000");
         std::thread::sleep(ms(50));

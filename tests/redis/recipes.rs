@@ -114,7 +114,7 @@ fn wrong_arguments_are_refused_with_their_cause() {
 #[test]
 fn waiters_of_a_semaphore_are_served_in_order() {
     let server = Server::start();
-    let permit = || semaphore(&client(&server.url()), "gpu", 2);
+    let permit = || semaphore(&client(&server.url_without_fallback()), "gpu", 2);
     let (holders, (served, order)) = ([permit(), permit()], channel());
     holders.iter().for_each(|holder| holder.acquire(Wait::For(LONG)).unwrap());
     thread::scope(|scope| {

@@ -287,16 +287,19 @@ fn each_message_of_a_health_check_is_counted() {
         let mut options = LockOptions::new();
         options.health_check_interval(ms(100)).unwrap().session_timeout(LONG).unwrap();
         let lock = client.lock("checked", options).unwrap();
+        // The first join of a connection publishes a test.
+        lock.acquire(Wait::Default).unwrap();
+        lock.release_wait(LONG).unwrap();
+        client.flush(LONG).unwrap();
         let published = || server.command_counts().get("publish").copied().unwrap_or(0) as i64;
         let (begun, before) = (published(), numbers(&client));
         lock.acquire(Wait::Default).unwrap();
-        assert!(wait_until(LONG, || published() - begun >= 4));
+        assert!(wait_until(LONG, || published() - begun >= 3));
         lock.verify(SOON).unwrap();
         lock.release_wait(LONG).unwrap();
-        // The other messages are the `left` event, and with RESP3 the test of the new connection.
-        let others = 1 + i64::from(server.connections_per_member() == 1);
+        // One of the messages is the `left` event.
         assert!(wait_until(SOON, || numbers(&client)["health_checks"] - before["health_checks"]
-            == published() - begun - others));
+            == published() - begun - 1));
         assert!(published() - begun > 3);
     });
 }

@@ -145,7 +145,9 @@ fn a_paused_server_fails_a_health_check() {
 #[test]
 fn a_slow_and_unsteady_path_costs_only_time() {
     let server = Server::start();
-    let proxy = Proxy::delaying(server.port(), Delay { least: ms(0), most: ms(300) });
+    // With RESP2, a release can wait for three round trips of earlier commands.
+    let most = ms(if server.connections_per_member() == 1 { 300 } else { 100 });
+    let proxy = Proxy::delaying(server.port(), Delay { least: ms(0), most });
     let locks =
         [checked_lock(&proxy.url(), "jobs", 1_500), checked_lock(&proxy.url(), "jobs", 1_500)];
     for lock in &locks {

@@ -125,6 +125,8 @@ fn of_two_sets_that_refuse_each_other_one_is_granted() {
 
 #[test]
 fn single_attempts_behind_many_counts_do_not_blame_the_server() {
+    // With RESP2, each of the joins takes round trips of its own.
+    needs!(Resp3);
     let server = Server::with(&[]);
     let proxy = far_from(&server, FAR);
     let (client, (ends, ended)) = (client(&proxy.url()), std::sync::mpsc::channel());

@@ -49,9 +49,11 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
     assert!(has_returned(&own, 1));
     holder.release_wait(LONG).unwrap();
     assert_eq!(dangers(&url), []);
-    // The rules leave out `CLIENT SETINFO`, which is optional. Redis 6 logs no subcommand.
+    // The rules leave out `CLIENT SETINFO` and the questions of a RESP2 login, which are optional. Redis 6 logs no subcommand.
     let mut refused: Vec<Vec<redis::Value>> = server.run(&["ACL", "LOG"]);
-    let optional = ["client", "client|setinfo"].map(|it| redis::Value::BulkString(it.into()));
+    let optional = ["client", "client|setinfo", "ping", "role", "cluster|info"]
+        .map(|name| redis::Value::BulkString(name.into()));
+    let optional = if server.connections_per_member() == 1 { &optional[..2] } else { &optional };
     refused.retain(|entry| !optional.iter().any(|name| entry.contains(name)));
     assert_eq!(refused.len(), 1, "only the doctor's CONFIG GET: {refused:?}");
 
@@ -89,7 +91,7 @@ fn the_documented_rules_are_enough_and_each_missing_one_is_named() {
 
 #[test]
 fn a_user_that_may_not_look_locks_as_before_and_stops_asking() {
-    needs!(Users, ErrorStats);
+    needs!(Users, ErrorStats, Resp3);
     let server = settled();
     let own = client(&user_without(&server, &["+exists", "+hgetall", "~jobs*-lock-hold*"]));
     let plain = lock(&own, "jobs");
@@ -161,7 +163,7 @@ fn a_user_that_may_not_ask_for_keys_is_kept_out_by_a_reservation() {
     let server = settled();
     let own = client(&user_without(&server, &["+exists"]));
     let holder = own.lock("jobs", options()).unwrap();
-    server.run::<()>(&["HSET", "jobs-lock-hold", &"a".repeat(32), "0 0"]);
+    server.run::<()>(&["HSET", "jobs-lock-hold", &"a".repeat(32), "0 9999999999999"]);
     assert_eq!(failure(holder.try_acquire()).status(), Status::Locked);
     server.run::<()>(&["DEL", "jobs-lock-hold"]);
     holder.try_acquire().unwrap();
@@ -170,6 +172,7 @@ fn a_user_that_may_not_ask_for_keys_is_kept_out_by_a_reservation() {
 
 #[test]
 fn a_free_lock_costs_sixteen_commands_if_the_server_tells_what_is_allowed() {
+    needs!(Resp3);
     let server = settled();
     let tells = "return redis.acl_check_cmd and 1 or 0";
     if server.run::<i64>(&["EVAL", tells, "0"]) == 0 {
