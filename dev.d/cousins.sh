@@ -91,7 +91,8 @@ from_threaded() {
     local dir=$1 other=$2
     need_cousin "$other" || return
     # shellcheck disable=SC2016
-    printf '#!/bin/sh\nexec "${0%%/*}/../%s/server" "$@" --io-threads 8\n' "$other" >"$dir/server" && chmod +x "$dir/server"
+    printf '#!/bin/sh\nexec "${0%%/*}/../%s/server" "$@" ${PORTALOCK_THREAD_SETTINGS:---io-threads 8}\n' "$other" >"$dir/server" &&
+        chmod +x "$dir/server"
 }
 
 library_path() {
@@ -159,6 +160,19 @@ on_cousin() {
     cousin_tests "$step" "$1" redis "${@:3}"
 }
 
+# on_few_processors NAME "SUITE...": runs the heavy tests with two I/O threads, and all others with eight.
+#
+# The threads spin: Valkey's under load, and Redis's during CLIENT LIST, which then takes 90 ms on two processors. That starves
+# the clients of the tests with crowds, or with many silent members.
+on_few_processors() {
+    local heavy=(crowds:: crowd:: storm:: turns:: cut_off:: views:: look:: acl::each_missing) settings="--io-threads 2"
+    # Valkey has to garble messages all the same.
+    [[ $1 != valkey-* ]] || settings+=" --min-io-threads-avoid-copy-reply 2"
+    # shellcheck disable=SC2046 # two words for each
+    cousin_tests "$1" "$1" "$2" $(printf -- '--skip %s ' "${heavy[@]}")
+    PORTALOCK_THREAD_SETTINGS=$settings cousin_tests "$1, heavy tests with two threads" "$1" "$2" "${heavy[@]}"
+}
+
 # cmd_cousins [NAME...]
 cmd_cousins() {
     local names=("$@") name chosen=${PORTALOCK_COUSIN_SUITES:-redis interop command chaos}
@@ -167,7 +181,12 @@ cmd_cousins() {
     choose_optimised_build
     need_redis && need_peers || exit
     for name in "${names[@]}"; do
-        prepare "installation of $name" need_cousin "$name" && cousin_tests "$name" "$name" "$chosen"
+        prepare "installation of $name" need_cousin "$name" || continue
+        if [[ $name = *-threads ]] && [ "$(nproc)" -lt 8 ]; then
+            on_few_processors "$name" "$chosen"
+        else
+            cousin_tests "$name" "$name" "$chosen"
+        fi
     done
     exit 0
 }

@@ -50,6 +50,10 @@ impl Access {
         loop {
             let before = self.learned();
             match attempt() {
+                // These errors have used up the time. Another connection of the client has made the discovery.
+                Err(error) if matches!(error.status(), Status::Unclear | Status::Timeout) => {
+                    return Err(error);
+                }
                 Err(_) if self.learned() != before => {}
                 outcome => return outcome,
             }

@@ -56,6 +56,7 @@ impl Question {
 pub struct Backlog {
     answered: Arc<AtomicU64>,
     seen: u64,
+    pub(crate) is_window_full: bool,
 }
 
 impl Backlog {
@@ -132,7 +133,11 @@ impl Inquiries {
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {
             let seen = self.answered.load(Ordering::Relaxed);
-            inquirer.wait_for(Backlog { answered: self.answered.clone(), seen });
+            inquirer.wait_for(Backlog {
+                answered: self.answered.clone(),
+                seen,
+                is_window_full: !has_room,
+            });
         }
         if has_room {
             return self.send(inquiry, stream, now);

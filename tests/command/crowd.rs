@@ -9,7 +9,7 @@ const COUNT: &str = "n=$(cat counter); sleep 0.01; echo $((n + 1)) >counter";
 
 #[test]
 fn fifty_runs_of_a_counter_lose_no_update() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("counter"), "0\n").unwrap();
     let start = |_| {
@@ -25,7 +25,7 @@ fn fifty_runs_of_a_counter_lose_no_update() {
 
 #[test]
 fn tokens_rise_from_run_to_run() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let dir = tempfile::tempdir().unwrap();
     let start = |_| {
         let line = "echo $PORTALOCK_FENCING_TOKEN >>tokens";

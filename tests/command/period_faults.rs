@@ -77,6 +77,8 @@ fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
     server.run::<()>(&["CLIENT", "UNPAUSE"]);
     assert!(wait_until(LONG, || server.run(&["EXISTS", "report-lock-hold"])));
     assert!(server.kill_client(&server.member("report").unwrap()));
+    // With I/O threads, the server closes the connection a little later.
+    assert!(wait_until(LONG, || server.member("report").is_none()));
     first.signal(libc::SIGCONT);
     let ended = first.wait();
     assert!(ended.code() == 75 && ended.out.is_empty(), "{ended:?}");

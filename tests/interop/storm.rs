@@ -140,7 +140,7 @@ fn storm_of(ours: u64, theirs: u64, version: Version) {
     log::listen();
     let seconds: u64 = if std::env::var_os("PORTALOCK_SOAK").is_some() { 60 } else { 8 };
     let span = Duration::from_secs(seconds);
-    let server = Server::for_crowd();
+    let server = Server::start();
     // One in three of the portalock threads speaks RESP2, which takes two connections.
     let urls = [server.tcp_url(), server.tcp_url(), format!("{}?protocol=resp2", server.tcp_url())];
     let mut theirs: Vec<Worker> = (0..theirs).map(|_| version.spawn(&server, NAME)).collect();
@@ -230,7 +230,7 @@ fn a_storm_of_a_hundred_clients_and_five_of_4_5_0() {
 #[test]
 fn a_peer_names_the_connections_that_it_ends() {
     for version in [V4_0_0, V4_1_0] {
-        let server = Server::for_crowd();
+        let server = Server::start();
         let (mut ours, mut theirs) =
             (Worker::spawn(&server.tcp_url(), NAME), version.spawn(&server, NAME));
         ours.expect("x", "got x");

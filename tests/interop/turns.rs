@@ -15,7 +15,7 @@ use crate::{LONG, ms};
 /// 3.2.0 waits off the lock channel, and gets the lock only when the channel is empty. So portalock has to leave it.
 #[test]
 fn a_waiter_of_3_2_0_is_served_beside_a_busy_queue() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let url = server.tcp_url();
     let over = AtomicBool::new(false);
     let run_sections = || {
@@ -46,7 +46,7 @@ fn a_waiter_of_3_2_0_is_served_beside_a_busy_queue() {
 /// A member that comes during a turn counts the waiters that give it.
 #[test]
 fn a_waiter_shows_that_it_gives_a_turn() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let (holder, waiter) =
         (lone_lock(&server.tcp_url(), "turns"), lone_lock(&server.tcp_url(), "turns"));
     let shown = || {
@@ -69,7 +69,7 @@ fn a_waiter_shows_that_it_gives_a_turn() {
 /// portalockers join and leave without a message. That must not hide the member that stays silent.
 #[test]
 fn a_stopped_holder_is_replaced_while_portalockers_come_and_go() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut holder = Worker::spawn(&server.tcp_url(), "turns");
     let mut ours = Worker::spawn(&server.tcp_url(), "turns");
     let mut theirs: Vec<_> = (0..3).map(|_| V4_5_0.spawn(&server, "turns")).collect();

@@ -49,7 +49,7 @@ fn a_default_server_has_no_problems() {
         "maxclients",
         "mode",
         "protocol",
-        if has(Feature::DryRun) { "rights" } else { "+incr" },
+        if has(Feature::DryRun) || !has(Feature::Users) { "rights" } else { "+incr" },
         "role",
         "round trip",
         "server",

@@ -114,21 +114,28 @@ fn wrong_arguments_are_refused_with_their_cause() {
 #[test]
 fn waiters_of_a_semaphore_are_served_in_order() {
     let server = Server::start();
-    let permit = || semaphore(&client(&server.url_without_fallback()), "gpu", 2);
+    let url = server.url_without_fallback();
+    let permit = || semaphore(&client(&url), "gpu", 2);
     let (holders, (served, order)) = ([permit(), permit()], channel());
     holders.iter().for_each(|holder| holder.acquire(Wait::For(LONG)).unwrap());
     thread::scope(|scope| {
         for number in 0..10 {
-            let (permit, served) = (permit(), served.clone());
+            let own = client(&url);
+            let (permit, served) = (semaphore(&own, "gpu", 2), served.clone());
             scope.spawn(move || {
                 let hold = permit.hold(Wait::For(LONG)).unwrap();
                 served.send((number, hold.slot())).unwrap();
             });
             server.await_waiters("gpu", number);
+            // With RESP2, its ticket for offers takes further round trips.
+            own.flush(LONG).unwrap();
         }
         holders[1].release().unwrap();
     });
-    assert!(order.try_iter().eq((0..10).map(|number| (number, Some(1)))));
+    assert_eq!(
+        Vec::from_iter(order.try_iter()),
+        Vec::from_iter((0..10).map(|number| (number, Some(1))))
+    );
 }
 
 #[test]

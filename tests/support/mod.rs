@@ -83,24 +83,6 @@ impl Server {
         server
     }
 
-    /// Starts a server for a test that needs all processors.
-    ///
-    /// Valkey's I/O threads spin under load. With more threads than processors, each reply waits for several time slices, and the
-    /// clients starve. Such a server runs without these threads here, and still garbles messages if it did before.
-    pub fn for_crowd() -> Self {
-        let server = Self::with(&[]);
-        let threads: Vec<String> = server.run(&["CONFIG", "GET", "io-threads"]);
-        let threads = threads.get(1).map_or(1, |count| count.parse().unwrap());
-        let garbling = "min-io-threads-avoid-copy-reply";
-        if threads > std::thread::available_parallelism().unwrap().get()
-            && server.has_setting(garbling)
-        {
-            let from = if features::has(features::Feature::Resp3) { "0" } else { "1" };
-            server.run::<()>(&["CONFIG", "SET", "io-threads", "1", garbling, from]);
-        }
-        server
-    }
-
     /// Starts a server with these settings, for example `("requirepass", "secret")`.
     pub fn with(settings: &[(&str, &str)]) -> Self {
         Self::under(&[], settings)

@@ -43,12 +43,12 @@ impl Mailbox {
         );
     }
 
-    /// Whether its latest question could not be sent at once.
+    /// Whether its latest question had to wait for many others.
     pub(crate) fn is_delayed(&self) -> bool {
-        lock(&self.inbox.backlog).is_some()
+        lock(&self.inbox.backlog).as_ref().is_some_and(|backlog| backlog.is_window_full)
     }
 
-    /// Whether that question is delayed, and the server has answered others since the last call.
+    /// Whether that question was not sent at once, and the server has answered others since the last call.
     pub(crate) fn moves_up(&self) -> bool {
         lock(&self.inbox.backlog).as_mut().is_some_and(Backlog::moves)
     }

@@ -37,7 +37,7 @@ fn check_crowd(server: &Server, url: &str, most: f64) {
 
 #[test]
 fn a_crowd_on_a_slow_path_gets_the_lock() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let proxy = Proxy::delaying(server.port(), Delay { least: ms(10), most: ms(10) });
     check_crowd(&server, &proxy.url(), COUNT as f64);
 }
@@ -47,7 +47,7 @@ fn a_crowd_on_a_slow_path_gets_the_lock() {
 fn a_crowd_at_a_busy_server_gets_the_lock() {
     // A script has no clock on every version: `TIME` stands still since Redis 7.2, and `os` is new.
     const WORK: &str = "local n = 0 while n < 2000000 do n = n + 1 end";
-    let server = Server::for_crowd();
+    let server = Server::start();
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -65,7 +65,7 @@ fn a_crowd_at_a_busy_server_gets_the_lock() {
 #[test]
 fn a_crowd_without_tickets_gets_the_lock() {
     needs!(Users);
-    let server = Server::for_crowd();
+    let server = Server::start();
     let rules = ["on", ">secret", "~*", "&*", "+@all", "-incr"];
     server.run_acl(&[&["ACL", "SETUSER", "poor"], &rules[..]].concat());
     let url = format!("redis://poor:secret@127.0.0.1:{}", server.port());
@@ -83,7 +83,7 @@ fn client(server: &Server) -> Client {
 #[test]
 fn many_single_attempts_at_once_return_locked() {
     const ROUNDS: usize = 4;
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
     let queue = start(&server, 10);
@@ -113,7 +113,7 @@ fn many_single_attempts_at_once_return_locked() {
 /// Each lock waits for 100 ms at a time, and is held for 1 ms.
 #[test]
 fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let client = client(&server);
     let (served, inside) = (AtomicU64::new(0), AtomicBool::new(false));
     let begun = Instant::now();
@@ -143,14 +143,14 @@ fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
     let stats: String = server.run(&["INFO", "commandstats"]);
     let eval = stats.lines().find(|line| line.starts_with("cmdstat_eval:"));
     let failed = eval.and_then(|line| line.split_once("failed_calls="));
-    assert!(failed.is_none_or(|(_, count)| count == "0"), "{eval:?}");
+    assert!(failed.is_none_or(|(_, count)| count.starts_with('0')), "{eval:?}");
     assert!(served.load(SeqCst) >= 60);
 }
 
 /// Waiters that give up leave a gap in the line. No later waiter has to wait for it.
 #[test]
 fn waiters_that_give_up_do_not_delay_later_waiters() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
     let first = start(&server, 10);

@@ -73,7 +73,7 @@ fn cost_in_long_queue(server: &Server, waiters: usize) -> (Part, Cost) {
 
 #[test]
 fn a_hand_over_costs_the_same_in_a_long_queue() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     cost_in_short_queue(&server, 4);
     let few = cost_in_short_queue(&server, 16);
     for waiters in [64, 256, 1000] {
@@ -91,7 +91,7 @@ fn a_hand_over_costs_the_same_in_a_long_queue() {
 #[test]
 fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     needs!(Users);
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
     // The rule that the first release has documented.

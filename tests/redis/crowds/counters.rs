@@ -39,7 +39,7 @@ fn most_passed(urls: &[String], fault: impl FnOnce()) -> u64 {
 #[test]
 fn nobody_starves_when_the_counter_is_lost_or_set() {
     for (before, after) in [("50000", None), ("9000000", None), ("0", Some("9000000"))] {
-        let server = Server::for_crowd();
+        let server = Server::start();
         server.run::<()>(&["SET", COUNTER, before]);
         let most = most_passed(&[server.url()], || match after {
             None => server.run(&["DEL", COUNTER]),
@@ -52,7 +52,7 @@ fn nobody_starves_when_the_counter_is_lost_or_set() {
 #[test]
 fn nobody_starves_when_each_database_has_its_counter() {
     for ahead in ["50000", "9000000"] {
-        let server = Server::for_crowd();
+        let server = Server::start();
         server.run::<()>(&["SET", COUNTER, ahead]);
         let urls = [0, 1].map(|db| format!("redis://127.0.0.1:{}/{db}", server.port()));
         let most = most_passed(&urls, || {});

@@ -34,7 +34,7 @@ fn next(workers: &[Worker]) -> (usize, Duration) {
 
 #[test]
 fn the_first_waiter_of_a_long_line_follows_a_killed_holder() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut workers = queue(&server, 16);
     let mut took: Vec<_> = (0..7)
         .map(|holder| {
@@ -52,7 +52,7 @@ fn the_first_waiter_of_a_long_line_follows_a_killed_holder() {
 /// the lock channel die, no waiter is called. Then the first one that looks calls the next.
 #[test]
 fn killed_neighbours_in_the_line_are_passed_over() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut workers = queue(&server, 16);
     workers[4..10].iter_mut().for_each(Worker::kill);
     for (number, expected) in [(0, 1), (1, 2), (2, 3), (3, 10)] {

@@ -15,7 +15,7 @@ use crate::{LONG, client, lone_lock, ms};
 fn waiters_keep_their_order_across_gaps_of_any_size() {
     const GAPS: [u64; 14] = [0, 0, 0, 0, 0, 14, 0, 240, 3, 4_000, 61_000, 0, 130_000, 17];
     for start in [0, (1 << 40) - 20] {
-        let server = Server::for_crowd();
+        let server = Server::start();
         let (mut meter, holder) = (meter(&server), held(&server));
         let mut crowd = Crowd::at(&server.url(), NAME, GAPS.len());
         let draw =
@@ -34,7 +34,7 @@ fn waiters_keep_their_order_across_gaps_of_any_size() {
 /// The stopped waiters keep their subscriptions, and each call would find them first.
 #[test]
 fn stopped_waiters_in_the_line_are_passed_over_and_served_later() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let (mut meter, holder) = (meter(&server), held(&server));
     let first = super::start(&server, 4);
     meter.settle(NAME, 5);
@@ -65,7 +65,7 @@ fn stopped_waiters_in_the_line_are_passed_over_and_served_later() {
 /// Seven writers are patient. One gives up again and again, and has a new lock object each time.
 #[test]
 fn a_waiter_that_gives_up_lets_nobody_overtake() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let client = client(&server.url());
     client.event_descriptor().unwrap();
     let lock = || client.lock(NAME, LockOptions::new()).unwrap();
@@ -99,7 +99,7 @@ fn a_waiter_that_gives_up_lets_nobody_overtake() {
 #[test]
 fn a_call_makes_a_lost_counter_that_expires_and_ends_with_a_strange_one() {
     for counter in [None, Some(1_i64 << 60), Some(-(1 << 60))] {
-        let server = Server::for_crowd();
+        let server = Server::start();
         let (mut meter, holder) = (meter(&server), held(&server));
         let mut crowd = Crowd::at(&server.url(), NAME, 6);
         for members in 2..=7 {

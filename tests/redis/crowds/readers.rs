@@ -15,7 +15,7 @@ fn start_readers(server: &Server, count: usize) -> Crowd {
 
 #[test]
 fn a_thousand_readers_hold_together_and_a_writer_follows() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut meter = meter(&server);
     let begun = meter.begin();
     let readers = start_readers(&server, 1000);

@@ -25,7 +25,7 @@ fn check_holder_answers(server: &Server, holder: &Lock) -> Duration {
 
 #[test]
 fn a_thousand_acquires_at_once_join_quickly() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
     let begun = meter.begin();
@@ -65,7 +65,7 @@ fn a_thousand_acquires_at_once_join_quickly() {
 /// Each acquire begins while the one before it joins, or has just joined.
 #[test]
 fn acquires_at_short_intervals_are_served_in_order() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let holder = held(&server);
     let mut crowd = Crowd::at(&server.url(), NAME, 300);
     for _ in 0..300 {
@@ -83,7 +83,7 @@ fn acquires_at_short_intervals_are_served_in_order() {
 #[test]
 fn processes_that_start_together_join_quickly() {
     const EACH: usize = 50;
-    let server = Server::for_crowd();
+    let server = Server::start();
     let mut meter = meter(&server);
     let holder = held(&server);
     let path = server.dir().join("turns");
@@ -126,7 +126,7 @@ fn processes_that_start_together_join_quickly() {
 /// Acquires that get no file descriptor report that when they time out. The others wait as usual.
 #[test]
 fn acquires_beyond_the_file_limit_report_it() {
-    let server = Server::for_crowd();
+    let server = Server::start();
     let holder = held(&server);
     let mut worker = Worker::spawn(&server.url(), NAME);
     worker.expect("files 100", "limited");

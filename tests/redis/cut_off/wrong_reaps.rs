@@ -92,6 +92,10 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
         }
         let mut visit = visit.lock().unwrap();
         if direction == Direction::ToServer && !text.contains("PUBLISH") {
+            if visit.is_none() {
+                // With RESP2, the join is not sent before the last replies of the previous visit are there.
+                visitor.flush(LONG).unwrap();
+            }
             visiting.silence(&[Direction::ToClient]);
             visit.insert(lock(&visitor, "hot")).begin_acquire(None, Wait::Forever).unwrap();
             await_presence(1);

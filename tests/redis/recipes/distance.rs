@@ -148,6 +148,8 @@ fn single_attempts_behind_many_counts_do_not_blame_the_server() {
 
 #[test]
 fn a_kept_connection_leaves_a_question_its_whole_time() {
+    // The time is enough for one round trip, and a RESP2 login takes more.
+    needs!(Hello);
     let server = Server::with(&[]);
     let proxy = far_from(&server, FAR * 10);
     let client = client(&proxy.url());

@@ -134,6 +134,7 @@ fn a_full_server_keeps_its_holders_and_refuses_new_ones() {
 
 #[test]
 fn a_removal_that_is_refused_is_repeated() {
+    needs!(ScriptsAwaitReplicas);
     let server = settled();
     let mut patient = options();
     patient.grace(LONG * 3).unwrap();

@@ -190,11 +190,14 @@ fn a_dead_reader_keeps_writers_out_only_for_its_own_time() {
     let mut patient = options();
     patient.grace(LONG * 3).unwrap();
     let _dead = held(&client(&server.url()), "job", Mode::Shared);
-    let reader = client(&server.url()).lock("job", patient).unwrap();
+    let own = client(&server.url());
+    let reader = own.lock("job", patient).unwrap();
     reader.try_acquire_shared().unwrap();
     let left = || ms(server.run(&["PTTL", "job-lock-hold-shared"]));
     assert!(left() > LONG * 2);
     reader.release_wait(LONG).unwrap();
+    // With RESP2, the removal follows on the other connection.
+    own.flush(LONG).unwrap();
     assert!((ms(1)..TIMEOUT + GRACE * 2).contains(&left()), "{:?}", left());
 }
 
