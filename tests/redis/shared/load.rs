@@ -124,7 +124,8 @@ fn a_waiter_leaves_more_than_255_channels_at_once() {
         redis::cmd("SUBSCRIBE").arg("crowded").exec(&mut connection).unwrap();
         connection
     };
-    let mut silent: Vec<_> = (0..300).map(subscribe).collect();
+    // Some go unnoticed, above all the last sixty on Valkey 9, whose counts are wrong then.
+    let mut silent: Vec<_> = (0..440).map(subscribe).collect();
     let client = sharing_client(&server.url());
     let mut options = LockOptions::new();
     options.unavailable_timeout(3 * LONG).unwrap();
