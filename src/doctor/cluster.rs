@@ -289,7 +289,7 @@ mod tests {
         let [finding] =
             differences(&[one, two, version("c:1", "valkey 8.1.1")]).try_into().unwrap();
         assert_eq!((finding.subject.as_str(), finding.severity), ("version", Severity::Warning));
-        for part in ["redis 7.0.15 at a:1, b:1", "valkey 8.1.1 at c:1"] {
+        for part in ["redis 7.0.15 on a:1, b:1", "valkey 8.1.1 on c:1"] {
             assert!(finding.found.contains(part), "{finding:?}");
         }
     }

@@ -76,14 +76,20 @@ fn a_half_moved_slot_keeps_its_lock() {
     cluster.begin_move(&name, 2, 0);
     let error = losses.recv_timeout(Duration::from_secs(1));
     assert!(error.is_err() && lock.is_held(), "{error:?}");
-    lock.release_wait(LONG).unwrap();
-    // A lock without a token can be acquired. One with a token waits until the slot has moved.
-    let plain = lone_lock(&cluster.url(), &name);
-    plain.try_acquire().unwrap();
-    plain.release_wait(LONG).unwrap();
-    let error = lock.acquire(wait(Duration::from_millis(500))).unwrap_err();
-    assert_eq!(error.status(), Status::Server, "{error}");
-    assert!(error.message().contains("ASK"), "{error}");
+    if cluster.lets_leave(2, &name) {
+        lock.release_wait(LONG).unwrap();
+        // A lock without a token can be acquired. One with a token waits until the slot has moved.
+        let plain = lone_lock(&cluster.url(), &name);
+        plain.try_acquire().unwrap();
+        plain.release_wait(LONG).unwrap();
+        let error = lock.acquire(wait(Duration::from_millis(500))).unwrap_err();
+        assert_eq!(error.status(), Status::Server, "{error}");
+        assert!(error.message().contains("ASK"), "{error}");
+    } else {
+        // Only the end of the connection can free the lock there.
+        assert_eq!(lock.release_wait(LONG).unwrap_err().status(), Status::Lost);
+        assert!(wait_until(LONG, || cluster.members(2, &name) == 0));
+    }
     cluster.end_move(&name, 2, 0);
     lock.acquire(wait(LONG)).unwrap();
     assert!(lock.fencing_token().unwrap() > first);

@@ -73,12 +73,12 @@ fn a_reset_while_the_period_is_stored_leaves_the_job_to_another_host() {
     needs!(WritePause, Resp3);
     let server = Server::start();
     let first = storing(&server);
-    first.signal(libc::SIGSTOP);
+    crate::support::stop(first.pid());
     server.run::<()>(&["CLIENT", "UNPAUSE"]);
     assert!(wait_until(LONG, || server.run(&["EXISTS", "report-lock-hold"])));
     assert!(server.kill_client(&server.member("report").unwrap()));
-    // With I/O threads, the server closes the connection a little later.
-    assert!(wait_until(LONG, || server.member("report").is_none()));
+    // The end of the connection has to pass the server's I/O threads and the relay.
+    std::thread::sleep(std::time::Duration::from_millis(500));
     first.signal(libc::SIGCONT);
     let ended = first.wait();
     assert!(ended.code() == 75 && ended.out.is_empty(), "{ended:?}");

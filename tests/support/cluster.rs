@@ -184,6 +184,11 @@ impl Cluster {
         }
     }
 
+    /// Whether a node lets clients leave the channels of a slot that it is moving. Redis 7.2 to 8.0 answer with `ASK`.
+    pub fn lets_leave(&self, at: usize, name: &str) -> bool {
+        redis::cmd("SUNSUBSCRIBE").arg(name).exec(&mut self.nodes[at].connection()).is_ok()
+    }
+
     /// Does the second half of a move: tells the nodes the new owner.
     pub fn end_move(&self, name: &str, from: usize, to: usize) {
         let slot = slot_of(&self.nodes[from], name).to_string();

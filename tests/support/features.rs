@@ -80,7 +80,7 @@ impl Feature {
                 accepts("CONFIG SET min-io-threads-avoid-copy-reply 1") && !echoes_intact(server)
             }
             Self::Users => accepts("ACL SETUSER ann"),
-            Self::Tls => server.has_setting("tls-port"),
+            Self::Tls => asks_for_certificate(),
             Self::ChannelRules => accepts("ACL SETUSER ann resetchannels"),
             Self::ClientListById => accepts("CLIENT LIST ID 1"),
             Self::WritePause => accepts("CLIENT PAUSE 0 WRITE"),
@@ -109,6 +109,14 @@ impl Feature {
             }
         }
     }
+}
+
+/// A server can know the settings for TLS and lack the code. One that has it refuses to start without a certificate.
+fn asks_for_certificate() -> bool {
+    let mut command = std::process::Command::new(super::server_program());
+    let ended =
+        command.args(["--bind", "127.0.0.1", "--port", "0", "--tls-port", "1"]).output().unwrap();
+    String::from_utf8_lossy(&ended.stdout).contains("tls-cert-file")
 }
 
 /// Whether a RESP3 connection gets back what it publishes to itself.

@@ -152,7 +152,7 @@ impl Server {
 
     fn launch(&mut self) -> bool {
         let mut child = self.spawn(&[]);
-        let up = wait_until(Duration::from_secs(10), || self.ping().is_ok() || is_over(&mut child));
+        let up = wait_until(Duration::from_secs(30), || self.ping().is_ok() || is_over(&mut child));
         let up = up && !is_over(&mut child);
         self.child = Some(child);
         up

@@ -291,6 +291,7 @@ fn exclusion_holds_through_a_restart_of_a_server_that_tells_only_its_run_id() {
     assert_eq!(failure(holder.acquire(Wait::For(ms(100)))).status(), Status::Server);
     server.run::<()>(&["SAVE"]);
     holder.acquire(Wait::For(LONG)).unwrap();
+    assert!(wait_until(LONG, || other.is_held()));
     let losses = watch(&holder);
     proxy.hold();
     server.restart();
