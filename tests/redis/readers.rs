@@ -17,7 +17,7 @@ fn enter(lock: &Lock, mode: Mode) {
 #[test]
 fn readers_wait_behind_a_writer_and_then_hold_together() {
     let server = Server::start();
-    let locks: Vec<_> = (0..5).map(|_| lone_lock(&server.url(), NAME)).collect();
+    let locks: Vec<_> = (0..5).map(|_| lone_lock(&server.url_without_fallback(), NAME)).collect();
     let [reader, writer, later @ ..] = &locks[..] else { unreachable!() };
     enter(reader, Mode::Shared);
     let inside = AtomicU64::new(0);

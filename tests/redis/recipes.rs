@@ -331,7 +331,8 @@ fn the_loss_of_one_lock_ends_the_set_and_keeps_exclusion_for_the_grace() {
 #[test]
 fn a_set_begins_again_if_it_loses_a_lock_while_it_waits() {
     let server = Server::start();
-    let (holder, both) = (lone_lock(&server.url(), "b"), set(&client(&server.url()), &["a", "b"]));
+    let (holder, both) =
+        (lone_lock(&server.url_without_fallback(), "b"), set(&client(&server.url()), &["a", "b"]));
     holder.acquire(Wait::For(LONG)).unwrap();
     thread::scope(|scope| {
         scope.spawn(|| both.acquire(Wait::For(LONG)).unwrap());

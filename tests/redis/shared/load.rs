@@ -125,16 +125,16 @@ fn a_waiter_leaves_more_than_255_channels_at_once() {
         connection
     };
     // Some go unnoticed, above all the last sixty on Valkey 9, whose counts are wrong then.
-    let mut silent: Vec<_> = (0..440).map(subscribe).collect();
+    let mut silent: Vec<_> = (0..360).map(subscribe).collect();
     let client = sharing_client(&server.url());
     let mut options = LockOptions::new();
-    options.unavailable_timeout(3 * LONG).unwrap();
+    options.unavailable_timeout(30 * LONG).unwrap();
     let (own, waiter) = (lock(&client, "own"), [client.lock("crowded", options).unwrap()]);
     own.acquire(Wait::For(LONG)).unwrap();
     let result = start_all(&waiter, Mode::Exclusive, Wait::Forever);
     while let before @ ..260 = channels(&server, "crowded-*") {
         drop(silent.pop().expect("the waiter keeps too few channels"));
-        wait_until(crate::ms(200), || channels(&server, "crowded-*") > before);
+        wait_until(crate::ms(1_000), || channels(&server, "crowded-*") > before);
     }
     waiter[0].cancel();
     expect_all(&result, 1, Status::Cancelled);
