@@ -165,7 +165,8 @@ on_cousin() {
 # The threads spin: Valkey's under load, and Redis's during CLIENT LIST, which then takes 90 ms on two processors. That starves
 # the clients of the tests with crowds, or with many silent members.
 on_few_processors() {
-    local heavy=(crowds:: crowd:: storm:: turns:: cut_off:: views:: look:: full_lists:: acl::each_missing readers::sixteen)
+    local heavy=(crowds:: crowd:: storm:: turns:: traffic:: readers::sixteen recipes::faults::
+        cut_off:: view:: views:: look:: full_lists:: acl:: contract:: reaping::observers reaping::overlapping)
     local settings="--io-threads 2"
     # Valkey has to garble messages all the same.
     [[ $1 != valkey-* ]] || settings+=" --min-io-threads-avoid-copy-reply 2"

@@ -14,7 +14,7 @@ WAITING=(cluster command interop redis sentinel)
 # These suites compute, and need an optimised build.
 OPTIMISED=(model picture sim)
 # The tests of tests/redis that also run on servers with I/O threads: exclusion, hand-over, loss, reaping and `reconnect`.
-SHORT_SET=(counts:: exclusion:: loss:: reaping::a_stopped reaping::a_holder reaping::observers reconnect::exclusion reconnect::a_holder)
+SHORT_SET=(counts:: exclusion:: loss:: reaping::a_stopped reaping::a_holder reconnect::exclusion reconnect::a_holder)
 
 # Tests run in nextest. Without it they run in cargo test, one by one if they measure times.
 choose_runner() {

@@ -61,7 +61,11 @@ fn fail_to_acquire(client: &Client, number: usize, rounds: usize) {
             }),
             _ => lock.try_acquire(),
         };
-        assert!(outcome.is_err(), "round {round} got the lock");
+        assert!(
+            outcome.is_err(),
+            "round {round} got the lock, after {} reaps by this client",
+            client.stats().unwrap().reaps
+        );
     }
 }
 

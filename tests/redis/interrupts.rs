@@ -201,5 +201,5 @@ fn the_acquiring_thread_may_drop_the_lock() {
     assert!(wait_until(SOON, || server.members("jobs") == 0));
     drop(holder);
     let ours = |line: &String| line.contains(" resp=3") || line.contains("-lock-");
-    assert!(wait_until(SOON, || !server.clients().iter().any(ours)), "{:?}", server.clients());
+    assert!(wait_until(LONG, || !server.clients().iter().any(ours)), "{:?}", server.clients());
 }

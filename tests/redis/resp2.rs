@@ -38,7 +38,8 @@ fn a_lock_uses_two_connections() {
         lock.acquire(wait(5_000)).unwrap();
         lock.verify(LONG).unwrap();
         assert_eq!(server.members("jobs"), 1);
-        assert_eq!(connections(&server), (1, 1));
+        // A server with I/O threads can still list the test's previous connection.
+        assert!(wait_until(LONG, || connections(&server) == (1, 1)), "{:?}", server.clients());
         lock.release_wait(LONG).unwrap();
     }
     assert_eq!(server.members("jobs"), 0);

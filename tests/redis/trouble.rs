@@ -42,6 +42,8 @@ fn a_loading_server_grants_locks_and_delays_tokens() {
     let mut server = Server::with(&[("appendonly", "yes"), ("key-load-delay", "200")]);
     let fill = "for i = 1, 12000 do redis.call('SET', 'key' .. i, i) end";
     server.run::<()>(&["EVAL", fill, "0"]);
+    // With I/O threads, the reply can leave before the file is written.
+    server.run::<()>(&["PING"]);
     server.kill();
     let url = server.url();
     let plain = lone_lock(&url, "plain");

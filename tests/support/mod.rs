@@ -329,7 +329,10 @@ impl Server {
     pub fn kill_client(&self, name: &str) -> bool {
         let clients = self.clients();
         let line = clients.iter().find(|line| field(line, "name") == name);
-        line.is_some_and(|line| self.run::<u64>(&["CLIENT", "KILL", "ID", field(line, "id")]) == 1)
+        let Some(id) = line.map(|line| field(line, "id")) else { return false };
+        // With I/O threads, the server replies before it has closed the connection.
+        let is_gone = || self.clients().iter().all(|line| field(line, "id") != id);
+        self.run::<u64>(&["CLIENT", "KILL", "ID", id]) == 1 && wait_until(process::LONG, is_gone)
     }
 
     /// Returns how often the server has run each command so far.
