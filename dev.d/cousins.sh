@@ -162,7 +162,7 @@ on_cousin() {
 
 # on_few_processors NAME "SUITE...": runs the heavy tests with two I/O threads, and all others with eight.
 #
-# The threads spin: Valkey's under load, and Redis's during CLIENT LIST, which then takes 90 ms on two processors. That starves
+# The threads spin: Valkey's under load, and Redis's during CLIENT LIST and a connection's first SUBSCRIBE. That starves
 # the clients of the tests with crowds, or with many silent members.
 on_few_processors() {
     local heavy=(crowds:: crowd:: storm:: turns:: traffic:: readers::sixteen recipes::faults::

@@ -42,7 +42,9 @@ class JobParkingTest < JobsCase
     enqueue("Single", "a", *1..20, key: "Zoë")
     await_parked(20)
     times = server.run("ZRANGE", "schedule", 0, -1, "WITHSCORES").grep(/\A[\d.]+\z/)
-    assert_equal 40, times.uniq.size
+    # The first job of each kind may just have been called.
+    assert_includes 38..40, times.size
+    assert_equal times.uniq, times
     (1..20).each { |id| touch("#{id}-gone") }
     enqueue("Single", "a", 21, key: "Zoë")
     await_parked(21)
