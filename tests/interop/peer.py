@@ -5,6 +5,7 @@ It also reports the death of the thread that reads the lock's channel. Without t
 
 import logging
 import random
+import signal
 import sys
 import threading
 import time
@@ -95,12 +96,15 @@ def section(connection, dice, shared, timeout):
     lock = make(shared)
     try:
         lock.acquire(timeout=timeout)
+        # An interrupt within a count would leave this process counted, and later sections would seem to overlap.
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
         connection.eval(SECTION, 1, NAME, kind, 1)
         try:
             time.sleep(dice.random() * 0.01)
         finally:
             connection.eval(SECTION, 1, NAME, kind, -1)
     finally:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
         lock.release()
 
 
