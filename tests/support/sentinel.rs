@@ -73,7 +73,8 @@ impl Sentinel {
             .arg("--sentinel")
             .args(["--dir".as_ref(), self.dir.path().as_os_str()])
             .args(["--unixsocket".as_ref(), self.socket().as_os_str()])
-            .args(["--loglevel", "notice", "--logfile", "sentinel.log"])
+            .args(["--loglevel", "notice", "--logfile"])
+            .arg(self.dir.path().join("sentinel.log"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
