@@ -120,7 +120,7 @@ impl Client {
         self.converse(None, timeout, |dialogue| dialogue.round_trip())
     }
 
-    /// For the command: waits until the server has answered what this client has sent.
+    /// For the command and the C API: waits until the server has answered what this client has sent.
     #[doc(hidden)]
     pub fn flush(&self, timeout: Duration) -> Result<()> {
         self.pool.flush(timeout.min(MAX_SPAN))

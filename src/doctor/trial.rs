@@ -1,7 +1,6 @@
 //! Takes a lock that nobody else uses, contends for it, and hands it over.
 
 use std::sync::mpsc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use super::finding::Finding;
@@ -9,6 +8,7 @@ use super::scripts::unused_name;
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{LockOptions, MAX_SPAN, Wait};
+use crate::base::threads;
 use crate::server::GARBLING_SETTING;
 
 const NAME: &str = "trial";
@@ -23,9 +23,11 @@ impl Client {
         let (client, unused) = (self.without_events(), unused_name(name.unwrap_or("portalock")));
         let (done, outcome) = mpsc::channel();
         // An acquire can outlast its timeout at a silent server, and the doctor must not.
-        let started = thread::Builder::new().spawn(move || done.send(run(&client, &unused, until)));
+        let started = threads::spawn("portalock-trial", move || {
+            drop(done.send(run(&client, &unused, until)))
+        });
         let outcome = match started {
-            Ok(_) => outcome.recv_timeout(timeout).unwrap_or_else(|_| Ok(out_of_time())),
+            Ok(()) => outcome.recv_timeout(timeout).unwrap_or_else(|_| Ok(out_of_time())),
             Err(error) => Err(Error::new(Status::Internal, format!("no thread: {error}"))),
         };
         let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));

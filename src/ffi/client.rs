@@ -117,7 +117,7 @@ pub extern "C" fn pl_client_flush(
     guard(error, || {
         let client = get(client)?;
         client.check_process()?;
-        client.pool.flush(span("the timeout", timeout_ms)?)
+        client.flush(span("the timeout", timeout_ms)?)
     })
 }
 

@@ -1,5 +1,7 @@
 //! The scripts of the line (`src/resp/call.lua` and `src/resp/call_strays.lua`), for servers without Lua.
 
+use crate::resp::reply::COUNT_LIMIT;
+
 /// The commands that the scripts use.
 pub trait ScriptHost {
     /// `PUBSUB NUMSUB`
@@ -27,7 +29,7 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     let numbers: Vec<u64> = numbers.iter().copied().map(number).collect::<Option<_>>()?;
     let [most_seats, longest, count, own, passed, until] = numbers[..] else { return None };
     let mut reply = [line, seats, channel].map(|channel| host.subscribers(channel)).to_vec();
-    let is_over = |count, most| count > most && count < 1 << 22;
+    let is_over = |count, most| count > most && count < COUNT_LIMIT;
     let is_full = most_seats == 0 || is_over(reply[1], most_seats - 1);
     if reply[0] == 0
         || is_over(reply[0], longest)

@@ -2,6 +2,7 @@
 
 use super::call::ScriptHost;
 use super::reservations::Reply;
+use crate::resp::reply::COUNT_LIMIT;
 use crate::resp::{EXACT_PING, WRITERS_PING};
 
 /// Runs a script with the words that follow it in `EVAL`. Returns `None` if it is not one of these.
@@ -15,7 +16,7 @@ pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> O
             let in_queue = host.subscribers(readers) + host.subscribers(writers);
             let to: &[&[u8]] = if host.subscribers(channel) == in_queue {
                 &[writers, response]
-            } else if host.subscribers(channel).max(host.subscribers(readers)) < 1 << 22 {
+            } else if host.subscribers(channel).max(host.subscribers(readers)) < COUNT_LIMIT {
                 &[channel]
             } else {
                 &[]

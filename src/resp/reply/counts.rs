@@ -7,7 +7,8 @@
 use crate::protocol::{Called, Front};
 
 /// Higher counts are wrong. No server has so many connections, and the heap of a process begins above this address.
-const LIMIT: u64 = 1 << 22;
+/// `call.lua` and `writers_ping.lua` have the same limit.
+pub(crate) const COUNT_LIMIT: u64 = 1 << 22;
 /// Replaces a wrong count where it only steers the line: enough for a crowd, and too few for a waiter to pause or give up.
 const GUESS: u64 = 8;
 /// The same for a waiter in the line.
@@ -16,7 +17,7 @@ pub(super) const UNKNOWN_FRONT: Front =
 
 /// The count, unless it is wrong.
 pub(super) fn exact(count: u64) -> Option<u64> {
-    (count < LIMIT).then_some(count)
+    (count < COUNT_LIMIT).then_some(count)
 }
 
 /// The members that a reader has to hear: all but the other readers. `None` if the counts do not tell.

@@ -4,6 +4,7 @@ mod counts;
 
 use redis::{ServerErrorKind, Value};
 
+pub(crate) use self::counts::COUNT_LIMIT;
 use super::answer::{Answer, Expect, LookPart, Members, Said, text_of};
 use super::hello::Product;
 use super::login::Login;
