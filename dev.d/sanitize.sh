@@ -17,7 +17,8 @@ for one in "${TIMED[@]}"; do SKIP+=(--skip "$one"); done
 REPORTS= # where the sanitizer at work writes to, one file for each process
 
 # sanitizer NAME SHORT: sets the flags for Rust and C. Stable Rust has sanitizers only with RUSTC_BOOTSTRAP. The C
-# programs use the runtime of Rust, because a process cannot have two.
+# programs use the runtime of Rust, because a process cannot have two. The library is optimised: otherwise it is too slow
+# to keep its sessions in the tests with many locks.
 sanitizer() {
     local runtime
     runtime=$(echo "$(rustc --print sysroot)/lib/rustlib/$(host)/lib/librustc-"*"_rt.$2.a")
@@ -28,6 +29,7 @@ sanitizer() {
     REPORTS=$TARGET/$2/reports
     rm -rf "$REPORTS" && mkdir -p "$REPORTS" || return
     RUN=("${WATCHED[@]}" RUSTC_BOOTSTRAP=1 "RUSTFLAGS=-Zsanitizer=$1 --cfg=instrumented" "CARGO_TARGET_DIR=$TARGET/$2"
+        "RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised" CARGO_INCREMENTAL=0
         PORTALOCK_CC=clang "PORTALOCK_CFLAGS=-fsanitize=$1 -fno-omit-frame-pointer"
         "PORTALOCK_LDFLAGS=-rdynamic -Wl,--whole-archive $runtime -Wl,--no-whole-archive -ldl -lm -lrt"
         cargo test --locked --no-fail-fast --target "$(host)" "--config=target.$(host).runner='dev.d/process-per-test'")
