@@ -160,7 +160,7 @@ on_cousin() {
     cousin_tests "$step" "$1" redis "${@:3}"
 }
 
-# on_few_processors NAME "SUITE...": runs the heavy tests with two I/O threads, and all others with eight.
+# on_few_processors NAME "SUITE...": runs the heavy tests a few at a time with two I/O threads, and all others with eight.
 #
 # The threads spin: Valkey's under load, and Redis's during CLIENT LIST and a connection's first SUBSCRIBE. That starves
 # the clients of the tests with crowds, or with many silent members.
@@ -172,7 +172,8 @@ on_few_processors() {
     [[ $1 != valkey-* ]] || settings+=" --min-io-threads-avoid-copy-reply 2"
     # shellcheck disable=SC2046 # two words for each
     cousin_tests "$1" "$1" "$2" $(printf -- '--skip %s ' "${heavy[@]}")
-    PORTALOCK_THREAD_SETTINGS=$settings cousin_tests "$1, heavy tests with two threads" "$1" "$2" "${heavy[@]}"
+    NEXTEST_TEST_THREADS=4 PORTALOCK_THREAD_SETTINGS=$settings \
+        cousin_tests "$1, heavy tests with two threads" "$1" "$2" "${heavy[@]}"
 }
 
 # cmd_cousins [NAME...]

@@ -280,6 +280,8 @@ fn hand_over(mode: Mode, act: impl Fn(&Lock) -> portalock::Result<()>, expected:
         if expected.is_some() {
             path.hold();
             assert!(server.kill_client(&holder.client_name().unwrap()));
+            // A slow server's last reply may have arrived just now.
+            std::thread::sleep(QUIET);
         }
         let outcome = act(&holder).err().map(|error| error.status());
         assert_eq!(outcome, expected, "{mode:?}");
