@@ -52,6 +52,8 @@ pub(super) struct Line {
     slowest: Time,
     /// The number of waiters in the line, by the latest reply.
     length: u32,
+    /// That reply had no true count.
+    is_length_guessed: bool,
     /// The same, or the number of members if that is higher: in a rush they are on their way.
     crowd: u32,
     awaited: Option<Awaited>,
@@ -121,6 +123,7 @@ impl Line {
             called_at: Time::ZERO,
             slowest: Time::ZERO,
             length: 0,
+            is_length_guessed: false,
             crowd: 0,
             awaited: None,
         }
@@ -264,6 +267,7 @@ impl Line {
         }
         let Some(front) = front else { return self.is_standing().then_some(Come::UNCALLED) };
         self.length = front.length.unwrap_or_else(|| self.guess_length());
+        self.is_length_guessed = front.length.is_none();
         self.crowd = self.length.max(front.members);
         let is_first = front.called.is_some_and(|it| Some(it.head) > self.ticket);
         if matches!(self.place, Place::Outside)
@@ -357,11 +361,11 @@ impl Line {
         }
     }
 
-    /// Reports an upper limit for the number of waiters ahead.
+    /// Reports an upper limit for the number of waiters ahead. It never rises again, so a guess must not lower it.
     fn tell(&mut self, out: &mut Outputs) {
         let Place::Standing(standing) = &mut self.place else { return };
         let ahead = self.length.saturating_sub(1).saturating_add(standing.seated.1) as usize;
-        if standing.told.is_none_or(|told| ahead < told) {
+        if standing.told.is_none_or(|told| ahead < told && !self.is_length_guessed) {
             standing.told = Some(ahead);
             out.push_back(Output::Queued { ahead });
         }

@@ -9,6 +9,9 @@ use crate::protocol::Time;
 use crate::protocol::id::{MemberId, SharedConnectionId};
 use crate::protocol::message::Record;
 
+/// How many pings keep their response channels before the first echo. A server can lose echoes for any length of time.
+const KEPT_WITHOUT_ECHO: u32 = 16;
+
 /// One reap scan. It may take several pings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ReapScan {
@@ -87,7 +90,11 @@ impl ReapScan {
     /// Records ping `number`, and returns the pings whose response channels have to stay. These are
     /// the pings of the first `span`: a scan can take hours, and a slow member answers them first.
     pub(super) fn pings(&mut self, number: u32, now: Time, span: Time) -> Range<u32> {
-        if self.since.is_none_or(|since| now.saturating_sub(since) < span) {
+        let is_early = match self.since {
+            Some(since) => now.saturating_sub(since) < span,
+            None => number.saturating_sub(self.timed) < KEPT_WITHOUT_ECHO,
+        };
+        if is_early {
             self.kept.end = number + 1;
         }
         self.kept.clone()

@@ -215,6 +215,19 @@ fn a_wrong_count_shortens_the_line_only_by_degrees() {
     assert!(by_guesses[0] > by_true_count / 2 && by_guesses[29] < ms(200), "{by_guesses:?}");
 }
 
+#[test]
+fn a_wrong_count_does_not_move_a_waiter_ahead() {
+    let waiter = Waiter { unavailable: ms(1_000), gives_up_at: None, jitter: 32_768 };
+    let (mut line, out) = (Line::new(4), &mut VecDeque::new());
+    line.enter(ms(0), waiter, out);
+    for length in [Some(900), None, None, Some(890)] {
+        line.on_reply(ms(0), Some(Front { length, seated: 4, members: 4, called: None }), out);
+        line.on_timer(ms(0), Timer::Look, out);
+    }
+    out.retain(|output| matches!(output, Output::Queued { .. }));
+    assert_eq!(*out, [902, 892].map(|ahead| Output::Queued { ahead }));
+}
+
 /// An acquire that knows no place does not time out.
 #[test]
 fn a_short_acquire_learns_its_place_only_from_a_sign_of_life() {

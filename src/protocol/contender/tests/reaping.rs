@@ -309,3 +309,20 @@ fn the_age_of_a_shared_second_list_counts_from_when_it_was_asked_for() {
         assert_eq!(outputs.contains(&Output::Reap(suspect(1, LOW))), is_reaped);
     }
 }
+
+#[test]
+fn a_scan_without_echoes_keeps_few_channels_and_counts_from_the_next_echo() {
+    let mut bench = Bench::asking(Mode::Exclusive, 1);
+    bench.fire_only(Timer::ReapScan);
+    bench.on(Input::Listed(Some(vec![suspect(1, LOW)])));
+    for number in 1..100 {
+        bench.on(Input::Asked { number, count: Count::Beside { receivers: 2, members: 2 } });
+        bench.fire_only(Timer::AskAgain);
+    }
+    // This ping left before the list was made.
+    bench.on(Input::Ping(bench.own_ping(0)));
+    assert_eq!(bench.contender.due(Timer::ReapScan), None);
+    bench.run_ping(100, 1);
+    assert_eq!(bench.contender.due(Timer::ReapScan), Some(bench.now + TIMING.unavailable));
+    assert_eq!(Vec::from_iter(bench.contender.open_pings()), Vec::from_iter((1..=16).chain([100])));
+}
