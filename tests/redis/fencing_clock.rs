@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portalock::{Lock, LockOptions, Status};
 
-use crate::support::features::{Feature, has};
+use crate::support::features::tokens_lost_in_fallback;
 use crate::support::locks::{client, fenced_lock};
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms, status};
@@ -42,9 +42,8 @@ fn a_counter_expires_only_when_the_clock_has_passed_it() {
     let (order, ahead) = (timed(&server, "order", ms(50)), timed(&server, "ahead", ms(50)));
     let high = (1_u64 << 62) + 1;
     server.run::<()>(&["SET", "ahead-fence", &high.to_string()]);
-    // A fallback to RESP2 can cost a token.
     let steps = token(&ahead) - high;
-    assert!(steps == 1 || steps == 2 && !has(Feature::Resp3), "{steps}");
+    assert!((1..=1 + tokens_lost_in_fallback()).contains(&steps), "{steps}");
     let first = token(&order);
     assert!(wait_until(LONG, || server.run::<Vec<String>>(&["KEYS", "*"]) == ["ahead-fence"]));
     assert!(token(&order) > first);

@@ -274,17 +274,19 @@ fn hand_over(mode: Mode, act: impl Fn(&Lock) -> portalock::Result<()>, expected:
     let client = sharing_client(&path.url());
     let [holder, next] = [(); 2].map(|()| unchecked_lock(&client, "jobs"));
     holder.acquire_mode(mode, wait(5_000)).unwrap();
+    let name = holder.client_name().unwrap();
     std::thread::scope(|scope| {
         let follow = scope.spawn(|| next.acquire_mode(mode, Wait::For(LONG)));
         std::thread::sleep(QUIET);
-        if expected.is_some() {
+        // After `UNAVAILABLE` of silence the lock would not be handed over. So the release does not wait for the kill, which
+        // can be slow, and which the client cannot see yet.
+        let kill = expected.map(|_| {
             path.hold();
-            assert!(server.kill_client(&holder.client_name().unwrap()));
-            // A slow server's last reply may have arrived just now.
-            std::thread::sleep(QUIET);
-        }
+            scope.spawn(|| server.kill_client(&name))
+        });
         let outcome = act(&holder).err().map(|error| error.status());
         assert_eq!(outcome, expected, "{mode:?}");
+        assert!(kill.is_none_or(|kill| kill.join().unwrap()));
         path.resume();
         follow.join().unwrap().unwrap();
     });

@@ -202,7 +202,7 @@ impl Server {
     }
 
     /// Like [`url`](Self::url), but it asks for RESP2 if the client would fall back to it. That fallback repeats the first join,
-    /// and can cost a warning and a fencing token.
+    /// and can cost a warning and fencing tokens.
     pub fn url_without_fallback(&self) -> String {
         if self.in_memory.is_some() || features::has(features::Feature::Resp3) {
             return self.url();

@@ -183,6 +183,8 @@ fn a_waiter_whose_user_is_deleted_waits_a_while_for_new_credentials() {
         let mut options = ClientOptions::new();
         options.connect_timeout(patience).unwrap();
         let client = Client::new(&url(&server, "ann:first"), options).unwrap();
+        // A fallback to RESP2 would make the waiter join twice.
+        lock(&client, "jobs-first").acquire(Wait::For(LONG)).unwrap();
         let waiter = lock(&client, "jobs");
         let waiting = std::thread::spawn(move || waiter.acquire(Wait::Forever));
         assert!(wait_until(LONG, || client.stats().unwrap().waiting == 1

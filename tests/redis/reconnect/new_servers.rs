@@ -6,7 +6,7 @@ use portalock::{LossReason, Mode, Status, Wait};
 
 use super::{has_returned, held, settled, waiter};
 use crate::proxy::Proxy;
-use crate::support::features::{Feature, has};
+use crate::support::features::tokens_lost_in_fallback;
 use crate::support::locks::{client, lone_lock, sharing_client, watch};
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
 use crate::support::{Server, wait_until};
@@ -20,9 +20,8 @@ fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
     let holder = held(&own, "job", Mode::Exclusive);
     let losses = watch(&holder);
     let (next, granted) = waiter(&client(&server.tcp_url()), options(), Mode::Exclusive);
-    // A fallback to RESP2 can cost a token.
     let token = holder.fencing_token();
-    assert!(token == Some(1001) || token == Some(1002) && !has(Feature::Resp3));
+    assert!((1001..=1001 + tokens_lost_in_fallback()).contains(&token.unwrap()), "{token:?}");
     server.restart();
     assert!(has_returned(&own, 1));
     assert!(granted.recv_timeout(TIMEOUT + GRACE + ms(1_200)).is_err());
