@@ -57,7 +57,7 @@ fn judge(answers: &[Said]) -> Finding {
     if tells(0, "master_replid") {
         Finding::fine(NAME, runs)
     } else if tells(1, "run_id") {
-        let limit = "clients recognize a new master by its run_id, and miss a process that was a replica in between";
+        let limit = "clients recognize a new master by its run_id, so they do not notice if the same process becomes a replica and then a master again";
         Finding::fine(NAME, format!("{runs}; {limit}"))
     } else {
         let found =

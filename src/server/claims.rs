@@ -277,7 +277,7 @@ fn describe(why: Unusable, info: &Value) -> Error {
         ),
         Unusable::NoQuorum => Error::new(
             Status::Unreachable,
-            "too few sentinels have named this master in the last seconds",
+            "too few sentinels have confirmed this master in the last few seconds",
         ),
     }
 }

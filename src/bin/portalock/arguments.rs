@@ -79,8 +79,8 @@ pub struct Tls {
 pub enum Command {
     /// Run a command under a lock
     ///
-    /// Waits for the lock, runs the command, and releases the lock when the command exits. No other client
-    /// holds the lock meanwhile, on any host. The short options match flock(1).
+    /// Waits for the lock, runs the command, and releases the lock when the command exits. By default no other
+    /// client holds the lock meanwhile, on any host. The short options match flock(1).
     ///
     /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
     #[command(after_long_help = pages::RUN.text())]
@@ -95,7 +95,7 @@ pub enum Command {
     /// Show all locks that are in use
     ///
     /// Lists each lock with its holder, the age of the hold, and the number of waiters; in a cluster, across all
-    /// masters. It sends nothing to other programs' channels. The table also shows locks that a new server pauses.
+    /// masters. It sends nothing to other programs' channels. The table also shows locks in a new master's pause.
     #[command(after_long_help = pages::LIST.text())]
     List(List),
     /// Show who leads an election
@@ -132,7 +132,8 @@ pub enum Command {
     /// Check a server for problems that endanger locks
     ///
     /// Checks the kind of server, its settings, the user's permissions, and the round-trip time. For each
-    /// problem it says why it matters, and how to fix it. It changes nothing on the server.
+    /// problem it says why it matters, and how to fix it. It also takes and releases a trial lock with an unused
+    /// name. It changes no keys or settings.
     #[command(after_long_help = pages::DOCTOR.text())]
     Doctor(Doctor),
 }

@@ -67,7 +67,7 @@ pub const RUN: Page = Page {
             exit::CONFLICT,
             "another client holds the lock, and -n or -w ended the wait; -E sets another status",
         ),
-        (exit::DATA, "with --fence-env: the counter's key holds something else"),
+        (exit::DATA, "with --fence-env: the fencing counter is not a number, or has overflowed"),
         (
             exit::LOST,
             "the lock was lost while the command ran, or the server has not confirmed the release",
