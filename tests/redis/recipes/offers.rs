@@ -19,8 +19,10 @@ fn no_waiter_is_stranded_if_the_queue_is_lost_or_damaged() {
     for damage in [&["DEL", KEY][..], &["SET", KEY, "1 9 5 x"], &["RPUSH", KEY, "x"]] {
         let server = Server::start();
         let queue = full_queue(&server.url(), &server);
-        server.run::<()>(&["DEL", KEY]);
-        server.run::<()>(damage);
+        // Between two commands, a waiter could create the key again.
+        let mut steps = redis::pipe();
+        steps.atomic().del(KEY).cmd(damage[0]).arg(&damage[1..]);
+        steps.exec(&mut server.connection()).unwrap();
         serve_all(queue);
     }
 }
