@@ -245,11 +245,14 @@ fn every_command_reports_a_plain_subscriber() {
     assert_eq!(found[0]["unknown_subscribers"]["count"], 1, "{found}");
     assert_eq!(found[0]["unknown_subscribers"]["candidates"][0]["client"], id, "{found}");
 
-    for words in [&["-n"][..], &["-w", "0.5"]] {
+    let wait_names_it = |words: &[&str]| {
         let ended = portalock(&server).arg("wait").args(words).arg("x").run();
-        assert_eq!((ended.code(), ended.err.lines().count()), (2, 2), "{words:?}: {ended:?}");
-        assert!(ended.err.contains(&who), "{words:?}: {ended:?}");
-    }
+        assert_eq!(ended.code(), 2, "{words:?}: {ended:?}");
+        ended.err.lines().count() == 2 && ended.err.contains(&who)
+    };
+    assert!(wait_names_it(&["-n"]));
+    // When its time is over, the command has only 100 ms for this hint, and a busy server can take longer.
+    assert!(wait_until(LONG, || wait_names_it(&["-w", "0.5"])));
     let waiting = portalock(&server).args(&["wait", "x"]).start();
     waiting.await_err(&who);
 

@@ -361,7 +361,8 @@ impl Server {
     pub fn restart(&mut self) {
         self.kill();
         let _ = std::fs::remove_file(self.socket());
-        assert!(self.launch(), "redis-server does not start again");
+        // Another test may have been given the port meanwhile.
+        assert!(wait_until(process::LONG, || self.launch()), "redis-server does not start again");
     }
 
     pub fn stop(&self) {
