@@ -301,7 +301,13 @@ impl Server {
 
     /// Returns the lines of `CLIENT LIST`.
     pub fn clients(&self) -> Vec<String> {
-        self.run::<String>(&["CLIENT", "LIST"]).lines().map(str::to_owned).collect()
+        let list: String = self.run(&["CLIENT", "LIST"]);
+        // With I/O threads, the connection of an earlier `run` can still be listed after its close. So only the newest counts.
+        let is_own =
+            |line: &str| field(line, "lib-name") == "redis-rs" && field(line, "name").is_empty();
+        let newest = list.lines().rfind(|line| is_own(line));
+        let lines = list.lines().filter(|line| !is_own(line) || Some(*line) == newest);
+        lines.map(str::to_owned).collect()
     }
 
     /// Returns the names of all connections that have one.
