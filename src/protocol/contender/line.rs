@@ -54,7 +54,7 @@ pub(super) struct Line {
     length: u32,
     /// That reply had no true count.
     is_length_guessed: bool,
-    /// The same, or the number of members if that is higher: in a rush they are on their way.
+    /// The length, or the number of members if that is higher: in a rush they are on their way.
     crowd: u32,
     awaited: Option<Awaited>,
 }
