@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use portalock::{Lock, LockOptions, Status};
 
-use crate::support::features::tokens_lost_in_fallback;
 use crate::support::locks::{client, fenced_lock};
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms, status};
@@ -41,13 +40,14 @@ fn a_counter_expires_only_when_the_clock_has_passed_it() {
     let server = Server::with(&[]);
     let (order, ahead) = (timed(&server, "order", ms(50)), timed(&server, "ahead", ms(50)));
     let high = (1_u64 << 62) + 1;
+    // A fallback to RESP2 costs tokens, so it has to happen before the counter is set.
+    token(&ahead);
     server.run::<()>(&["SET", "ahead-fence", &high.to_string()]);
-    let steps = token(&ahead) - high;
-    assert!((1..=1 + tokens_lost_in_fallback()).contains(&steps), "{steps}");
+    assert_eq!(token(&ahead), high + 1);
     let first = token(&order);
     assert!(wait_until(LONG, || server.run::<Vec<String>>(&["KEYS", "*"]) == ["ahead-fence"]));
     assert!(token(&order) > first);
-    assert_eq!(token(&ahead), high + steps + 1);
+    assert_eq!(token(&ahead), high + 2);
 }
 
 #[test]

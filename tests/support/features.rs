@@ -146,12 +146,6 @@ pub fn skips_without(feature: Feature) -> bool {
     lacks
 }
 
-/// The most fencing tokens that a new client skips. A fallback to RESP2 costs one, and another if the second join still counts
-/// the first connection.
-pub fn tokens_lost_in_fallback() -> u64 {
-    if has(Feature::Resp3) { 0 } else { 2 }
-}
-
 /// Leaves out the rules for channels if the server has none. Its users may use all channels.
 pub fn known_rules(rules: &str) -> String {
     let is_for_channels = |word: &str| word.starts_with('&') || word == "resetchannels";

@@ -6,7 +6,6 @@ use portalock::{LossReason, Mode, Status, Wait};
 
 use super::{has_returned, held, settled, waiter};
 use crate::proxy::Proxy;
-use crate::support::features::tokens_lost_in_fallback;
 use crate::support::locks::{client, lone_lock, sharing_client, watch};
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settle};
 use crate::support::{Server, wait_until};
@@ -17,11 +16,13 @@ fn exclusion_holds_through_a_restart_and_the_next_token_is_higher() {
     let mut server = settled();
     server.run::<()>(&["SET", "job-fence", "1000"]);
     let own = client(&server.tcp_url());
+    // A fallback to RESP2 costs tokens, so it has to happen on another lock.
+    held(&own, "first", Mode::Exclusive).release_wait(LONG).unwrap();
     let holder = held(&own, "job", Mode::Exclusive);
     let losses = watch(&holder);
     let (next, granted) = waiter(&client(&server.tcp_url()), options(), Mode::Exclusive);
     let token = holder.fencing_token();
-    assert!((1001..=1001 + tokens_lost_in_fallback()).contains(&token.unwrap()), "{token:?}");
+    assert_eq!(token, Some(1001));
     server.restart();
     assert!(has_returned(&own, 1));
     assert!(granted.recv_timeout(TIMEOUT + GRACE + ms(1_200)).is_err());
