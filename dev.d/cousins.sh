@@ -144,9 +144,10 @@ need_cousin() {
 
 # cousin_tests STEP NAME "SUITE..." FILTER...: runs tests on a server. The log has only those that fail.
 cousin_tests() {
-    local suites
+    local suites server=$COUSINS/$2/server
+    local REPEAT="${PORTALOCK_THREAD_SETTINGS:+PORTALOCK_THREAD_SETTINGS=${PORTALOCK_THREAD_SETTINGS@Q} }PORTALOCK_SERVER=${server@Q} $REPEAT"
     read -r -a suites <<<"$3"
-    tests "$1" env "PORTALOCK_SERVER=$COUSINS/$2/server" NEXTEST_STATUS_LEVEL=fail \
+    tests "$1" env "PORTALOCK_SERVER=$server" NEXTEST_STATUS_LEVEL=fail \
         "${RUN[@]}" "${suites[@]/#/--test=}" -- "${ALONE[@]}" "${@:4}"
 }
 

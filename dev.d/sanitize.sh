@@ -37,6 +37,7 @@ sanitizer() {
 
 # watched NAME: runs the tests with RUN.
 watched() {
+    local REPEAT="$COMMAND_LINE #"
     tests "$1: unit tests" "${RUN[@]}" --lib
     tests "$1: the C programs" "${RUN[@]}" --test programs -- c_api:: "${SKIP[@]}"
     tests "$1: tests/redis" "${RUN[@]}" --test redis -- "${SKIP[@]}"

@@ -4,7 +4,8 @@
 PASSED=0
 FAILED=0
 RAN=0                # how many of them are tests
-RETRIED=()           # the tests that failed at first, and then passed
+FAILURES=()          # the tests and steps that have failed, each with the command that repeats it
+REPEAT="./dev quick" # the command that runs one test of a step, if it is given the name
 SKIPPED=()           # the tests and steps that cannot run here, with the reasons
 LOGS=                # the output of the steps, which is shown if they fail
 declare -A RUNNING=() # the process of each step
@@ -22,13 +23,13 @@ sum_up() {
     local code=$?
     [ ${#RUNNING[@]} = 0 ] || kill "${RUNNING[@]}" 2>/dev/null
     [ -z "$LOGS" ] || rm -rf "$LOGS"
-    if [ ${#RETRIED[@]} != 0 ]; then
-        say "passed only when tried again"
-        printf '%s\n' "${RETRIED[@]}"
-    fi
     if [ ${#SKIPPED[@]} != 0 ]; then
         say "${#SKIPPED[@]} skipped, and not counted as passed"
         printf '%s\n' "${SKIPPED[@]}"
+    fi
+    if [ ${#FAILURES[@]} != 0 ]; then
+        say "failed"
+        printf '%s\n' "${FAILURES[@]}"
     fi
     [ "$RAN" != 0 ] || echo "dev: no test ran"
     if [ "$RAN" = 0 ] || [ "$code" != 0 ]; then
@@ -45,9 +46,12 @@ prepare() {
     "${@:2}" || failed 1 "$1"
 }
 
-# failed COUNT WHAT
+# failed COUNT STEP [TEST...]
 failed() {
+    local test
     FAILED=$((FAILED + $1))
+    for test in "${@:3}"; do FAILURES+=("$2: $test"$'\n'"    $REPEAT $test"); done
+    [ $# -gt 2 ] || FAILURES+=("$2"$'\n'"    $COMMAND_LINE")
     echo "FAILED: $2"
     return 1
 }
@@ -70,7 +74,7 @@ begin() {
 # finish HOW NAME: waits for a step, and fails if it has failed. With `check` the step counts as one, with `tests` all its
 # tests count.
 finish() {
-    local log=$LOGS/${2//\//:} begun=$SECONDS good=0 bad=0 skips=() code
+    local log=$LOGS/${2//\//:} begun=$SECONDS good=0 bad=0 skips=() names=() code
     say "$2"
     wait "${RUNNING[$2]}"
     code=$?
@@ -81,14 +85,14 @@ finish() {
         SKIPPED+=("${skips[@]/#/$2: }")
         good=$((good > ${#skips[@]} ? good - ${#skips[@]} : 0))
         RAN=$((RAN + good + bad))
-        mapfile -t -O ${#RETRIED[@]} RETRIED < <(retried "$log" "$2")
+        mapfile -t names < <(failed_tests "$log")
     elif [ "$code" = 0 ]; then
         good=1
     fi
     # If a build fails or a test program crashes, no failed test is reported.
     [ "$code" = 0 ] || [ "$bad" != 0 ] || bad=1
     PASSED=$((PASSED + good))
-    [ "$bad" = 0 ] || { cat "$log" && failed "$bad" "$2"; }
+    [ "$bad" = 0 ] || { cat "$log" && failed "$bad" "$2" "${names[@]}"; }
     echo "$good passed, $bad failed${skips[0]:+, ${#skips[@]} skipped} ($((SECONDS - begun)) s)"
     [ "$bad" = 0 ]
 }
@@ -112,8 +116,12 @@ count() {
         END { print good + 0, bad + 0 }' "$1"
 }
 
-# retried LOG STEP: prints the tests of a step that passed only when they were tried again.
-# nextest: FLAKY 2/2 [ 0.1s] (3/9) portalock::redis loss::a_loss_is_reported
-retried() {
-    awk -v step="$2" '$1 == "FLAKY" { print step ": " $(NF - 1), $NF }' "$1" | sort -u
+# failed_tests LOG: prints their names.
+# cargo:   test loss::a_loss_is_reported ... FAILED
+# nextest, after its summary: TIMEOUT [ 300.1s] (3/9) portalock::redis loss::a_loss_is_reported
+failed_tests() {
+    awk '
+        /^test [^ ]+ (- should panic )?\.\.\. FAILED$/ { print $2 }
+        is_after_summary && /^ *[A-Z][-+A-Z0-9 ]* \[/ { print $NF }
+        /^ *Summary \[/ { is_after_summary = 1 }' "$1" | sort -u
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# `./dev test` and `./dev soak`.
+# `./dev test`.
 
 # All steps of a command use the same features, so that cargo builds everything once.
 FEATURES=(--locked --features "command simulation")
@@ -13,8 +13,6 @@ SUITES=(chaos cluster command fuzz interop layout load mixed programs redis sent
 WAITING=(cluster command interop redis sentinel)
 # These suites compute, and need an optimised build.
 OPTIMISED=(model picture sim)
-# The tests of tests/redis that also run on servers with I/O threads: exclusion, hand-over, loss, reaping and `reconnect`.
-SHORT_SET=(counts:: exclusion:: loss:: reaping::a_stopped reaping::a_holder reconnect::exclusion reconnect::a_holder)
 
 # Tests run in nextest. Without it they run in cargo test, one by one if they measure times.
 choose_runner() {
@@ -48,30 +46,37 @@ need_for_tests() {
 cmd_test() {
     [ $# = 0 ] || misused
     count_steps
+    build_tests
+    # With their low priority these use the time in which the other tests wait for timers.
+    begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${OPTIMISED[@]/#/--test=}" --no-fail-fast
+    tests_in_real_time
+    finish tests "optimised tests"
+    exit 0
+}
+
+build_tests() {
     choose_optimised_build
-    local all=("${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}") optimised=("${OPTIMISED[@]/#/--test=}") skip
-    begin "build of the tests" "${all[@]}" "${optimised[@]}" --no-run
+    begin "build of the tests" "${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}" "${OPTIMISED[@]/#/--test=}" --no-run
     prepare "tools that the tests need" need_for_tests
     # The downloads take no time from the build. If one fails, its step tries again, and is then skipped.
-    need_cousin valkey-9.1-threads
-    need_cousin redis-8.8-threads
+    need_cousin valkey-9.1
     need_cousin redis-6.0
     finish check "build of the tests" || exit
-    # With their low priority these use the time in which the other tests wait for timers.
-    begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${optimised[@]}" --no-fail-fast
-    if has_nextest; then tests "tests" "${all[@]}"; else tests_without_nextest; fi
+}
+
+# All tests but the simulator and the explorer, which have their own clock.
+tests_in_real_time() {
+    local skip
+    if has_nextest; then tests "tests" "${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}"; else tests_without_nextest; fi
     # Some of tests/redis also runs without a server.
     mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
     begin "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 \
         "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
     # This one refuses HELLO to a user without the rule, and lists no connections by id.
     on_cousin redis-6.0 "replicas and full lists" replicas:: full_lists::
-    # This server counts too high, and garbles what a connection publishes to itself.
-    on_cousin valkey-9.1-threads "the short set" "${SHORT_SET[@]}" garbling::
-    on_cousin redis-8.8-threads "the short set" "${SHORT_SET[@]}"
-    finish tests "tests/redis, in memory"
-    finish tests "optimised tests"
-    exit 0
+    REPEAT="PORTALOCK_IN_MEMORY=1 $REPEAT" finish tests "tests/redis, in memory"
+    # This server counts too high. With a second I/O thread, which spins, it garbles what a connection publishes to itself.
+    on_cousin valkey-9.1 "wrong counts and garbling" counts:: exclusion:: garbling::
 }
 
 has_nextest() { [ "${RUN[1]}" = nextest ]; }
@@ -84,32 +89,4 @@ tests_without_nextest() {
         [[ " ${WAITING[*]} " = *" $name "* ]] || tests "tests/$name" "${RUN[@]}" --test "$name"
     done
     for name in "${WAITING[@]}"; do finish tests "tests/$name"; done
-}
-
-cmd_soak() {
-    need_rust && need_for_tests || exit
-    case ${1:-all} in
-    sim) "${CORE[@]}" --test sim soak -- --ignored --nocapture ;;
-    chaos)
-        cargo test "${FEATURES[@]}" --test chaos failovers:: -- --ignored --nocapture || return
-        PORTALOCK_CHAOS_SECONDS=${PORTALOCK_CHAOS_SECONDS:-1800} \
-            PORTALOCK_CHAOS_PROCESSES=${PORTALOCK_CHAOS_PROCESSES:-40} \
-            cargo test "${FEATURES[@]}" --test chaos -- --nocapture
-        ;;
-    load)
-        RUSTC_WORKSPACE_WRAPPER=$PWD/dev.d/rustc-optimised PORTALOCK_LOAD_LOCKS=${PORTALOCK_LOAD_LOCKS:-2000} \
-            cargo test "${FEATURES[@]}" --test load -- --nocapture
-        ;;
-    all)
-        local code=0
-        PORTALOCK_SOAK=1 PORTALOCK_MODEL_SECONDS=${PORTALOCK_MODEL_SECONDS:-300} \
-            "${CORE[@]}" --test model -- --include-ignored --nocapture --test-threads 2 || code=1
-        PORTALOCK_SOAK=1 cargo test "${FEATURES[@]}" --test interop storm -- --nocapture || code=1
-        cmd_soak load || code=1
-        cmd_soak sim || code=1
-        cmd_soak chaos || code=1
-        return "$code"
-        ;;
-    *) misused ;;
-    esac
 }

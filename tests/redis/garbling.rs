@@ -11,7 +11,8 @@ use crate::support::wait_until;
 use crate::{logged, status, wait};
 
 const SETTING: &str = "min-io-threads-avoid-copy-reply";
-const THREADS: [(&str, &str); 2] = [("io-threads", "8"), (SETTING, "7")];
+/// By default the fault needs seven threads, which would keep as many cores busy.
+const THREADS: [(&str, &str); 2] = [("io-threads", "2"), (SETTING, "2")];
 
 fn reconnecting() -> LockOptions {
     let mut options = LockOptions::new();
@@ -93,7 +94,7 @@ fn a_holder_with_reconnect_keeps_its_lock_when_the_fault_is_turned_on() {
         server.clients().iter().any(|line| line.contains(&name) && line.contains(version))
     };
     assert!(speaks(" resp=3"), "a healthy server keeps RESP3");
-    server.run::<()>(&["CONFIG", "SET", SETTING, "7"]);
+    server.run::<()>(&["CONFIG", "SET", SETTING, "2"]);
     assert!(wait_until(LONG, || speaks(" resp=2")));
     assert_eq!(status(lock(&client(&url), &name).try_acquire()), Status::Locked);
     holder.verify(LONG).unwrap();

@@ -39,19 +39,33 @@ fn each_linter_finds_a_fault_in_a_new_file_and_leaves_older_files_alone() {
 }
 
 #[test]
-fn a_test_that_passes_at_its_second_try_is_listed() {
-    if std::env::var_os("NEXTEST").is_none() {
-        return crate::support::skip("only nextest tries a test again");
+fn the_last_lines_name_each_failed_test_and_how_to_repeat_it() {
+    let nextest = std::env::var_os("NEXTEST").map(|_| "nextest run");
+    for runner in std::iter::once("test").chain(nextest) {
+        let (passed, said) = run(&format!(
+            "rm .config/nextest.toml
+            cargo init -q --lib --name sample --vcs none
+            echo '#[test] fn good() {{}} mod some {{ #[test] fn bad() {{ panic!() }} }}' >src/lib.rs
+            count_steps
+            skip other reason
+            tests step cargo {runner} --no-fail-fast
+            check build false"
+        ));
+        let end = "== failed\nstep: some::bad\n    ./dev quick some::bad\nbuild\n    ./dev help\n\n1 passed, 2 failed\n";
+        assert!(!passed && said.ends_with(end), "{said}");
     }
+}
+
+#[test]
+fn a_soak_lists_a_test_that_has_failed_in_one_round() {
     let (passed, said) = run(r#"
-        rm .config/nextest.toml
         cargo init -q --lib --name sample --vcs none
-        echo '#[test] fn steady() {}
-              #[test] fn shaky() { assert!(std::fs::create_dir("tried").is_err()) }' >src/lib.rs
-        count_steps
-        tests step cargo nextest run --retries 1"#);
-    let end = "== passed only when tried again\nstep: sample shaky\n\n2 passed, 0 failed\n";
-    assert!(passed && said.ends_with(end), "{said}");
+        echo '#[test] fn shaky() { assert!(std::fs::create_dir("tried").is_err()) }' >src/lib.rs
+        build_tests() { :; }
+        tests_in_real_time() { tests step cargo test --lib; }
+        soak_tests 3"#);
+    let end = "== 1 of 3 rounds failed\n\n== failed\nstep: shaky\n    ./dev quick shaky\n\n2 passed, 1 failed\n";
+    assert!(!passed && said.ends_with(end), "{said}");
 }
 
 #[test]
