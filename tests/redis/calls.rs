@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{LockOptions, Status, Wait};
 
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, failure, lock, lone_lock, ms, status, wait};
+use crate::{LONG, client, failure, lock, lone_lock, ms, soon, status, wait};
 
 #[test]
 fn a_lock_can_be_acquired_and_released_repeatedly() {
@@ -64,9 +64,9 @@ fn a_single_attempt_returns_locked_at_once() {
         let begun = Instant::now();
         assert_eq!(status(other.try_acquire()), Status::Locked);
         assert_eq!(status(other.acquire(Wait::Once)), Status::Locked);
-        assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
     }
-    assert!(wait_until(SOON, || server.members("jobs") == 1));
+    assert!(wait_until(soon(), || server.members("jobs") == 1));
     holder.release_wait(LONG).unwrap();
     other.try_acquire().unwrap();
 }
@@ -112,7 +112,7 @@ fn a_wait_can_be_cancelled_from_another_thread() {
         assert_eq!(status, Status::Cancelled);
         assert!(at - cancelled < ms(200), "{:?}", at - cancelled);
     });
-    assert!(wait_until(SOON, || server.members("jobs") == 1));
+    assert!(wait_until(soon(), || server.members("jobs") == 1));
     holder.release_wait(LONG).unwrap();
     waiter.acquire(wait(5_000)).unwrap();
     waiter.cancel(); // a held lock stays held
@@ -159,7 +159,7 @@ fn a_lock_and_its_client_can_be_dropped_together() {
     for _ in 0..20 {
         lone_lock(&server.url(), "jobs").acquire(wait(5_000)).unwrap();
     }
-    assert!(wait_until(SOON, || server.members("jobs") == 0));
+    assert!(wait_until(soon(), || server.members("jobs") == 0));
     // The keep-alive thread must still work.
     let (holder, other) = (lone_lock(&server.url(), "jobs"), lone_lock(&server.url(), "jobs"));
     holder.acquire(wait(5_000)).unwrap();
@@ -197,5 +197,5 @@ fn the_lock_options_set_the_default_timeout() {
 fn a_ping_returns_the_round_trip_time() {
     let server = Server::start();
     let time = client(&server.url()).ping(LONG).unwrap();
-    assert!(time > Duration::ZERO && time < SOON, "{time:?}");
+    assert!(time > Duration::ZERO && time < soon(), "{time:?}");
 }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::support::features::{Feature, has};
 use crate::support::worker::Worker;
 use crate::support::{Server, skip, wait_until};
-use crate::{LONG, SOON, ms};
+use crate::{LONG, ms, soon};
 
 const STEPS: [&str; 3] = ["+86400", "-86400", "+0"];
 
@@ -151,7 +151,7 @@ fn a_clock_change_does_not_reorder_waiters() {
     clock.set(STEPS[1]);
     holder.expect("r", "released");
     for waiter in &mut waiters {
-        waiter.await_line("got x", SOON);
+        waiter.await_line("got x", soon());
         waiter.expect("r", "released");
     }
 }
@@ -179,7 +179,7 @@ fn waiters_with_clocks_days_apart_are_served_in_order() {
     assert!(behind.is_silent(ms(1_500)), "the lock is held");
     holder.expect("r", "released");
     for worker in [&mut ahead, &mut right, &mut behind] {
-        worker.await_line("got x", SOON);
+        worker.await_line("got x", soon());
         assert!(holder.is_silent(ms(50)));
         worker.expect("r", "released");
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use portalock::{Lock, Wait};
 
 use crate::support::{Server, wait_until};
-use crate::{SOON, client, ms, seldom_checked_lock};
+use crate::{client, ms, seldom_checked_lock, soon};
 
 const NAME: &str = "counted";
 
@@ -25,7 +25,7 @@ fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
 
 fn acquire_and_release(lock: &Lock) {
     lock.acquire(Wait::Default).unwrap();
-    lock.release_wait(SOON).unwrap();
+    lock.release_wait(soon()).unwrap();
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn the_first_waiter_counts_fifty_times_a_second() {
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| waiter.acquire(Wait::Default).unwrap());
-        assert!(wait_until(SOON, || server.members(NAME) == 2));
+        assert!(wait_until(soon(), || server.members(NAME) == 2));
         std::thread::sleep(ms(200));
         let caused = caused(&server, || std::thread::sleep(ms(3_000)));
         let counts = caused["pubsub|numsub"];

@@ -3,7 +3,7 @@
 use portalock::{Mode, Status, Wait};
 
 use crate::support::Server;
-use crate::{SOON, client, fenced_lock, lone_lock, wait};
+use crate::{client, fenced_lock, lone_lock, soon, wait};
 
 #[test]
 fn fencing_tokens_rise_over_clients_and_hand_overs() {
@@ -16,7 +16,7 @@ fn fencing_tokens_rise_over_clients_and_hand_overs() {
         let first = one.fencing_token().unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| two.acquire(Wait::Default).unwrap());
-            assert!(crate::support::wait_until(SOON, || server.members("fenced") == 2));
+            assert!(crate::support::wait_until(soon(), || server.members("fenced") == 2));
             one.release().unwrap();
         });
         let second = two.fencing_token().unwrap();
@@ -75,7 +75,7 @@ fn an_invalid_counter_fails_the_acquire_and_frees_the_lock() {
         let error = lock.acquire(wait(2_000)).unwrap_err();
         assert_eq!(error.status(), Status::Fence, "{error}");
         assert!(!lock.is_held());
-        assert!(crate::support::wait_until(SOON, || server.members("fenced") == 0));
+        assert!(crate::support::wait_until(soon(), || server.members("fenced") == 0));
         lone_lock(&server.url(), "fenced").acquire(wait(1_000)).unwrap();
     }
 }

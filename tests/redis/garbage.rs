@@ -6,7 +6,7 @@ use portalock::{Status, Wait};
 
 use crate::support::dice::Dice;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, lone_lock, ms, wait};
+use crate::{LONG, lone_lock, ms, soon, wait};
 
 const NAME: &str = "noisy";
 
@@ -43,7 +43,7 @@ fn ten_thousand_invalid_messages_change_nothing() {
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(Wait::For(3 * LONG)));
-        assert!(wait_until(SOON, || waiter.holder_id().is_some() && server.members(NAME) == 2));
+        assert!(wait_until(soon(), || waiter.holder_id().is_some() && server.members(NAME) == 2));
         let response = |id: &str| format!("{NAME}-{id}");
         let channels = [
             NAME.to_owned(),
@@ -59,7 +59,7 @@ fn ten_thousand_invalid_messages_change_nothing() {
             publish.arg(&channels[dice.index(channels.len())]).arg(payload);
             publish.query::<u64>(&mut connection).unwrap();
             if number % 100 == 0 {
-                assert!(holder.is_held(), "{number}: lost: {:?}", holder.verify(SOON));
+                assert!(holder.is_held(), "{number}: lost: {:?}", holder.verify(soon()));
                 assert!(!waiter.is_held(), "{number}: two hold");
             }
         }
@@ -81,7 +81,7 @@ fn a_flood_of_pings_does_not_stop_a_hand_over() {
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(Wait::Default));
-        assert!(wait_until(SOON, || server.members(NAME) == 2));
+        assert!(wait_until(soon(), || server.members(NAME) == 2));
         let mut connection = server.connection();
         let ping = format!("{{\"message\":\"ping\",\"response_channel\":\"{NAME}-nobody\"}}");
         for number in 0..2_000 {

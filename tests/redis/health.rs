@@ -7,7 +7,7 @@ use portalock::{LossReason, Status, Wait};
 
 use crate::proxy::Proxy;
 use crate::support::{Server, wait_until};
-use crate::{SOON, checked_lock, ms};
+use crate::{checked_lock, ms, soon};
 
 /// The holder is told within the interval and the deadline.
 fn check_report(interval: u64) {
@@ -74,5 +74,5 @@ fn server_pauses_below_the_deadline_cost_no_lock() {
     }
     assert!(lock.is_held());
     lock.release().unwrap();
-    assert!(wait_until(SOON, || server.members("health") == 0));
+    assert!(wait_until(soon(), || server.members("health") == 0));
 }

@@ -7,7 +7,7 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::{Server, field, wait_until};
 use crate::unusable::{serve, swallow};
-use crate::{LONG, SOON, lone_lock, ms, status, wait};
+use crate::{LONG, lone_lock, ms, soon, status, wait};
 
 /// The longest time from the cancel or close to the end of the acquire.
 const AT_ONCE: Duration = ms(250);
@@ -72,14 +72,14 @@ fn a_close_ends_a_wait_and_leaves_the_channel() {
     holder.acquire(wait(5_000)).unwrap();
     let ended = end(&waiter, || server.members("jobs") == 2, 20, Lock::close);
     assert_eq!(ended, Status::Cancelled);
-    assert!(wait_until(SOON, || server.members("jobs") == 1));
+    assert!(wait_until(soon(), || server.members("jobs") == 1));
     assert_eq!(status(waiter.try_acquire()), Status::Invalid);
     waiter.close(); // a second close has no effect
     assert!(holder.is_held());
     holder.close();
     assert!(!holder.is_held());
     assert_eq!(status(holder.release()), Status::NotHeld);
-    assert!(wait_until(SOON, || server.members("jobs") == 0));
+    assert!(wait_until(soon(), || server.members("jobs") == 0));
 }
 
 /// A cancel or a close may come at the moment of a grant. The acquire may end either way, but its
@@ -113,7 +113,7 @@ fn a_cancel_during_a_grant_gives_a_true_result() {
             }
         });
         drop(waiter);
-        assert!(wait_until(SOON, || server.members("jobs") == 0), "{:?}", server.clients());
+        assert!(wait_until(soon(), || server.members("jobs") == 0), "{:?}", server.clients());
     }
     println!("{granted} granted, {cancelled} cancelled");
 }
@@ -175,7 +175,7 @@ fn fail_when_locked_applies_to_every_acquire() {
         let begun = Instant::now();
         assert_eq!(status(other.acquire(wait)), Status::Locked, "{wait:?}");
         assert_eq!(status(other.acquire_mode(Mode::Shared, wait)), Status::Locked, "{wait:?}");
-        assert!(begun.elapsed() < SOON, "{wait:?}: {:?}", begun.elapsed());
+        assert!(begun.elapsed() < soon(), "{wait:?}: {:?}", begun.elapsed());
     }
     holder.release_wait(LONG).unwrap();
     other.acquire(Wait::Forever).unwrap();
@@ -198,7 +198,7 @@ fn the_acquiring_thread_may_drop_the_lock() {
     drop(waiter);
     holder.release().unwrap();
     assert_eq!(acquire.join().unwrap(), Ok(true));
-    assert!(wait_until(SOON, || server.members("jobs") == 0));
+    assert!(wait_until(soon(), || server.members("jobs") == 0));
     drop(holder);
     let ours = |line: &String| line.contains(" resp=3") || line.contains("-lock-");
     assert!(wait_until(LONG, || !server.clients().iter().any(ours)), "{:?}", server.clients());

@@ -8,7 +8,7 @@ use portalock::{Lock, Loss, LossReason, Status};
 use crate::support::locks::watch;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, failure, lock, lone_lock, ms, status, wait};
+use crate::{LONG, client, failure, lock, lone_lock, ms, soon, status, wait};
 
 /// Takes a held lock away, and checks what the holder is told.
 fn lose(what: &str, lock: &Lock, take_away: impl FnOnce()) -> Loss {
@@ -19,7 +19,7 @@ fn lose(what: &str, lock: &Lock, take_away: impl FnOnce()) -> Loss {
     let (at, loss) = losses.recv_timeout(LONG).expect("the callback was not called");
     let took = at.saturating_duration_since(since);
     println!("{what}: told after {took:?}: {:?}, {}", loss.reason, loss.message);
-    assert!(took < SOON, "{took:?}");
+    assert!(took < soon(), "{took:?}");
     assert!(!lock.is_held());
     let error = failure(lock.release());
     assert_eq!(error.status(), Status::Lost);
@@ -70,7 +70,7 @@ fn a_server_crash_loses_all_its_locks() {
     tcp.acquire(wait(5_000)).unwrap();
     let over_tcp = watch(&tcp);
     lose("server killed", &unix, || server.kill());
-    assert!(over_tcp.recv_timeout(SOON).is_ok());
+    assert!(over_tcp.recv_timeout(soon()).is_ok());
     server.restart();
     for lock in [&unix, &tcp] {
         lock.acquire(wait(5_000)).unwrap();
@@ -180,7 +180,7 @@ fn a_removed_loss_callback_is_not_called() {
     lock.acquire(wait(5_000)).unwrap();
     lock.on_lost(None);
     assert!(server.kill_client(&lock.client_name().unwrap()));
-    assert!(wait_until(SOON, || !lock.is_held()));
+    assert!(wait_until(soon(), || !lock.is_held()));
     assert!(losses.recv_timeout(ms(100)).is_err());
     assert_eq!(status(lock.release()), Status::Lost);
 }

@@ -88,8 +88,11 @@ use support::locks::{
 
 /// Longer than any successful step takes.
 const LONG: Duration = Duration::from_secs(20);
+
 /// The limit for a step that has to succeed at once.
-const SOON: Duration = Duration::from_secs(1);
+fn soon() -> Duration {
+    support::timing::at_most(Duration::from_secs(1))
+}
 
 /// Worker processes start here; see [`support::worker`].
 #[test]

@@ -8,8 +8,8 @@ use portalock::{Mode, Status, Wait};
 use crate::support::locks::{census, come_in_order_by};
 use crate::support::wait_until;
 use crate::{
-    LONG, SOON, client, come_in_order, fenced_lock, lock, lone_lock, lone_locks, ms,
-    sharing_client, status, wait,
+    LONG, client, come_in_order, fenced_lock, lock, lone_lock, lone_locks, ms, sharing_client,
+    soon, status, wait,
 };
 
 #[test]
@@ -87,7 +87,7 @@ fn a_wait_ends_at_its_timeout_or_by_a_cancel() {
         waiter.cancel();
         assert_eq!(status(waiting.join().unwrap()), Status::Cancelled);
     });
-    assert!(wait_until(SOON, || census("memory://waits", "job") == (1, 0)));
+    assert!(wait_until(soon(), || census("memory://waits", "job") == (1, 0)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use portalock::{LockOptions, Status, Wait};
 
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, lock, lone_lock, status, wait};
+use crate::{LONG, client, lock, lone_lock, soon, status, wait};
 
 /// No name may be taken for another one, or for a pattern.
 const UNUSUAL: &[&str] = &[
@@ -77,7 +77,7 @@ fn unusual_names_are_handed_over_and_visible_to_observers() {
             holder.release().unwrap();
             waiting.join().unwrap().unwrap_or_else(|error| panic!("{name:?}: {error}"));
         });
-        let found = client(&server.url()).holders(name, SOON).unwrap();
+        let found = client(&server.url()).holders(name, soon()).unwrap();
         let ids: Vec<_> = found.into_iter().map(|holder| holder.id).collect();
         assert_eq!(ids, [next.holder_id().unwrap()], "{name:?}");
     }

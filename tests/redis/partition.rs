@@ -6,7 +6,7 @@ use crate::proxy::Proxy;
 use crate::support::netns::Cable;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, lone_lock, ms, together, wait};
+use crate::{LONG, lone_lock, ms, soon, together, wait};
 
 const INTERVALS: [u64; 3] = [200, 500, 2_000];
 /// Extra time in milliseconds for a busy machine.
@@ -117,7 +117,7 @@ fn a_silence_below_the_deadline_costs_no_lock() {
     }
     assert!(waiter.is_silent(ms(100)));
     holder.expect("r", "released");
-    waiter.await_line("got x", SOON);
+    waiter.await_line("got x", soon());
 }
 
 #[test]

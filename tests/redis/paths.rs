@@ -8,7 +8,7 @@ use portalock::{Status, Wait};
 use crate::proxy::{Delay, Proxy};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, failure, lone_lock, ms, together, wait};
+use crate::{LONG, failure, lone_lock, ms, soon, together, wait};
 
 /// Each direction takes up to 300 ms.
 const SLOW: Delay = Delay { least: ms(0), most: ms(300) };
@@ -96,7 +96,7 @@ fn assert_ends_at_once(url: &str, expected: Status) {
         println!("{:?} after {:?}: {error}", error.status(), begun.elapsed());
         assert_eq!(error.status(), expected, "{error}");
         assert!(!error.is_retryable());
-        assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
     }
 }
 
@@ -141,7 +141,7 @@ fn a_deleted_user_ends_a_waiting_acquire() {
         let error = waiting.join().unwrap();
         assert_eq!(error.status(), Status::Auth, "{error}");
         // The waiter allows `connect_timeout` for new credentials.
-        assert!(begun.elapsed() < ms(5_000) + SOON, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < ms(5_000) + soon(), "{:?}", begun.elapsed());
     });
     assert!(holder.is_held());
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::{Lock, Mode, Status, Wait};
 
 use crate::support::{Server, SetAtEnd, wait_until};
-use crate::{LONG, SOON, client, lock, lone_lock, ms};
+use crate::{LONG, client, lock, lone_lock, ms, soon};
 
 const NAME: &str = "readers";
 
@@ -29,7 +29,7 @@ fn readers_wait_behind_a_writer_and_then_hold_together() {
             written.store(true, SeqCst);
             writer.release().unwrap();
         });
-        assert!(wait_until(SOON, || server.members(NAME) == 2));
+        assert!(wait_until(soon(), || server.members(NAME) == 2));
         assert_eq!(later[0].try_acquire_shared().unwrap_err().status(), Status::Locked);
         for reader in later {
             let (inside, written, met) = (&inside, &written, &met);
@@ -44,7 +44,7 @@ fn readers_wait_behind_a_writer_and_then_hold_together() {
                 reader.release().unwrap();
             });
         }
-        assert!(wait_until(SOON, || server.members(NAME) == 5));
+        assert!(wait_until(soon(), || server.members(NAME) == 5));
         reader.release().unwrap();
     });
     assert_eq!(met.load(SeqCst), 3);

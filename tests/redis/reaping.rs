@@ -8,7 +8,7 @@ use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::network::BOTH_WAYS;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, logged, lone_lock, ms, wait};
+use crate::{LONG, client, logged, lone_lock, ms, soon, wait};
 
 #[test]
 fn a_stopped_holder_is_reaped_and_told_later() {
@@ -55,7 +55,7 @@ fn a_waiter_that_was_stopped_reaps_no_member() {
     holder.expect("x", "got x");
     for pause in [100, 1_200, 3_000] {
         waiter.tell("x 9000");
-        assert!(wait_until(SOON, || server.members("patient") == 2));
+        assert!(wait_until(soon(), || server.members("patient") == 2));
         std::thread::sleep(ms(pause / 10));
         waiter.stop();
         std::thread::sleep(ms(pause));

@@ -14,7 +14,7 @@ use crate::proxy::Proxy;
 use crate::support::locks::{client, lock, sharing_client, watch};
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settled};
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, ms, status};
+use crate::{LONG, ms, soon, status};
 
 fn held(client: &Client, name: &str, mode: Mode) -> Lock {
     let lock = client.lock(name, options()).unwrap();
@@ -76,7 +76,7 @@ fn exclusion_holds_through_resets_against_waiters_with_and_without_the_option() 
         holder.verify(LONG).unwrap();
         assert_eq!(holder.fencing_token(), token);
         holder.release().unwrap();
-        granted.recv_timeout(SOON).unwrap();
+        granted.recv_timeout(soon()).unwrap();
         assert!(next.fencing_token().is_none_or(|next| Some(next) > token));
         next.release_wait(LONG).unwrap();
         assert!(losses.try_recv().is_err() && keys(&server).is_empty());
@@ -101,7 +101,7 @@ fn exclusion_holds_for_readers_and_many_locks_that_return_on_one_connection() {
         reader.verify(LONG).unwrap();
         reader.release().unwrap();
     }
-    granted.recv_timeout(SOON).unwrap();
+    granted.recv_timeout(soon()).unwrap();
     others.iter().for_each(|other| other.release_wait(LONG).unwrap());
     assert_eq!(keys(&server), ["job-lock-hold"]);
 }
@@ -142,7 +142,7 @@ fn exclusion_holds_while_a_holder_is_away_and_observers_see_it() {
     assert_eq!(status(lock(&other, "job").try_acquire()), Status::Locked);
     assert_eq!(status(lock(&other, "job").try_acquire_shared()), Status::Locked);
     let (_next, granted) = waiter(&other, LockOptions::new(), Mode::Exclusive);
-    assert!(wait_until(SOON, || seen() == [away.clone(), (State::Waiting, false, None)]));
+    assert!(wait_until(soon(), || seen() == [away.clone(), (State::Waiting, false, None)]));
 
     let (told, loss) = losses.recv_timeout(LONG).unwrap();
     assert!(loss.message.contains("within the session timeout"), "{loss:?}");

@@ -9,7 +9,7 @@ use crate::proxy::Proxy;
 use crate::support::relay::{forward, listen};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, failure, fenced_lock, lock, lone_lock, ms, wait};
+use crate::{LONG, client, failure, fenced_lock, lock, lone_lock, ms, soon, wait};
 
 /// Checks that the acquire fails at its timeout, with the true cause.
 fn assert_fails(lock: &Lock, span: u64, expected: Status, word: &str) {
@@ -62,7 +62,7 @@ fn idle_clients_do_not_notice_a_restart() {
         for lock in [&one, &two] {
             lock.try_acquire().unwrap();
         }
-        assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
     }
 }
 
@@ -123,7 +123,7 @@ fn a_health_check_that_a_busy_server_refuses_reports_a_loss() {
     let script = keep_busy(&server);
     holder.await_line("lost", ms(1_500));
     holder.tell("why");
-    let why = holder.line(SOON).unwrap();
+    let why = holder.line(soon()).unwrap();
     // The refusal or the deadline may come first.
     assert!(["Protocol", "Unresponsive"].contains(&&*why), "{why}");
     server.run::<()>(&["SCRIPT", "KILL"]);
@@ -247,7 +247,7 @@ fn a_client_pause_below_the_deadline_costs_no_lock() {
         assert!(begun.elapsed() < ms(2_000), "{:?}", begun.elapsed());
         assert!(waiter.is_silent(ms(800)), "the lock is held");
         holder.expect("r", "released");
-        waiter.await_line("got x", SOON);
+        waiter.await_line("got x", soon());
     }
 }
 

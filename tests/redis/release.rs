@@ -11,7 +11,7 @@ use crate::support::locks::{unchecked_lock, watch};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{
-    LONG, SOON, client, failure, lone_lock, ms, seldom_checked_lock, sharing_client, status,
+    LONG, client, failure, lone_lock, ms, seldom_checked_lock, sharing_client, soon, status,
     together, wait,
 };
 
@@ -106,7 +106,7 @@ fn a_release_of_a_verified_lock_does_not_wait() {
         let (released, took) = span_of(|| lock.release());
         released.unwrap();
         assert!(took < TRIP / 2, "{took:?}");
-        assert!(wait_until(SOON, || server.members("jobs") == 0));
+        assert!(wait_until(soon(), || server.members("jobs") == 0));
     });
 }
 
@@ -129,7 +129,7 @@ fn a_release_after_a_silence_frees_the_lock_before_it_waits() {
         let begun = Instant::now();
         std::thread::scope(|scope| {
             let release = scope.spawn(|| lock.release());
-            assert!(wait_until(SOON, || server.members("jobs") == 0));
+            assert!(wait_until(soon(), || server.members("jobs") == 0));
             let freed = begun.elapsed();
             release.join().unwrap().unwrap();
             let took = begun.elapsed();
@@ -174,7 +174,7 @@ fn a_release_without_an_answer_reports_a_loss() {
         assert_eq!(error.status(), Status::Lost);
         // An unanswered health check can reach the `connect_timeout` a little earlier.
         assert!(took >= SESSION - UNAVAILABLE && took < SESSION + UNAVAILABLE, "{took:?}");
-        assert_eq!(losses.recv_timeout(SOON).unwrap().1.reason, LossReason::Unresponsive);
+        assert_eq!(losses.recv_timeout(soon()).unwrap().1.reason, LossReason::Unresponsive);
         assert!(losses.recv_timeout(ms(300)).is_err(), "the callback was called twice");
         assert_eq!(status(lock.release()), Status::NotHeld);
     });
@@ -193,7 +193,7 @@ fn a_waiting_release_reports_the_end_of_its_connection() {
                 path.resume();
                 assert_eq!(status(release.join().unwrap()), Status::Lost);
             });
-            assert_eq!(losses.recv_timeout(SOON).unwrap().1.reason, LossReason::Disconnected);
+            assert_eq!(losses.recv_timeout(soon()).unwrap().1.reason, LossReason::Disconnected);
         });
     }
 }

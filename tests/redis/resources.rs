@@ -6,7 +6,7 @@ use portalock::{Client, ClientOptions, Lock};
 
 use crate::support::worker::Worker;
 use crate::support::{Server, field, wait_until};
-use crate::{LONG, SOON, client, lock, wait};
+use crate::{LONG, client, lock, soon, wait};
 
 /// The library's connections: their ids, and their present names. With RESP2 each member has a
 /// second one without a name.
@@ -41,10 +41,10 @@ fn one_thread_keeps_a_hundred_locks() {
         lock.release().unwrap();
     }
     // The connections of eight members stay in the pool.
-    assert!(wait_until(SOON, || connections(&server).len() == 8 * each));
+    assert!(wait_until(soon(), || connections(&server).len() == 8 * each));
     drop(locks);
     drop(client);
-    assert!(wait_until(SOON, || connections(&server).is_empty()));
+    assert!(wait_until(soon(), || connections(&server).is_empty()));
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_released_connection_is_reused_without_its_name() {
         seen.extend(ids);
         lock.release_wait(LONG).unwrap();
         let cleared = || connections(&server).iter().all(|(_, name)| name.is_empty());
-        assert!(wait_until(SOON, cleared), "{:?}", connections(&server));
+        assert!(wait_until(soon(), cleared), "{:?}", connections(&server));
     }
     assert_eq!(seen.len(), server.connections_per_member(), "{seen:?}");
 }
@@ -77,7 +77,7 @@ fn a_waiter_that_gives_up_returns_its_connection() {
         assert!(waiter.acquire(wait(50)).is_err());
         assert!(waiter.try_acquire().is_err());
     }
-    assert!(wait_until(SOON, || server.members("jobs") == 1));
+    assert!(wait_until(soon(), || server.members("jobs") == 1));
     assert_eq!(connections(&server).len(), 2 * server.connections_per_member());
 }
 
@@ -105,7 +105,9 @@ fn pooled_connections_that_the_server_ends_are_replaced() {
     for _ in 0..5 {
         jobs.try_acquire().unwrap();
         jobs.release_wait(LONG).unwrap();
-        assert!(wait_until(SOON, || connections(&server).iter().all(|(_, name)| name.is_empty())));
+        assert!(wait_until(soon(), || connections(&server)
+            .iter()
+            .all(|(_, name)| name.is_empty())));
         let (id, _) = connections(&server)[0];
         assert_eq!(server.run::<u64>(&["CLIENT", "KILL", "ID", &id.to_string()]), 1);
     }
@@ -134,7 +136,7 @@ fn the_pool_keeps_at_most_pool_size_connections() {
         for lock in &locks {
             lock.release_wait(LONG).unwrap();
         }
-        let settled = wait_until(SOON, || connections(&server).len() == size * each);
+        let settled = wait_until(soon(), || connections(&server).len() == size * each);
         assert!(settled, "{size}: {:?}", connections(&server));
     }
 }
@@ -153,14 +155,14 @@ fn a_thousand_acquires_leave_no_descriptor_open() {
         }
     };
     round();
-    wait_until(SOON, || connections(&server).is_empty());
+    wait_until(soon(), || connections(&server).is_empty());
     let before = descriptors();
     for _ in 0..200 {
         round();
     }
     // Other tests may run in the same process. A leak would be hundreds.
-    assert!(wait_until(SOON, || descriptors() < before + 50), "{} {before}", descriptors());
-    assert!(wait_until(SOON, || connections(&server).is_empty()));
+    assert!(wait_until(soon(), || descriptors() < before + 50), "{} {before}", descriptors());
+    assert!(wait_until(soon(), || connections(&server).is_empty()));
 }
 
 /// A first acquire, a later one, and one that has to look up the host get the same status and

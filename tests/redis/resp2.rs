@@ -13,7 +13,7 @@ use crate::support::relay::{forward, listen};
 use crate::support::worker::Worker;
 use crate::support::{Server, field, reconnect, wait_until};
 use crate::{
-    LONG, SOON, client, come_in_order, failure, fenced_lock, lock, lone_lock, ms, sharing_client,
+    LONG, client, come_in_order, failure, fenced_lock, lock, lone_lock, ms, sharing_client, soon,
     status, wait,
 };
 
@@ -275,7 +275,7 @@ fn twenty_locks_share_two_connections() {
     for lock in &locks {
         lock.release().unwrap();
     }
-    assert!(wait_until(SOON, || server.members("job-3") == 0));
+    assert!(wait_until(soon(), || server.members("job-3") == 0));
     locks[3].acquire(wait(5_000)).unwrap();
 }
 

@@ -8,7 +8,7 @@ use portalock::State;
 use crate::proxy::{Delay, Proxy};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, ms, together};
+use crate::{LONG, client, ms, soon, together};
 
 /// The longest time until a silent member is reaped: a ping, the 4.5 s that it announces, the
 /// rest of later waiters, and slack.
@@ -61,7 +61,7 @@ impl Queue {
             waiter.await_line("got x", LONG);
             waiter.expect("r", "released");
         }
-        assert!(wait_until(SOON, || self.server.members("jobs") == 0));
+        assert!(wait_until(soon(), || self.server.members("jobs") == 0));
     }
 }
 
@@ -80,7 +80,7 @@ fn a_briefly_paused_holder_keeps_its_lock_or_is_told() {
     let taken = queue.waiters[0].line(ms(700));
     println!("taken over: {taken:?}");
     if taken.is_some() {
-        queue.holder.await_line("lost", SOON);
+        queue.holder.await_line("lost", soon());
         queue.holder.expect("r", "Lost");
         queue.waiters[0].expect("r", "released");
     } else {
@@ -97,7 +97,7 @@ fn a_short_pause_of_a_middle_waiter_delays_no_other() {
     queue.holder.expect("r", "released");
     let begun = Instant::now();
     queue.serve(&[0, 1, 2]);
-    assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
 }
 
 /// The first waiter is reaped while it is stopped. Its socket then has the release of the holder,
@@ -135,7 +135,7 @@ fn several_stopped_members_are_reaped_and_the_order_stays() {
     queue.waiters[1].expect("r", "released");
     queue.waiters[3].await_line("got x", REAPED);
     queue.holder.cont();
-    queue.holder.await_line("lost", SOON);
+    queue.holder.await_line("lost", soon());
     // The reaped holder queues again, behind the last waiter.
     queue.holder.tell("x 20000");
     std::thread::sleep(ms(200));

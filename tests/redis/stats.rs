@@ -9,7 +9,7 @@ use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 use crate::support::recipes::{semaphore, set};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, client, lock, lone_lock, ms, sharing_client, status, wait};
+use crate::{LONG, client, lock, lone_lock, ms, sharing_client, soon, status, wait};
 
 type Numbers = BTreeMap<&'static str, i64>;
 
@@ -47,7 +47,7 @@ fn assert_changes_beside(
         changes
     };
     // The keep-alive thread may count a moment after its work is visible.
-    wait_until(SOON, || changes() == wanted);
+    wait_until(soon(), || changes() == wanted);
     std::thread::sleep(ms(20));
     assert_eq!(changes(), wanted);
 }
@@ -236,8 +236,8 @@ fn a_loss_is_counted_once() {
         lock.acquire(Wait::Default).unwrap();
         assert_changes(&client, &[("held", -1), ("losses", 1)], || {
             assert!(server.kill_client(&lock.client_name().unwrap()));
-            assert!(wait_until(SOON, || !lock.is_held()));
-            assert_eq!(status(lock.verify(SOON)), Status::Lost);
+            assert!(wait_until(soon(), || !lock.is_held()));
+            assert_eq!(status(lock.verify(soon())), Status::Lost);
             assert_eq!(status(lock.release()), Status::Lost);
         });
         assert_changes(&client, &[("acquires", 1), new_member(server), ("held", 1)], || {
@@ -295,10 +295,10 @@ fn each_message_of_a_health_check_is_counted() {
         let (begun, before) = (published(), numbers(&client));
         lock.acquire(Wait::Default).unwrap();
         assert!(wait_until(LONG, || published() - begun >= 3));
-        lock.verify(SOON).unwrap();
+        lock.verify(soon()).unwrap();
         lock.release_wait(LONG).unwrap();
         // One of the messages is the `left` event.
-        assert!(wait_until(SOON, || numbers(&client)["health_checks"] - before["health_checks"]
+        assert!(wait_until(soon(), || numbers(&client)["health_checks"] - before["health_checks"]
             == published() - begun - 1));
         assert!(published() - begun > 3);
     });
@@ -315,7 +315,7 @@ fn an_acquire_without_a_server_counts_as_failed() {
             assert!(lock.try_acquire().is_err());
             assert!(lock.acquire(wait(50)).is_err());
         });
-        assert_changes(&client, &[], || assert!(client.ping(SOON).is_err()));
+        assert_changes(&client, &[], || assert!(client.ping(ms(1_000)).is_err()));
     }
 }
 

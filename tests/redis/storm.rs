@@ -10,7 +10,7 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 use crate::support::cut_off::PAUSE;
 use crate::support::dice::Dice;
 use crate::support::{Server, SetAtEnd, wait_until};
-use crate::{LONG, SOON, lock, ms};
+use crate::{LONG, lock, ms, soon};
 
 const NAMES: [&str; 2] = ["jobs", "other"];
 const THREADS: u64 = 6;
@@ -84,7 +84,7 @@ fn run_random_operations(pause_server: bool) {
     println!("{} sections", holders.served.load(SeqCst));
     for name in NAMES {
         let left = || server.members(name) == 0;
-        assert!(wait_until(SOON, left), "{name}: {:?}", server.clients());
+        assert!(wait_until(soon(), left), "{name}: {:?}", server.clients());
         lock(&clients[0], name).try_acquire().unwrap();
     }
 }

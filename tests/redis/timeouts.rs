@@ -7,7 +7,7 @@ use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
 use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{census, lone_locks};
 use crate::support::{Server, wait_until};
-use crate::{LONG, SOON, lone_lock, ms, status, wait};
+use crate::{LONG, lone_lock, ms, soon, status, wait};
 
 const SPAN: u64 = 300;
 const SLACK: u64 = 150;
@@ -18,7 +18,7 @@ fn assert_in_time(took: Duration) {
 
 /// Checks that the holder is the only member, and that only its connection has a name.
 fn assert_alone(server: &Server, holder: &portalock::Lock) {
-    assert!(wait_until(SOON, || server.members("jobs") == 1), "{}", server.members("jobs"));
+    assert!(wait_until(soon(), || server.members("jobs") == 1), "{}", server.members("jobs"));
     let named = || {
         let clients = server.clients();
         let names =
@@ -26,7 +26,7 @@ fn assert_alone(server: &Server, holder: &portalock::Lock) {
         names.filter(|name| *name != "name=").map(str::to_owned).collect::<Vec<_>>()
     };
     let only = [format!("name={}", holder.client_name().unwrap())];
-    assert!(wait_until(SOON, || named() == only), "{:?}", named());
+    assert!(wait_until(soon(), || named() == only), "{:?}", named());
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_timeout_on_a_reused_connection_leaves_no_member() {
     let outcome = after.acquire(wait(SPAN));
     server.cont();
     assert_eq!(status(outcome), Status::Unresponsive);
-    assert!(wait_until(SOON, || server.members("jobs") == 0), "{:?}", server.clients());
+    assert!(wait_until(soon(), || server.members("jobs") == 0), "{:?}", server.clients());
     std::thread::sleep(ms(50));
     assert!(!after.is_held());
     assert_eq!(server.members("jobs"), 0);
@@ -150,7 +150,7 @@ fn fail_when_locked_still_waits_for_the_server() {
     let other = lock_that_fails_when_locked(&server.url());
     let begun = Instant::now();
     assert_eq!(status(other.acquire(wait(5_000))), Status::Locked);
-    assert!(begun.elapsed() < SOON);
+    assert!(begun.elapsed() < soon());
 }
 
 /// When the timeout of a first attempt is over, the server may still take this long for each step:
@@ -295,7 +295,7 @@ fn a_single_attempt_at_a_stopped_server_ends_soon() {
     let took = begun.elapsed();
     server.cont();
     assert_eq!(status(outcome), Status::Unresponsive);
-    assert!(took < SOON, "{took:?}");
+    assert!(took < soon(), "{took:?}");
 }
 
 /// The way through the line takes five round trips.

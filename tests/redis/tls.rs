@@ -13,7 +13,7 @@ use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, 
 use crate::support::tls::{Authority, Secure};
 use crate::support::wait_until;
 use crate::timeouts::{assert_acquires_free_locks, long_path};
-use crate::{LONG, SOON, failure, lock, ms, wait};
+use crate::{LONG, failure, lock, ms, soon, wait};
 
 /// The clients that the tests use for a server with TLS.
 trait Clients {
@@ -58,7 +58,7 @@ fn locks_hand_overs_and_observers_work_over_tls() {
     let [held, waiting] = [lock(&one, "job"), lock(&two, "job")];
     held.acquire(wait(10_000)).unwrap();
     assert_eq!(failure(waiting.try_acquire()).status(), Status::Locked);
-    let [holder] = two.holders("job", SOON).unwrap().try_into().unwrap();
+    let [holder] = two.holders("job", soon()).unwrap().try_into().unwrap();
     assert_eq!(Some(holder.id), held.holder_id());
     held.verify(LONG).unwrap();
     std::thread::scope(|scope| {
@@ -122,7 +122,7 @@ fn three_hundred_locks_share_one_tls_connection() {
     });
     let other = secure.trusting(&authority);
     for (n, lock) in locks.iter().enumerate().step_by(60) {
-        let [holder] = other.holders(&format!("job-{n}"), SOON).unwrap().try_into().unwrap();
+        let [holder] = other.holders(&format!("job-{n}"), soon()).unwrap().try_into().unwrap();
         assert_eq!(Some(holder.id), lock.holder_id());
     }
     locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());

@@ -11,7 +11,7 @@ use crate::support::dice::Dice;
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 use crate::unusable::{serve, swallow};
-use crate::{LONG, SOON, client, lock, lone_lock, ms, status, wait};
+use crate::{LONG, client, lock, lone_lock, ms, soon, status, wait};
 
 /// Gets each piece of data from the server, and the stream to the client.
 trait Carrier: FnMut(&[u8], &mut TcpStream) -> std::io::Result<()> + Send {}
@@ -64,7 +64,7 @@ fn exercise(url: &str, server: &Server) {
         assert!(b.is_held());
         b.release_wait(LONG).unwrap();
     }
-    assert!(wait_until(SOON, || server.members("jobs") == 0));
+    assert!(wait_until(soon(), || server.members("jobs") == 0));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn replies_that_break_off_end_an_acquire_in_time() {
         }
         assert!(begun.elapsed() < ms(1_300), "{keep}: {:?}", begun.elapsed());
     }
-    assert!(wait_until(SOON, || server.members("jobs") == 0));
+    assert!(wait_until(soon(), || server.members("jobs") == 0));
     lone_lock(&server.url(), "jobs").try_acquire().unwrap();
 }
 
@@ -175,7 +175,7 @@ fn damaged_replies_cause_no_internal_error() {
     println!("{outcomes:?}");
     assert!(holder.is_held());
     let left = || server.members("free") == 0 && server.members("held") == 1;
-    assert!(wait_until(SOON, left), "{:?}", server.clients());
+    assert!(wait_until(soon(), left), "{:?}", server.clients());
     exercise(&server.url(), &server);
 }
 

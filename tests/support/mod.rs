@@ -29,6 +29,7 @@ pub mod reconnect;
 pub mod relay;
 pub mod ruby;
 pub mod sentinel;
+pub mod timing;
 pub mod tls;
 mod watchdog;
 pub mod worker;

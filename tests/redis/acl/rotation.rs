@@ -176,7 +176,7 @@ fn a_client_in_memory_takes_any_credentials() {
 #[test]
 fn a_waiter_whose_user_is_deleted_waits_a_while_for_new_credentials() {
     needs!(Users, ErrorStats);
-    for (patience, is_renewed) in [(LONG, true), (crate::SOON, false)] {
+    for (patience, is_renewed) in [(LONG, true), (crate::ms(1_000), false)] {
         let server = with_users();
         let holder = lock(&client(&server.url()), "jobs");
         holder.acquire(Wait::For(LONG)).unwrap();
