@@ -16,7 +16,9 @@ impl Contender {
         else {
             return;
         };
-        if wants == Mode::Exclusive {
+        // A writer without a ticket may be a newcomer on its way to the end of the line. A waiter that is called to follow
+        // it would fall behind those that another member calls.
+        if wants == Mode::Exclusive && record.ticket.is_some() {
             self.line.note_member(*id);
         }
         if self.ticket().is_none_or(|own| record.ticket < Some(own)) {

@@ -88,6 +88,22 @@ fn a_called_waiter_goes_behind_a_far_lower_ticket_whose_id_the_call_has_not_name
 }
 
 #[test]
+fn a_call_names_no_newcomer_that_has_answered_on_its_way_into_the_line() {
+    for (ticket, after) in [(None, ME), (Some(Ticket(79)), HIGH)] {
+        let mut bench = in_line(None);
+        bench.on(Input::Come(Come::UNCALLED));
+        bench.on(joined(2, 0));
+        bench.run_ping(1, 1);
+        let standing = waiting(Mode::Exclusive);
+        let record = Record { id: MemberId::Hex(HIGH), shared_id: None, ticket, standing };
+        bench.on(Input::Pong { number: 1, record });
+        let outputs = bench.on(Input::Stop(Stop::Release));
+        let Some(Output::Call(call)) = outputs.last() else { panic!("{outputs:?}") };
+        assert_eq!(call.come.after, after);
+    }
+}
+
+#[test]
 fn a_called_waiter_follows_the_caller_and_calls_the_next_one() {
     let mut bench = in_line(None);
     let (after, passed) = (HolderId(7 << 80), Some(Passed { head: Ticket(1), until: Ticket(3) }));
