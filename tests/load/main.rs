@@ -1,6 +1,6 @@
 //! Proves that a disturbance of many locks does not become a storm. One process holds the locks, and another one waits for
-//! each. Every row of [`table`] runs with each [`Kind`] of lock, and in two sizes: a tenth of the locks on empty servers, and
-//! all of them beside the clients and keys of other programs. [`verdict`] judges the counts.
+//! each. Every row of [`table`] runs with each [`Kind`] of lock, beside the clients and keys of other programs. [`verdict`]
+//! judges the counts. From 200 locks on, as in `./dev soak load`, it also compares them with a tenth of the locks on empty servers.
 //!
 //! * `PORTALOCK_LOAD_LOCKS` sets the number of locks.
 //! * `PORTALOCK_LOAD_AT_ONCE` says how many locks the cases that run side by side may have together.
@@ -37,22 +37,26 @@ struct Case {
 impl Case {
     /// Returns what is wrong.
     fn run(&self, locks: u64) -> Vec<String> {
-        let sizes = [
-            Size { locks: locks / 10, has_neighbours: false },
-            Size { locks, has_neighbours: true },
-        ];
-        let outcomes = scope(|scope| {
+        let mut sizes = vec![Size { locks, has_neighbours: true }];
+        // The cost of fewer locks depends too much on chance to be compared with.
+        if locks / 10 >= LOCKS {
+            sizes.push(Size { locks: locks / 10, has_neighbours: false });
+        }
+        let outcomes: Vec<_> = scope(|scope| {
             let start = |size: Size| {
                 let thread = Builder::new().name(format!("{}, {} locks", self.name, size.locks));
                 thread.spawn_scoped(scope, move || Scene::play(self.row, self.kind, size)).unwrap()
             };
-            sizes.map(start).map(|thread| thread.join())
+            let threads: Vec<_> = sizes.into_iter().map(start).collect();
+            threads.into_iter().map(|thread| thread.join()).collect()
         });
-        let [Ok(small), Ok(large)] = outcomes else {
+        let Ok(outcomes) = outcomes.into_iter().collect::<Result<Vec<_>, _>>() else {
             return vec![format!("{}: see its panic above", self.name)];
         };
-        println!("{}\n  {small}\n  {large}", self.name);
-        let faults = verdict::faults(self.row, self.kind, &small, &large);
+        for outcome in &outcomes {
+            println!("{}\n  {outcome}", self.name);
+        }
+        let faults = verdict::faults(self.row, self.kind, &outcomes[0], outcomes.get(1));
         for fault in &faults {
             println!("  TOO HIGH: {fault}");
         }
@@ -68,7 +72,7 @@ fn the_cost_of_a_disturbance_grows_only_with_the_locks_and_passes() {
     needs!(Resp3);
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let locks = number("PORTALOCK_LOAD_LOCKS", LOCKS);
-    assert!(locks >= LOCKS, "the small size would have no lock at the disturbed node of a cluster");
+    assert!(locks >= LOCKS, "the limits are for {LOCKS} locks or more");
     let only = std::env::var("PORTALOCK_LOAD_ONLY").unwrap_or_default();
     let cases_of = |row: &'static Row| {
         row.kinds.iter().map(move |&kind| Case { name: format!("{}, {kind}", row.name), row, kind })

@@ -20,14 +20,14 @@ fn limit(what: &'static str, count: u64, allowed: f64) -> Limit {
     Limit { what, count, allowed }
 }
 
-/// Describes each count that is too high.
-pub fn faults(row: &Row, kind: Kind, small: &Outcome, large: &Outcome) -> Vec<String> {
+/// Describes each count that is too high. `small` is the outcome with a tenth of the locks.
+pub fn faults(row: &Row, kind: Kind, large: &Outcome, small: Option<&Outcome>) -> Vec<String> {
+    let mut judged = vec![(large.locks, budget(row, kind, large))];
+    if let Some(small) = small {
+        judged.push((small.locks, budget(row, kind, small)));
+        judged.push((large.locks, growth(row, small, large)));
+    }
     let mut faults = Vec::new();
-    let judged = [
-        (small.locks, budget(row, kind, small)),
-        (large.locks, budget(row, kind, large)),
-        (large.locks, growth(row, small, large)),
-    ];
     for (locks, limits) in judged {
         for Limit { what, count, allowed } in limits {
             if count as f64 > allowed {
