@@ -20,6 +20,7 @@ pub struct Confirmation {
     answered: Time,
     /// The pongs that the server has not executed yet, the oldest first.
     pongs: VecDeque<OwedPong>,
+    next_pong: u64,
     /// The earliest due time of the pongs that were executed since the last judgement.
     unjudged: Option<Time>,
     /// The health checks that have not come back: the number of each, and when it was sent.
@@ -31,6 +32,7 @@ pub struct Confirmation {
 
 #[derive(Debug)]
 struct OwedPong {
+    number: u64,
     /// The ping was published after this time.
     asked_after: Time,
     /// From this time on, its sender may reap the connection.
@@ -44,11 +46,6 @@ impl Confirmation {
         let confirmed = pong.map_or(self.answered, |pong| pong.asked_after);
         // A connection that gets answers but no messages would not get pings either.
         self.checks_late_since().map_or(confirmed, |sent| sent.min(confirmed))
-    }
-
-    /// Returns when the latest answered command was sent. The subscriptions existed after that.
-    pub fn latest_answer(&self) -> Time {
-        self.answered
     }
 
     /// Tells whether a waiter may have decided to reap the connection. Its `CLIENT KILL` can arrive
@@ -78,15 +75,23 @@ impl Confirmation {
         self.answered = self.answered.max(at);
     }
 
-    /// Records that a member that announces `reap_after` answers the ping that has just been read.
-    pub fn pong_sent(&mut self, reap_after: Time) {
-        let asked_after = self.answered;
-        self.pongs.push_back(OwedPong { asked_after, due: asked_after + reap_after });
+    /// Returns the number that the next pong gets.
+    pub fn next_pong(&self) -> u64 {
+        self.next_pong
     }
 
-    /// Records the reply to the oldest pong. If the server has dropped it, the ping stays unanswered.
-    pub fn pong_ended(&mut self, is_dropped: bool, now: Time) {
-        let Some(pong) = self.pongs.pop_front() else { return };
+    /// Records that a member that announces `reap_after` answers the ping that has just been read.
+    pub fn pong_sent(&mut self, reap_after: Time) {
+        let (number, asked_after) = (self.next_pong, self.answered);
+        self.pongs.push_back(OwedPong { number, asked_after, due: asked_after + reap_after });
+        self.next_pong += 1;
+    }
+
+    /// Records the reply to a pong, which may have passed those of other locks.
+    /// If the server has dropped it, the ping stays unanswered.
+    pub fn pong_ended(&mut self, number: u64, is_dropped: bool, now: Time) {
+        let at = self.pongs.binary_search_by_key(&number, |pong| pong.number);
+        let Some(pong) = at.ok().and_then(|at| self.pongs.remove(at)) else { return };
         self.is_reapable |= is_dropped || pong.due <= now;
         self.unjudged = Some(self.unjudged.map_or(pong.due, |due| due.min(pong.due)));
     }
@@ -153,17 +158,26 @@ mod tests {
         confirmation.answered(at(2), at(3));
         assert_eq!(confirmation.confirmed(), at(1));
         confirmation.pong_sent(at(5));
-        confirmation.pong_ended(false, at(4));
+        confirmation.pong_ended(0, false, at(4));
         confirmation.answered(at(3), at(4));
         confirmation.judge(at(4));
         assert_eq!((confirmation.confirmed(), confirmation.is_reapable()), (at(2), false));
     }
 
     #[test]
+    fn a_pong_confirms_nothing_while_one_that_it_has_passed_is_owed() {
+        let mut confirmation = pinged();
+        confirmation.answered(at(2), at(3));
+        confirmation.pong_sent(at(5));
+        confirmation.pong_ended(1, false, at(4));
+        assert_eq!(confirmation.confirmed(), at(1));
+    }
+
+    #[test]
     fn a_pong_that_is_late_or_dropped_makes_the_connection_reapable() {
         for (is_dropped, read, judged) in [(true, 2, 2), (false, 6, 6), (false, 2, 6)] {
             let mut confirmation = pinged();
-            confirmation.pong_ended(is_dropped, at(read));
+            confirmation.pong_ended(0, is_dropped, at(read));
             confirmation.judge(at(judged));
             confirmation.answered(at(7), at(7));
             assert!(confirmation.is_reapable(), "{is_dropped} {read} {judged}");

@@ -156,6 +156,18 @@ pub enum Mutant {
     ListOnlySeparately,
     /// Goes on with full lists from a separate connection, although that reaches another server process.
     AnyServersList,
+    /// Sends all commands of a shared connection at once.
+    SendWithoutWindow,
+    /// Lets pongs and health checks wait in the send queue like polls.
+    NoPriorities,
+    /// Lets a pong pass the earlier commands of its own lock.
+    OvertakeOwnCommands,
+    /// With RESP2, gives the steps of each lock round trips of their own.
+    NoWaves,
+    /// Takes a leave that the server has refused for done.
+    IgnoreRefusedLeave,
+    /// Ends a shared connection because the server has refused the leave of one lock.
+    CloseAtRefusedLeave,
 }
 
 /// The fault that is switched on. Without the feature `mutants` none has an effect.

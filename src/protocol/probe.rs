@@ -54,6 +54,11 @@ impl Open {
         }
     }
 
+    /// Tells whether the server has executed the ping. Until then no member owes an answer.
+    pub(super) fn is_delivered(&self) -> bool {
+        self.echoed || self.expected.is_some()
+    }
+
     /// Records an answer. Each member counts once.
     pub(super) fn heard(&mut self, now: Time, id: MemberId) {
         if let Err(at) = self.answered.binary_search(&id) {

@@ -112,6 +112,16 @@ pub(crate) enum Expect {
 }
 
 impl Expect {
+    /// Whether a waiter may reap the connection unless the server executes the command.
+    pub(crate) fn is_owed(self) -> bool {
+        matches!(self, Self::Pong | Self::NoteRemoved)
+    }
+
+    /// Whether the command ends subscriptions.
+    pub(crate) fn is_leave(self) -> bool {
+        matches!(self, Self::Dropped(_) | Self::Left(_) | Self::AfterLeave { .. })
+    }
+
     /// Whether the reply belongs to the login.
     pub(crate) fn is_of_login(self) -> bool {
         matches!(
@@ -171,6 +181,15 @@ pub(crate) enum Side {
     Channels,
     /// The other connection.
     Rest,
+}
+
+impl Side {
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Channels => Self::Rest,
+            Self::Rest => Self::Channels,
+        }
+    }
 }
 
 /// One command of a packed series.

@@ -61,8 +61,6 @@ pub(crate) struct Commands {
     pub(crate) checks: u64,
     /// For each [`Expect::Pong`] and [`Expect::NoteRemoved`], the silence that the member announces.
     pub(crate) owed: Vec<Duration>,
-    /// The channels that each [`Expect::AfterLeave`] is about.
-    pub(crate) leaves: Vec<Vec<String>>,
     /// In a cluster, a key in the slot of the lock.
     guard: Option<String>,
     /// Whether their replies count only if the server is a master.
@@ -88,7 +86,6 @@ impl Commands {
         self.bytes.clear();
         self.asked.clear();
         self.usual.clear();
-        self.leaves.clear();
         (self.checks, self.follow_messages) = (0, false);
         (self.need_master, self.role_age) = (false, Duration::ZERO);
         self.guard = names.filter(|names| names.slot().is_some()).map(Names::lasting_key);
@@ -132,14 +129,31 @@ impl Commands {
         self.asked.push(Asked { expect, side, end: self.bytes.len() });
     }
 
-    /// Puts other commands before the first one for the second connection of RESP2. There they cost no round trip.
-    pub(crate) fn insert_for_second(&mut self, other: &Self) {
-        let at = self.asked.iter().take_while(|asked| asked.side == Side::Channels).count();
-        let offset = self.asked[..at].last().map_or(0, |asked| asked.end);
-        self.bytes.splice(offset..offset, other.bytes.iter().copied());
-        self.asked[at..].iter_mut().for_each(|asked| asked.end += other.bytes.len());
-        let moved = other.asked.iter().map(|asked| Asked { end: asked.end + offset, ..*asked });
-        self.asked.splice(at..at, moved);
+    /// Whether there is nothing to send, not even a question for the role.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.asked.is_empty() && !self.need_master
+    }
+
+    /// Splits them wherever RESP2 changes the connection. The role is asked with the first step for the second connection,
+    /// where that costs no round trip.
+    pub(crate) fn steps(&self) -> Vec<(Side, Self)> {
+        let (mut steps, mut from, mut need_master) = (Vec::new(), 0, self.need_master);
+        for run in self.asked.chunk_by(|one, next| one.side == next.side) {
+            let Asked { side, end, .. } = run[run.len() - 1];
+            let step = Self {
+                bytes: self.bytes[from..end].to_vec(),
+                asked: run.iter().map(|asked| Asked { end: asked.end - from, ..*asked }).collect(),
+                need_master: side == Side::Rest && std::mem::take(&mut need_master),
+                role_age: self.role_age,
+                ..Self::default()
+            };
+            steps.push((side, step));
+            from = end;
+        }
+        if need_master {
+            steps.push((Side::Rest, Self { need_master, ..Self::default() }));
+        }
+        steps
     }
 
     /// Logs in: protocol, user, database and the name of the library.
@@ -324,7 +338,6 @@ impl Commands {
             return self.push_to(Side::Channels, expect, words!["UNSUBSCRIBE"], channels);
         }
         writer::command(&mut self.bytes, words!["SUNSUBSCRIBE"], channels);
-        self.leaves.push(channels.iter().map(Name::to_string).collect());
         self.push_to(Side::Channels, Expect::AfterLeave { confirm }, words!["PING"], &[]);
     }
 

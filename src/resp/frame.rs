@@ -53,6 +53,18 @@ pub(crate) enum Frame {
         /// The refusal.
         why: Error,
     },
+    /// The server keeps subscriptions of a shared connection for now.
+    LeaveRefused(Box<RefusedLeave>),
+}
+
+/// An `UNSUBSCRIBE` that has to be repeated.
+#[derive(Debug)]
+pub(crate) struct RefusedLeave {
+    pub(crate) owner: Owner,
+    pub(crate) channels: Vec<String>,
+    /// Whether the owner waits for [`Answer::Left`].
+    pub(crate) is_awaited: bool,
+    pub(crate) why: Error,
 }
 
 /// What a refused command was for.

@@ -29,13 +29,13 @@ mod usual;
 pub(crate) mod writer;
 
 pub(crate) use answer::{
-    Answer, Asked, ClaimPart, Expect, ListedEntry, LookPart, Members, RoleQuestion, Said, Side,
-    field, text_of,
+    Answer, ClaimPart, Expect, ListedEntry, LookPart, Members, RoleQuestion, Said, Side, field,
+    text_of,
 };
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use commands::{Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, WRITERS_PING};
 pub(crate) use fencing::DRAW_BY_CLOCK;
-pub(crate) use frame::{Frame, Owner, Purpose};
+pub(crate) use frame::{Frame, Owner, Purpose, RefusedLeave};
 pub(crate) use holders::Holders;
 pub(crate) use login::Login;
 pub(crate) use offers::{OfferNews, OfferStep, offer_channel};

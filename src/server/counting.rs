@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use super::batch::Lane;
+use super::send_queue::WINDOW;
 use crate::protocol::{Audience, Mode, Name};
 use crate::resp::hello::Product;
 use crate::resp::reply::writers_at_most;
@@ -10,8 +12,6 @@ use crate::resp::{Answer, Commands, Expect, Owner};
 
 /// The least time between two commands. Waiters that were counted together are due together, so each is put off only once.
 const SPACING: Duration = Duration::from_millis(10);
-/// The most bytes of lock names in one command. The reply repeats them, and health checks wait behind both.
-const MOST_BYTES: usize = 64 * 1024;
 
 /// The count for one waiter.
 pub(crate) struct Count {
@@ -27,11 +27,12 @@ pub(crate) struct Counting {
     sent: VecDeque<Vec<Count>>,
     /// The earliest time for the next command.
     next: Instant,
+    commands: u64,
 }
 
 impl Counting {
     pub(super) fn new(now: Instant) -> Self {
-        Self { due: VecDeque::new(), sent: VecDeque::new(), next: now }
+        Self { due: VecDeque::new(), sent: VecDeque::new(), next: now, commands: 0 }
     }
 
     pub(crate) fn add(&mut self, count: Count) {
@@ -44,13 +45,14 @@ impl Counting {
     }
 
     /// Returns the command, if its time has come.
-    pub(crate) fn poll(&mut self, now: Instant) -> Option<Commands> {
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<(Lane, Commands)> {
         let mut commands =
             Commands::of(&self.due.front().filter(|_| self.next <= now)?.owner.names);
         let mut bytes = 0;
         let fits = |count: &&Count| {
             bytes += count.owner.names.channel().len();
-            bytes <= MOST_BYTES
+            // Health checks wait behind the whole command, so it has to fit into the window. A reader has two names in it.
+            2 * bytes <= WINDOW
         };
         let number = self.due.iter().take_while(fits).count();
         let counts: Vec<_> = self.due.drain(..number).collect();
@@ -65,7 +67,8 @@ impl Counting {
         commands.role_age = counts.iter().map(|count| count.role_age).min()?;
         self.next = now + SPACING;
         self.sent.push_back(counts);
-        Some(commands)
+        self.commands += 1;
+        Some((Lane::Counts(self.commands), commands))
     }
 
     /// Returns the waiters of the oldest command, which the server has refused.

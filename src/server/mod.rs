@@ -9,7 +9,7 @@
 //! only the calling thread uses.
 
 mod age;
-mod backlog;
+mod batch;
 mod claims;
 mod cluster_node;
 mod connection_error;
@@ -22,6 +22,7 @@ mod entries;
 mod fixed_server;
 mod framed;
 mod hidden_sentinels;
+mod leaves;
 mod look;
 mod memory_policy;
 mod naming;
@@ -31,13 +32,14 @@ mod redirect;
 mod resp2;
 mod resp_stream;
 mod role;
+mod send_queue;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod server;
 mod timeline;
 mod version;
 mod warnings;
 
-pub(crate) use backlog::Deferrable;
+pub(crate) use batch::{Lane, Priority};
 pub(crate) use cluster_node::ClusterNode;
 pub(crate) use connection_error::ConnectionError;
 pub(crate) use counting::Count;

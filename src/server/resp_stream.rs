@@ -1,5 +1,7 @@
 //! One connection to a server. It reads the replies and messages in stream order.
 
+mod sending;
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
@@ -8,16 +10,18 @@ use std::time::{Duration, Instant};
 
 use redis::{PushKind, Value};
 
-use super::backlog::{Backlog, Deferrable, Deferred};
+use super::batch::Label;
 use super::claims::Claims;
 use super::connection_error::ConnectionError;
 use super::counting::Counting;
 use super::echo::EchoTest;
 use super::framed::Framed;
+use super::leaves::{self, Leaves};
 use super::naming::Naming;
 use super::redirect::{self, Node};
 use super::resp2::CommandSocket;
 use super::role::RoleWatch;
+use super::send_queue::SendQueue;
 use super::server::Server;
 use super::timeline::Timeline;
 use super::version::RespVersion;
@@ -28,17 +32,17 @@ use crate::resp::hello::{self, Product};
 use crate::resp::reply::{self, Refusal, Setting};
 use crate::resp::{
     Answer, ClaimPart, Commands, Expect, Frame, Login, Match, Outcome, Owner, Purpose,
-    RoleQuestion, Side,
+    RefusedLeave, RoleQuestion, Side,
 };
 use crate::transport::Transport;
 
-/// Commands that were queued together and are not all answered.
+/// Commands that were sent together and are not all answered.
 struct Batch {
-    at: Time,
+    label: Label,
+    sent: Time,
     left: usize,
-    /// Its part of the window of the [`Backlog`].
+    /// Its part of the window of the [`SendQueue`].
     window: usize,
-    owner: Option<Owner>,
     /// The length of the usual replies, and what they say. `None` if the parser has to read the replies.
     usual: Option<(usize, Outcome)>,
 }
@@ -72,19 +76,19 @@ pub(crate) struct RespStream<T> {
     /// The id of a connection that several locks share. They can be in different slots. The layers above ask this field
     /// whether a connection is shared.
     shared_id: Option<SharedConnectionId>,
-    backlog: Backlog,
-    /// The channels that each [`Expect::AfterLeave`] leaves.
-    leaves: VecDeque<Vec<String>>,
+    send_queue: SendQueue,
+    leaves: Leaves,
     expected: VecDeque<Expect>,
-    /// When these commands were queued, how many of them together, and by whom.
+    /// When these commands were sent, how many of them together, and by whom.
     asked: VecDeque<Batch>,
     /// The usual replies to those batches that have some.
     usual: Vec<u8>,
     /// Commands that were queued. Only their memory is still of use.
     #[expect(clippy::vec_box, reason = "they are taken out and put back all the time")]
     spare: Vec<Box<Commands>>,
-    /// Who sent the command that was answered last.
+    /// Who sent the command that was answered last, and when it was queued.
     answered_to: Option<Owner>,
+    answered_from: Time,
     /// What the answers so far prove.
     pub(crate) confirmation: Confirmation,
     pub(crate) timeline: Timeline,
@@ -127,14 +131,15 @@ impl<T: Transport> RespStream<T> {
             database: current.db,
             client_id: None,
             shared_id: None,
-            backlog: Backlog::default(),
-            leaves: VecDeque::new(),
+            send_queue: SendQueue::default(),
+            leaves: Leaves::default(),
             expected: VecDeque::new(),
             asked: VecDeque::new(),
             usual: Vec::new(),
             spare: Vec::new(),
             confirmation: Confirmation::default(),
             answered_to: None,
+            answered_from: Time::ZERO,
             timeline: Timeline::new(now),
             reservations: Claims::new(server),
             counting: Counting::new(now),
@@ -150,6 +155,7 @@ impl<T: Transport> RespStream<T> {
             Some(_) => login.login_twice(&current, of_node),
         }
         stream.queue(&mut login, now, None);
+        stream.send_wave(now);
         stream
     }
 
@@ -216,54 +222,9 @@ impl<T: Transport> RespStream<T> {
         self.spare.push(commands);
     }
 
-    /// Queues commands. `owner` is `None` for commands of the connection itself.
-    pub(crate) fn queue(&mut self, commands: &mut Commands, now: Instant, owner: Option<&Owner>) {
-        if commands.asked.is_empty() {
-            return;
-        }
-        if let Some(owner) = owner {
-            self.expedite(&owner.names, now);
-        }
-        if commands.need_master {
-            let mut questions = self.commands_of(None);
-            self.role.ask(&mut questions, owner.map(|owner| &owner.names), commands.role_age, now);
-            match self.second {
-                _ if questions.asked.is_empty() => {}
-                None => self.append(&mut questions, now, None),
-                Some(_) => commands.insert_for_second(&questions),
-            }
-            self.keep(questions);
-        }
-        self.append(commands, now, owner);
-    }
-
     /// Whether the server has shown within this time that it is the master.
     pub(crate) fn knows_role_within(&self, span: Duration, now: Instant) -> bool {
         self.role.is_known_within(span, now)
-    }
-
-    /// Asks for the role, before all later commands.
-    pub(crate) fn ask_role(&mut self, names: &Arc<Names>, now: Instant) {
-        let mut questions = Commands::default();
-        self.role.ask(&mut questions, Some(names), Duration::ZERO, now);
-        self.queue(&mut questions, now, None);
-    }
-
-    /// Queues a join or a leave. On a shared connection it can have to wait in the [`Backlog`].
-    pub(crate) fn queue_paced(
-        &mut self,
-        kind: Deferrable,
-        commands: &mut Commands,
-        now: Instant,
-        owner: &Owner,
-    ) {
-        if !self.is_shared() || commands.asked.is_empty() {
-            self.queue(commands, now, Some(owner));
-        } else if self.backlog.has_room() {
-            self.queue_in_window(commands, now, owner);
-        } else {
-            self.backlog.push(kind, owner, std::mem::take(commands));
-        }
     }
 
     /// Whether the next join has to be followed by [`Commands::test_echo`].
@@ -276,86 +237,9 @@ impl<T: Transport> RespStream<T> {
         self.echo.delays_grants()
     }
 
-    /// Whether a join would be sent at once.
-    pub(crate) fn has_room(&self) -> bool {
-        self.backlog.has_room()
-    }
-
-    /// Queues as much of the backlog as the window has room for.
-    pub(crate) fn fill_window(&mut self, now: Instant) {
-        while let Some(deferred) = self.backlog.pop() {
-            self.queue_deferred(deferred, now);
-        }
-    }
-
-    /// Queues what this lock has in the backlog, even if the window is full.
-    pub(crate) fn expedite(&mut self, names: &Names, now: Instant) {
-        if let Some(deferred) = self.backlog.remove(names.channel()) {
-            self.queue_deferred(deferred, now);
-        }
-    }
-
-    /// Takes back the latest commands of this owner. Returns `false` if they are not in the backlog.
-    pub(crate) fn withdraw(&mut self, owner: &Owner) -> bool {
-        self.backlog.withdraw(owner)
-    }
-
-    fn queue_deferred(&mut self, deferred: Deferred, now: Instant) {
-        for (owner, mut commands) in deferred {
-            self.queue_in_window(&mut commands, now, &owner);
-        }
-    }
-
-    fn queue_in_window(&mut self, commands: &mut Commands, now: Instant, owner: &Owner) {
-        self.queue(commands, now, Some(owner));
-        if let Some(batch) = self.asked.back_mut() {
-            batch.window = self.backlog.occupy(commands, self.second.is_some());
-        }
-    }
-
-    fn append(&mut self, commands: &mut Commands, now: Instant, owner: Option<&Owner>) {
-        if self.second.is_some() && commands.follow_messages {
-            // The list must not overtake pongs on the other transport: their senders would look silent.
-            let mut barrier = Commands::default();
-            barrier.alive_again();
-            self.append(&mut barrier, now, None);
-        }
-        if self.second.is_some() && commands.checks > 0 {
-            // With two transports, the message itself does not prove that the transport for channels works. This `PING`
-            // does.
-            commands.alive_again();
-        }
-        if commands.asked.last().is_some_and(|asked| asked.expect == Expect::EchoTest) {
-            self.echo.note_sent();
-        }
-        if self.expected.is_empty() {
-            self.owed_since = Some(now);
-        }
-        let (left, owner) = (commands.asked.len(), owner.cloned());
-        let usual = self.expect_usual(commands);
-        self.asked.push_back(Batch { at: self.timeline.time(now), left, window: 0, owner, usual });
-        self.checks += commands.checks;
-        commands.owed.drain(..).for_each(|reap_after| self.confirmation.pong_sent(reap_after));
-        self.leaves.extend(commands.leaves.drain(..));
-        self.expected.extend(commands.asked.iter().map(|asked| asked.expect));
-        match &mut self.second {
-            None => self.main.out.extend_from_slice(&commands.bytes),
-            Some(second) => second.ask(commands, &mut self.main),
-        }
-    }
-
-    /// Notes the usual replies to these commands, if there are some.
-    fn expect_usual(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
-        if self.second.is_some() {
-            return None;
-        }
-        let outcome = commands.usual.outcome_of(commands.asked.len())?;
-        self.usual.extend_from_slice(&commands.usual.text);
-        Some((commands.usual.text.len(), outcome))
-    }
-
     /// Writes as much as the connection takes.
     pub(crate) fn flush(&mut self, now: Instant) -> Result<(), ConnectionError> {
+        self.send_wave(now);
         if self.is_logged_in() && self.wants_write() == [false; 2] {
             return Ok(());
         }
@@ -398,7 +282,7 @@ impl<T: Transport> RespStream<T> {
     /// Whether all commands are on their way, so that the server executes them even if nobody serves the connection.
     pub(crate) fn has_sent_all(&self) -> bool {
         self.wants_write() == [false; 2]
-            && self.backlog.is_empty()
+            && self.send_queue.is_empty()
             && self.second.as_ref().is_none_or(|second| !second.has_unsent())
     }
 
@@ -415,9 +299,8 @@ impl<T: Transport> RespStream<T> {
     /// Whether the server has answered all commands.
     pub(crate) fn is_quiet(&self) -> bool {
         self.expected.is_empty()
-            && self.backlog.is_empty()
-            && self.main.out.is_empty()
-            && self.second.as_ref().is_none_or(|second| second.is_quiet())
+            && self.send_queue.is_empty()
+            && self.second.as_ref().is_none_or(|second| !second.has_unsent())
     }
 
     /// Since when the server owes the next reply.
@@ -471,12 +354,15 @@ impl<T: Transport> RespStream<T> {
         let (length, outcome) = batch.usual?;
         self.usual.drain(..length);
         self.pending = None;
-        if self.expected.drain(..batch.left).any(|expect| expect == Expect::Named) {
-            self.naming = Naming::Named;
+        for expect in self.expected.drain(..batch.left) {
+            if expect == Expect::Named {
+                self.naming = Naming::Named;
+            }
+            self.leaves.note_answered(expect);
         }
-        self.backlog.vacate(batch.window);
-        self.confirmation.answered(batch.at, self.timeline.time(now));
-        self.answered_to = batch.owner;
+        self.send_queue.vacate(batch.window);
+        self.confirmation.answered(batch.sent, self.timeline.time(now));
+        (self.answered_to, self.answered_from) = (batch.label.owner, batch.label.queued);
         self.owed_since = (!self.expected.is_empty()).then_some(now);
         self.stepped = now;
         if let Outcome::SameRole = outcome {
@@ -527,7 +413,7 @@ impl<T: Transport> RespStream<T> {
         value: Value,
         now: Instant,
     ) -> Result<Frame, ConnectionError> {
-        let owes = self.second.as_ref().and_then(|second| second.side());
+        let owes = self.second.as_ref().map(|second| second.side());
         match value {
             // A server that refuses a connection says so before it has received a command.
             Value::ServerError(_) if self.pending.is_some() => self.reply(value, now),
@@ -549,10 +435,19 @@ impl<T: Transport> RespStream<T> {
             self.refused(expect, now);
             return self.reply(value, now);
         }
-        if let Expect::Pong | Expect::NoteRemoved = expect {
+        if expect.is_owed()
+            && let Some(Batch { label, .. }) = self.asked.front_mut()
+        {
             // Any other refusal of a pong ends the membership.
             let is_dropped = matches!(&value, Value::ServerError(error) if expect != Expect::Pong || error.code() == "BUSY");
-            self.confirmation.pong_ended(is_dropped, self.timeline.time(now));
+            self.confirmation.pong_ended(label.next_pong, is_dropped, self.timeline.time(now));
+            label.next_pong += 1;
+        }
+        if expect.is_leave()
+            && self.is_shared()
+            && let Some(frame) = self.refused_leave(expect, &value, now)
+        {
+            return Ok(frame);
         }
         if let (Some(node), Value::ServerError(error)) = (&self.node, &value)
             && !matches!(
@@ -582,11 +477,38 @@ impl<T: Transport> RespStream<T> {
         self.answered(expect, &value, now)
     }
 
+    /// Handles a reply if the server refuses this leave for now.
+    fn refused_leave(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Frame> {
+        let owner = self.asked.front()?.label.owner.clone()?;
+        match self.leaves.read(expect, value) {
+            leaves::Reply::Other => None,
+            leaves::Reply::Incomplete => {
+                self.answered_to = None;
+                Some(Frame::Answer(Answer::Nothing))
+            }
+            leaves::Reply::Refused { channels, error } => {
+                self.expected.pop_front();
+                self.leaves.note_answered(expect);
+                self.note_answer(now);
+                let is_awaited =
+                    matches!(expect, Expect::Left(_) | Expect::AfterLeave { confirm: true });
+                let why = reply::failure(expect, Status::Server, &error, self.node.is_some());
+                Some(Frame::LeaveRefused(Box::new(RefusedLeave {
+                    owner,
+                    channels,
+                    is_awaited,
+                    why,
+                })))
+            }
+        }
+    }
+
     /// Removes the refused command from the queue and returns who sent it.
     fn refused(&mut self, expect: Expect, now: Instant) -> Option<Owner> {
         if let Expect::AfterLeave { .. } = expect {
             // The node refused the `SUNSUBSCRIBE`. The reply to the `PING` behind it is still to come.
-            return self.asked.front()?.owner.clone();
+            self.leaves.note_left();
+            return self.asked.front()?.label.owner.clone();
         }
         self.expected.pop_front();
         self.note_answer(now);
@@ -613,18 +535,15 @@ impl<T: Transport> RespStream<T> {
             Some(Value::BulkString(channel)) => channel,
             _ => Vec::new(),
         };
-        let is_leaving = self.is_leaving(&channel);
         match self.expected.front_mut() {
             Some(Expect::Dropped(rest) | Expect::Left(rest)) => *rest -= 1,
-            Some(Expect::AfterLeave { .. }) if is_leaving => return Ok(None),
+            Some(Expect::AfterLeave { .. }) if self.leaves.has(&channel) => {
+                self.leaves.note_left();
+                return Ok(None);
+            }
             _ => return Ok(Some(Frame::Unsubscribed { channel })),
         }
         self.confirmed(now)
-    }
-
-    fn is_leaving(&self, channel: &[u8]) -> bool {
-        let channels = self.leaves.front().into_iter().flatten();
-        channels.into_iter().any(|leaving| leaving.as_bytes() == channel)
     }
 
     /// Counts a confirmation. The command is answered when the last one is here.
@@ -645,9 +564,7 @@ impl<T: Transport> RespStream<T> {
         now: Instant,
     ) -> Result<Frame, ConnectionError> {
         self.note_answer(now);
-        if let Expect::AfterLeave { .. } = expect {
-            self.leaves.pop_front();
-        }
+        self.leaves.note_answered(expect);
         if expect == Expect::Hello && reply::knows_resp2_only(value) && self.version.learn_resp2() {
             log::info!(
                 "the server speaks RESP2 only: the client opens two connections instead of one"
@@ -707,20 +624,18 @@ impl<T: Transport> RespStream<T> {
         self.owed_since = (!self.expected.is_empty()).then_some(now);
         self.stepped = now;
         // With two transports, only an answer on the transport for channels shows that all earlier messages are read.
-        let in_stream = self.second.as_ref().is_none_or(|s| s.side() == Some(Side::Channels));
-        if let Some(second) = &mut self.second {
-            second.answered(&mut self.main);
-        }
+        let in_stream = self.second.as_ref().is_none_or(|second| second.side() == Side::Channels);
         if let Some(batch) = self.asked.front_mut() {
             if in_stream {
-                self.confirmation.answered(batch.at, self.timeline.time(now));
+                self.confirmation.answered(batch.sent, self.timeline.time(now));
             }
             batch.left -= 1;
+            self.answered_from = batch.label.queued;
             if batch.left == 0 {
-                self.backlog.vacate(batch.window);
-                self.answered_to = self.asked.pop_front().and_then(|batch| batch.owner);
+                self.send_queue.vacate(batch.window);
+                self.answered_to = self.asked.pop_front().and_then(|batch| batch.label.owner);
             } else {
-                self.answered_to.clone_from(&batch.owner);
+                self.answered_to.clone_from(&batch.label.owner);
             }
         }
     }
@@ -728,9 +643,9 @@ impl<T: Transport> RespStream<T> {
     /// Notes that a message has come back that was queued at `sent`. It can come before the reply to its command.
     pub(crate) fn note_returned(&mut self, sent: Instant, now: Instant) {
         // After a suspend `sent` seems later than it was. The command's batch, if it is still there, has the true time.
-        if let Some(batch) = self.asked.front().filter(|batch| batch.at <= self.timeline.time(sent))
-        {
-            self.confirmation.answered(batch.at, self.timeline.time(now));
+        let queued = self.asked.front().map(|batch| batch.label.queued);
+        if let Some(queued) = queued.filter(|queued| *queued <= self.timeline.time(sent)) {
+            self.confirmation.answered(queued, self.timeline.time(now));
         }
     }
 
@@ -742,6 +657,11 @@ impl<T: Transport> RespStream<T> {
     /// Who sent the command that was answered last.
     pub(crate) fn answered_to(&self) -> Option<&Owner> {
         self.answered_to.as_ref()
+    }
+
+    /// When that command was queued. The server has executed all that its lock had queued before.
+    pub(crate) fn answered_from(&self) -> Time {
+        self.answered_from
     }
 
     /// How many health checks were queued since the last call.
@@ -765,13 +685,13 @@ impl<T: Transport> RespStream<T> {
 }
 
 /// What a refused command was for. `None` if the connection has to end: the server cannot hold locks now, or a subscription
-/// would remain. Another acquire may already rely on the end of that subscription, so the command cannot be repeated.
+/// would remain for good.
 fn purpose_of(expect: Expect, refusal: &Value) -> Option<Purpose> {
-    let Value::ServerError(error) = refusal else { return None };
-    match expect {
-        _ if error.code() == "READONLY" => None,
-        Expect::Alive | Expect::Left(_) | Expect::Dropped(_) | Expect::AfterLeave { .. } => None,
-        Expect::Token | Expect::TimedToken => Some(Purpose::Token),
-        _ => Some(Purpose::Membership),
+    match (expect, refusal) {
+        (_, Value::ServerError(error)) if error.code() == "READONLY" => None,
+        (Expect::Token | Expect::TimedToken, _) => Some(Purpose::Token),
+        _ if expect == Expect::Alive || expect.is_leave() => None,
+        (_, Value::ServerError(_)) => Some(Purpose::Membership),
+        _ => None,
     }
 }

@@ -9,7 +9,7 @@ use super::session::Session;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Names, Phase, Stop, Terms, hold};
+use crate::protocol::{Names, Phase, Stake, Stop, Terms, hold};
 use crate::server::RespStream;
 use crate::transport::Transport;
 
@@ -47,6 +47,15 @@ impl<T: Transport> Session<T> {
         // A shared connection cannot be replaced by a better one.
         if !self.is_shared() && (is_late || stream.confirmation.is_reapable()) {
             return Err(self.unresponsive());
+        }
+        if let Some(why) = self.leftovers.refusal_of(membership.names()).cloned() {
+            if self.channels.stake() == Stake::Hold || self.usage == Usage::Returning {
+                self.channels.refuse(membership.into_request(), &why);
+                return Ok(());
+            }
+            // A new connection can join at once, and costs no lock its hold.
+            self.abort(LossReason::Protocol, &why);
+            return Err(why);
         }
         self.checks.set_terms(membership.terms());
         self.usage = membership.usage();

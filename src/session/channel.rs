@@ -18,9 +18,9 @@ use super::usage::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::hold::{self, End};
-use crate::protocol::{Input, Mode, Names, Phase, Stake, Stop, Time, wire};
-use crate::resp::{Answer, Purpose};
-use crate::server::RespStream;
+use crate::protocol::{Audience, Input, Mode, Names, Phase, Ping, Stake, Stop, Time, wire};
+use crate::resp::{Answer, Purpose, RefusedLeave};
+use crate::server::{Lane, RespStream};
 use crate::transport::Transport;
 
 /// The state of an attempt at the moment when it was stopped.
@@ -165,11 +165,13 @@ impl ChannelState {
     /// Lets a membership join, or wait for its turn.
     pub(super) fn add<T: Transport>(
         &mut self,
-        new: Box<Membership>,
+        mut new: Box<Membership>,
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
         let Some(active) = self.active() else {
+            let mut modes = self.memberships.iter().map(|earlier| earlier.wants());
+            new.earlier_mode = modes.find(|mode| stream.is_shared() && *mode != new.wants());
             self.memberships.push_back(new);
             self.memberships.back_mut().into_iter().for_each(|new| new.join_now(now, stream));
             return;
@@ -282,6 +284,7 @@ impl ChannelState {
             let is_undecided = self.has_undecided && self.first_readers().nth(at).is_some();
             let is_unanswered = is_undecided && self.joined(attempt).is_none()
                 || self.waiting[at].request.has_untold_place();
+            self.waiting[at].withdraw_commands(stream);
             ended.extend(self.waiting.remove(at).map(|next| next.into_request()));
             self.admit_readers(now, stream);
             return if is_unanswered { Stopped::Joining } else { Stopped::Waiting };
@@ -320,7 +323,7 @@ impl ChannelState {
             None => membership.handle(now, Input::Stop(stop), stream),
         }
         if asks {
-            stream.expedite(&self.names, now);
+            stream.expedite(&Lane::of(&self.names), now);
         }
         self.remove_gone(ended);
         self.admit_next(now, stream);
@@ -413,7 +416,7 @@ impl ChannelState {
         if answer == Answer::Alive {
             let time = stream.timeline.time(now);
             self.readers.iter_mut().for_each(|reader| reader.hold.handle(time, hold::Input::Alive));
-            self.confirm_released(stream.confirmation.latest_answer(), ended);
+            self.confirm_released(stream.answered_from(), ended);
         }
         let is_own = |membership: &&mut Box<Membership>| membership.serial() == serial;
         let Some(membership) = self.memberships.iter_mut().find(is_own) else {
@@ -463,6 +466,7 @@ impl ChannelState {
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
+        let may_have_both_modes = self.may_have_both_modes();
         let Some(membership) = self.memberships.front_mut() else {
             return;
         };
@@ -474,6 +478,12 @@ impl ChannelState {
             return requests.for_each(Request::yield_to_rival);
         }
         if let Some(input) = membership.read(channel, payload, legacy) {
+            // The connection may be counted as a reader. Its answer as a writer would then stand in for that of the holder.
+            if may_have_both_modes
+                && matches!(input, Input::Ping(Ping { audience: Audience::Writers, .. }))
+            {
+                return;
+            }
             if matches!(input, Input::Ping(_)) && wire::is_return(payload) {
                 membership.meet_returned(self.readers.is_empty(), now, stream);
             }
@@ -620,6 +630,40 @@ impl ChannelState {
         self.revoke(Some(serial), (LossReason::Protocol, why), now, stream, ended);
         (self.waiting, self.released) = (waiting, released);
         self.admit_next(now, stream);
+    }
+
+    /// Handles a leave that the server has refused. What the lock has sent since then has relied on that leave, so it must not
+    /// lead to a grant.
+    pub(super) fn leave_refused<T: Transport>(
+        &mut self,
+        leave: &RefusedLeave,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        if self.stake() != Stake::Hold
+            && let Some(active) = self.active()
+        {
+            let (serial, released) = (active.serial(), take(&mut self.released));
+            self.revoke(Some(serial), (LossReason::Protocol, &leave.why), now, stream, ended);
+            self.released = released;
+        }
+        let mut memberships = self.memberships.iter_mut();
+        if leave.is_awaited
+            && let Some(own) = memberships.find(|own| own.serial() == leave.owner.serial)
+        {
+            own.is_leave_refused = true;
+            // The refusal proves that the lock was held until its release, and a member that is leaving keeps nobody out.
+            if !own.request.hold.has_ended() {
+                own.request.depart();
+            }
+        }
+    }
+
+    /// Whether a join may have added its mode to a membership that the server has not let go.
+    fn may_have_both_modes(&self) -> bool {
+        self.memberships.front().is_some_and(|first| first.is_leave_refused)
+            && self.memberships.iter().any(|later| later.earlier_mode.is_some())
     }
 
     /// What the end of the connection would cost.

@@ -11,9 +11,10 @@ use std::time::Instant;
 use super::channel::ChannelState;
 use super::fault::Fault;
 use super::membership::Membership;
-use super::request::Ended;
+use super::request::{Ended, Request};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
+use crate::protocol::hold::End;
 use crate::protocol::{Names, Stake};
 
 /// The key of a lock: its channel.
@@ -84,6 +85,12 @@ impl Channels {
         let (names, number) = (membership.names(), self.next_number + 1);
         let new = || Box::new(ChannelState::new(names.clone(), number));
         self.states.entry(Key(names.clone())).or_insert_with(new);
+    }
+
+    /// Ends a request that has sent nothing.
+    pub(super) fn refuse(&mut self, mut request: Request, why: &Error) {
+        request.end(End::Disconnected, LossReason::Protocol, why);
+        self.ended.push(request);
     }
 
     /// Changes the state of a lock, and updates its timer and its entry. Returns `None` if the lock does not use this

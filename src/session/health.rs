@@ -7,6 +7,7 @@ use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{Due, Names, Terms, wire};
 use crate::resp::Commands;
+use crate::server::{Lane, Priority};
 use crate::transport::Transport;
 
 impl<T: Transport> Session<T> {
@@ -48,17 +49,21 @@ impl<T: Transport> Session<T> {
     /// channel of each lock in turn, so that every slot of a cluster is checked from time to time.
     fn check(&mut self, now: Instant) {
         let Ok(stream) = &mut self.stream else { return };
-        let (mut commands, channel) = match stream.shared_id().filter(|_| self.has_own_channel) {
-            Some(id) => (Commands::default(), Names::library_connection_name(id)),
+        let (lane, mut commands, channel) = match stream
+            .shared_id()
+            .filter(|_| self.has_own_channel)
+        {
+            Some(id) => (Lane::Connection, Commands::default(), Names::library_connection_name(id)),
             None => {
                 let Some(next) = self.channels.next_follower(self.checked.as_ref()) else { return };
                 self.checked = Some(next.names().clone());
-                (Commands::of(next.names()), next.presence_channel())
+                // The check would not come back if the leave of that lock passed it.
+                (Lane::of(next.names()), Commands::of(next.names()), next.presence_channel())
             }
         };
         let number = stream.confirmation.check_sent(stream.timeline.time(now));
         commands.check_health(channel, &wire::write_health(number));
-        stream.queue(&mut commands, now, None);
+        stream.queue_in(lane, Priority::Vital, &mut commands, now, None);
     }
 
     /// Reads a message. Returns `true` if it is a health check.

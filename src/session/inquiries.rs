@@ -1,7 +1,7 @@
-//! What semaphores ask on a shared connection, beside the protocol of their locks. Only a window of these questions is in
-//! flight, so that pongs and health checks wait behind few bytes. A refusal concerns only the one who has asked.
+//! What semaphores ask on a shared connection, beside the protocol of their locks. A refusal concerns only the one
+//! who has asked.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -9,13 +9,9 @@ use std::time::Instant;
 use crate::base::error::{Error, Result};
 use crate::protocol::{Name, Names};
 use crate::resp::{Answer, Commands, Holders, OfferNews, OfferStep, Owner, Said, offer_channel};
-use crate::server::RespStream;
+use crate::server::{Lane, Priority, RespStream};
 use crate::transport::Transport;
 
-/// How many inquiries are in flight before further ones wait.
-const WINDOW: usize = 128;
-/// With RESP2, a subscription takes round trips of its own, for which all later commands wait.
-const OFFER_STEPS_WITH_RESP2: usize = 4;
 /// The first serial number of an inquiry. Memberships have lower ones.
 const SERIALS: u64 = 1 << 63;
 
@@ -30,24 +26,27 @@ pub enum Question {
     Offers { lobby: Arc<Names>, permits: u32, step: OfferStep },
 }
 
-/// Which questions are sent first. In one queue, a crowd that arrives would keep all earlier waiters from their permits.
-#[derive(Clone, Copy)]
-enum Priority {
-    /// It leads to a grant, or ends something that has begun.
-    Begun,
-    Crowd,
-    /// The acquire can do without it.
-    Optional,
-}
-
 impl Question {
+    /// In one queue, a crowd that arrives would keep all earlier waiters from their permits. No question is more urgent than a
+    /// join, which it would pass then.
     fn priority(&self) -> Priority {
         match self {
             Self::Offers { step: OfferStep::Draw | OfferStep::Serve(1..), .. } => {
                 Priority::Optional
             }
-            Self::Count { is_of_crowd: true, .. } | Self::Holders(_) => Priority::Crowd,
-            Self::Count { .. } | Self::Offers { .. } => Priority::Begun,
+            Self::Count { is_of_crowd: true, .. } | Self::Holders(_) => Priority::Poll,
+            Self::Count { .. } | Self::Offers { .. } => Priority::Join,
+        }
+    }
+
+    /// The ticket whose subscriptions it changes.
+    fn ticket(&self) -> Option<u64> {
+        let Self::Offers { step, .. } = self else { return None };
+        match *step {
+            OfferStep::Enter { ticket, .. }
+            | OfferStep::Refrain(ticket)
+            | OfferStep::Leave(ticket) => Some(ticket),
+            OfferStep::Draw | OfferStep::Serve(_) | OfferStep::Pass(_) => None,
         }
     }
 }
@@ -93,15 +92,14 @@ pub trait Inquirer: Send + Sync {
 pub struct Inquiry {
     pub(crate) gate: Arc<Names>,
     pub(crate) question: Question,
-    /// `None` if nobody needs the answer. A question whose inquirer has gone is not sent any more.
+    /// `None` if nobody needs the answer. A question whose inquirer has gone may be withdrawn.
     pub(crate) inquirer: Option<Weak<dyn Inquirer>>,
 }
 
-struct Sent {
-    serial: u64,
+struct Open {
+    lane: Lane,
+    priority: Priority,
     inquirer: Option<Weak<dyn Inquirer>>,
-    /// Its part of the window.
-    weight: usize,
     owed: usize,
     answers: Vec<Result<Answer>>,
     read: fn(Vec<bool>, Vec<Said>) -> Response,
@@ -110,11 +108,11 @@ struct Sent {
 /// The inquiries of one connection.
 #[derive(Default)]
 pub(super) struct Inquiries {
-    /// By their priority.
-    waiting: [VecDeque<Inquiry>; 3],
+    /// Those without a response, by their serial numbers.
+    open: BTreeMap<u64, Open>,
+    /// How many of them were left after the last withdrawal, or since then.
+    fewest_open: usize,
     answered: Arc<AtomicU64>,
-    sent: VecDeque<Sent>,
-    in_flight: usize,
     latest: u64,
     /// The waiters for offers, by their channels.
     listeners: HashMap<Vec<u8>, Weak<dyn Inquirer>>,
@@ -127,8 +125,8 @@ impl Inquiries {
         stream: &mut RespStream<T>,
         now: Instant,
     ) {
-        let has_room = self.in_flight < WINDOW;
-        // With RESP2 it also waits in the stream, a round trip for each earlier change of the socket.
+        let has_room = stream.has_room();
+        // With RESP2 it also waits for its wave.
         if (!has_room || stream.transports().count() > 1)
             && let Some(inquirer) = inquiry.inquirer.as_ref().and_then(Weak::upgrade)
         {
@@ -139,31 +137,22 @@ impl Inquiries {
                 is_window_full: !has_room,
             });
         }
-        if has_room {
-            return self.send(inquiry, stream, now);
-        }
-        let waiting = &mut self.waiting[inquiry.question.priority() as usize];
-        if waiting.len() == waiting.capacity() {
-            // While the server stalls, acquires come and give up.
-            waiting.retain(Inquiry::is_wanted);
-            waiting.reserve(waiting.len());
-        }
-        waiting.push_back(inquiry);
-    }
-
-    fn fill_window<T: Transport>(&mut self, stream: &mut RespStream<T>, now: Instant) {
-        while self.in_flight < WINDOW
-            && let Some(inquiry) = self.waiting.iter_mut().find_map(VecDeque::pop_front)
-        {
-            if inquiry.is_wanted() {
-                self.send(inquiry, stream, now);
-            }
+        self.send(inquiry, stream, now);
+        // While the server stalls, acquires come and give up.
+        if self.open.len() > 2 * self.fewest_open {
+            self.open.retain(|serial, open| {
+                open.is_wanted() || !stream.withdraw(&open.lane, open.priority, *serial)
+            });
+            self.fewest_open = self.open.len();
         }
     }
 
     fn send<T: Transport>(&mut self, inquiry: Inquiry, stream: &mut RespStream<T>, now: Instant) {
         let Inquiry { gate, question, inquirer } = inquiry;
-        let (mut commands, mut weight) = (Commands::of(&gate), 1);
+        self.latest += 1;
+        let (serial, priority) = (SERIALS + self.latest, question.priority());
+        let lane = Lane::Inquiry(question.ticket().unwrap_or(serial));
+        let mut commands = Commands::of(&gate);
         let read: fn(Vec<bool>, Vec<Said>) -> Response = match question {
             Question::Count { channels, keys, .. } => {
                 if !channels.is_empty() {
@@ -195,21 +184,15 @@ impl Inquiries {
                     (OfferStep::Leave(ticket), _) => self.listeners.remove(&channel(ticket)),
                     _ => None,
                 };
-                if stream.transports().count() > 1 {
-                    weight = WINDOW / OFFER_STEPS_WITH_RESP2;
-                } else if let OfferStep::Leave(_) | OfferStep::Refrain(_) = step {
-                    // They are short, and each ticket has only one of them.
-                    weight = 0;
-                }
                 |_, said| {
                     Response::Offers(said.first().map_or(OfferNews::Unknown, OfferNews::of_reply))
                 }
             }
         };
-        (self.latest, self.in_flight) = (self.latest + 1, self.in_flight + weight);
-        let (serial, owed) = (SERIALS + self.latest, commands.replies());
-        self.sent.push_back(Sent { serial, inquirer, weight, owed, answers: Vec::new(), read });
-        stream.queue(&mut commands, now, Some(&Owner { names: gate, serial }));
+        let (owed, answers) = (commands.replies(), Vec::new());
+        self.open
+            .insert(serial, Open { lane: lane.clone(), priority, inquirer, owed, answers, read });
+        stream.queue_in(lane, priority, &mut commands, now, Some(&Owner { names: gate, serial }));
     }
 
     /// Notes that the server has answered any command of the connection.
@@ -222,27 +205,18 @@ impl Inquiries {
         owner.serial >= SERIALS
     }
 
-    pub(super) fn answered<T: Transport>(
-        &mut self,
-        owner: &Owner,
-        answer: Result<Answer>,
-        stream: &mut RespStream<T>,
-        now: Instant,
-    ) {
+    pub(super) fn answered(&mut self, owner: &Owner, answer: Result<Answer>) {
         // In a cluster, a refused end of a subscription has two replies.
-        let Some(sent) = self.sent.front_mut().filter(|sent| sent.serial == owner.serial) else {
-            return;
-        };
-        sent.answers.push(answer);
-        if sent.answers.len() < sent.owed {
+        let Some(open) = self.open.get_mut(&owner.serial) else { return };
+        open.answers.push(answer);
+        if open.answers.len() < open.owed {
             return;
         }
-        let Some(sent) = self.sent.pop_front() else { return };
-        self.in_flight -= sent.weight;
-        if let Some(inquirer) = sent.inquirer.as_ref().and_then(Weak::upgrade) {
-            inquirer.hear(sent.response().unwrap_or_else(Response::Refused));
+        let Some(open) = self.open.remove(&owner.serial) else { return };
+        self.fewest_open = self.fewest_open.min(self.open.len());
+        if let Some(inquirer) = open.inquirer.as_ref().and_then(Weak::upgrade) {
+            inquirer.hear(open.response().unwrap_or_else(Response::Refused));
         }
-        self.fill_window(stream, now);
     }
 
     /// Passes on an offer. Returns `false` for the messages of other channels.
@@ -255,13 +229,11 @@ impl Inquiries {
     }
 }
 
-impl Inquiry {
+impl Open {
     fn is_wanted(&self) -> bool {
         self.inquirer.as_ref().is_none_or(|inquirer| inquirer.strong_count() > 0)
     }
-}
 
-impl Sent {
     fn response(self) -> Result<Response> {
         let (mut followed, mut said) = (Vec::new(), Vec::new());
         for answer in self.answers {

@@ -19,6 +19,7 @@ mod fault;
 mod fetching;
 mod health;
 mod inquiries;
+mod leftovers;
 mod linger;
 mod membership;
 mod reading;

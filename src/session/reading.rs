@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant};
 
 use super::inquiries::Inquiries;
+use super::leftovers::Leftovers;
 use super::session::Session;
 use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Names, eviction};
-use crate::resp::{Answer, Frame, Owner, Purpose};
+use crate::protocol::{Mutant, Names, eviction};
+use crate::resp::{Answer, Frame, Owner, Purpose, RefusedLeave};
 use crate::server::{ConnectionError, RespStream};
 use crate::transport::Transport;
 
@@ -127,8 +128,9 @@ impl<T: Transport> Session<T> {
             | Frame::SlotRefused { owner: Some(owner), why, .. }
                 if Inquiries::owns(&owner) =>
             {
-                self.inquiry_answered(&owner, Err(why), now);
+                self.inquiry_answered(&owner, Err(why));
             }
+            Frame::LeaveRefused(leave) => self.leave_refused(*leave, now),
             Frame::Refused { owner, purpose, why } => self.refused(&owner, purpose, why, now),
             Frame::SlotRefused { owner: Some(Owner { names, serial }), why, .. } => {
                 self.revoke(&names, Some(serial), (LossReason::Demoted, &why), now);
@@ -150,7 +152,13 @@ impl<T: Transport> Session<T> {
 
     fn pass_on(&mut self, owner: &Owner, answer: Answer, now: Instant) {
         if Inquiries::owns(owner) {
-            return self.inquiry_answered(owner, Ok(answer), now);
+            return self.inquiry_answered(owner, Ok(answer));
+        }
+        if Leftovers::owns(owner) {
+            for serial in self.leftovers.left(&owner.names, now) {
+                self.pass_on(&Owner { serial, ..owner.clone() }, Answer::Left, now);
+            }
+            return;
         }
         self.change(&owner.names, now, |channel, stream, ended| {
             channel.answered(owner.serial, answer, now, stream, ended);
@@ -193,6 +201,27 @@ impl<T: Transport> Session<T> {
         let why = ConnectionError::Refused(why).describe(&self.server, true);
         self.change(&owner.names, now, |channel, stream, ended| {
             channel.refused((owner.serial, purpose), &why, now, stream, ended);
+        });
+    }
+
+    fn leave_refused(&mut self, mut leave: RefusedLeave, now: Instant) {
+        let Ok(stream) = &self.stream else { return };
+        let (mutation, refusal) =
+            (stream.confirmation.mutation(), ConnectionError::Refused(leave.why));
+        if mutation.is(Mutant::CloseAtRefusedLeave) {
+            return self.fail(&refusal);
+        }
+        if mutation.is(Mutant::IgnoreRefusedLeave) {
+            let answer = if leave.is_awaited { Answer::Left } else { Answer::Nothing };
+            return self.pass_on(&leave.owner, answer, now);
+        }
+        leave.why = refusal.describe(&self.server, true);
+        self.leftovers.add(&leave, now);
+        if Inquiries::owns(&leave.owner) {
+            return self.inquiry_answered(&leave.owner, Err(leave.why));
+        }
+        self.change(&leave.owner.names, now, |channel, stream, ended| {
+            channel.leave_refused(&leave, now, stream, ended);
         });
     }
 

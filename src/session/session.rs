@@ -8,6 +8,7 @@ use super::channel::ChannelState;
 use super::channels::Channels;
 use super::directory::SharedDirectory;
 use super::inquiries::Inquiries;
+use super::leftovers::Leftovers;
 use super::linger::Lingering;
 use super::request::Ended;
 use super::usage::Usage;
@@ -47,6 +48,7 @@ pub(crate) struct Session<T> {
     /// The lock whose channel carried the latest health check.
     pub(super) checked: Option<Arc<Names>>,
     pub(super) channels: Channels,
+    pub(super) leftovers: Leftovers,
     /// The number of messages so far. Pongs of foreign members have no id, and this number tells them apart.
     pub(super) messages: u32,
     /// When reading stopped before the socket was empty.
@@ -89,6 +91,7 @@ impl<T: Transport> Session<T> {
             has_own_channel: false,
             checked: None,
             channels: Channels::default(),
+            leftovers: Leftovers::default(),
             messages: 0,
             unread: None,
             is_corked: false,

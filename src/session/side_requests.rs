@@ -1,6 +1,7 @@
 //! What a connection does beside the protocol of its locks: it sends the inquiries of semaphores, begins and ends periods,
 //! and passes on requests for an eviction.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::events::{AttemptId, Eviction};
@@ -9,6 +10,7 @@ use super::session::Session;
 use crate::base::error::Result;
 use crate::protocol::{Entry, HolderId, Names, ReplyTo, hold};
 use crate::resp::{Answer, Commands, Owner};
+use crate::server::{Lane, Priority};
 use crate::transport::Transport;
 
 impl<T: Transport> Session<T> {
@@ -19,9 +21,9 @@ impl<T: Transport> Session<T> {
         self.write(now);
     }
 
-    pub(super) fn inquiry_answered(&mut self, owner: &Owner, answer: Result<Answer>, now: Instant) {
-        if let (Ok(stream), Some(inquiries)) = (&mut self.stream, &mut self.inquiries) {
-            inquiries.answered(owner, answer, stream, now);
+    pub(super) fn inquiry_answered(&mut self, owner: &Owner, answer: Result<Answer>) {
+        if let Some(inquiries) = &mut self.inquiries {
+            inquiries.answered(owner, answer);
         }
     }
 
@@ -53,7 +55,13 @@ impl<T: Transport> Session<T> {
         let Ok(stream) = &mut self.stream else { return };
         let mut commands = Commands::of(names);
         commands.try_remove_period(names, holder);
-        stream.queue(&mut commands, now, None);
+        stream.queue_in(
+            Lane::of(&Arc::new(names.clone())),
+            Priority::Vital,
+            &mut commands,
+            now,
+            None,
+        );
         self.write(now);
     }
 

@@ -6,7 +6,7 @@ use super::session::Session;
 use super::usage::Usage;
 use crate::base::loss::LossReason;
 use crate::protocol::Mutant;
-use crate::server::RespStream;
+use crate::server::{Priority, RespStream};
 use crate::transport::Transport;
 
 /// How long a holder that returns waits for each step of the login at a node of a cluster.
@@ -21,7 +21,8 @@ impl<T: Transport> Session<T> {
         let owed = self.given_up_at(stream);
         let health =
             self.checks.next_timer(&stream.confirmation).map(|at| stream.timeline.instant(at));
-        [owed, self.channels.next_timer(), stream.counting.next_timer(), health, self.unread]
+        let (counts, leaves) = (stream.counting.next_timer(), self.leftovers.next_timer());
+        [owed, self.channels.next_timer(), counts, leaves, health, self.unread]
             .into_iter()
             .flatten()
             .min()
@@ -71,10 +72,10 @@ impl<T: Transport> Session<T> {
         while let Some(names) = self.channels.take_due(now) {
             self.change(&names, now, |channel, stream, _| channel.fire_timers(now, stream));
         }
-        if let Ok(stream) = &mut self.stream
-            && let Some(mut counts) = stream.counting.poll(now)
-        {
-            stream.queue(&mut counts, now, None);
+        let Ok(stream) = &mut self.stream else { return };
+        self.leftovers.repeat(now, stream);
+        if let Some((lane, mut counts)) = stream.counting.poll(now) {
+            stream.queue_in(lane, Priority::Poll, &mut counts, now, None);
         }
     }
 }

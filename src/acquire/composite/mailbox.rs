@@ -9,7 +9,7 @@ use crate::base::mutex::lock;
 use crate::protocol::Names;
 use crate::session::{Backlog, Inquirer, Inquiry, Question, Response};
 
-/// The questions of a recipe on one connection. Dropping it withdraws those that are not sent yet.
+/// The questions of a recipe on one connection. After it is dropped, those that are not sent yet can be withdrawn.
 pub(crate) struct Mailbox {
     pub(crate) connection: ConnectionId,
     inbox: Arc<Inbox>,

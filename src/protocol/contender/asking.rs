@@ -27,13 +27,20 @@ impl Contender {
         }
     }
 
+    /// Tells whether its latest ping is still on its way to the server.
+    pub fn awaits_delivery(&self) -> bool {
+        self.waiting().is_some_and(
+            |waiting| matches!(&waiting.probe, Probe::Open(open) if !open.is_delivered()),
+        )
+    }
+
     /// Handles a ping that has had no answer in time.
     pub(super) fn run_out(&mut self, now: Time) {
         let Some(Probe::Open(open)) = self.waiting_mut().map(|waiting| &mut waiting.probe) else {
             return;
         };
         // If the server has counted the receivers and the echo has not come since, it has lost the echo.
-        match open.echoed || open.expected.is_some() {
+        match open.is_delivered() {
             true => self.ask_again(now),
             // The server has not even delivered the ping. Another ping would only wait behind it.
             false => open.at = now,

@@ -378,6 +378,15 @@ impl Line {
         }
     }
 
+    /// Lets the members' time for a sign of life run from this time.
+    pub(super) fn time_question_from(&mut self, time: Time) {
+        if let Place::Standing(standing) = &mut self.place
+            && let Question::Open { since } = &mut standing.question
+        {
+            *since = time;
+        }
+    }
+
     pub(super) fn on_timer(&mut self, now: Time, timer: Timer, out: &mut Outputs) -> Option<Come> {
         let is_untold = self.standing().is_some_and(|standing| standing.told.is_none());
         match (timer, &mut self.place) {

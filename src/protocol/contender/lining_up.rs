@@ -15,6 +15,11 @@ impl Contender {
         self.line.ticket()
     }
 
+    /// Records when the server has got a liveness check that could not be sent at once. `None` until then.
+    pub fn liveness_check_sent(&mut self, at: Option<Time>) {
+        self.line.time_question_from(at.unwrap_or(Time::MAX));
+    }
+
     /// Tells whether a newcomer has to go into the line. Readers stay on the lock channel. They often
     /// come in groups, and a whole group gets the lock at once.
     pub(super) fn finds_a_line(&self, writers: u64, line: u64) -> bool {

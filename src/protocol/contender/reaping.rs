@@ -31,6 +31,7 @@ impl Contender {
     /// waiters ahead may be about to give up, too.
     pub(super) fn due_reap_scan(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
         match &waiting.reap_scan {
+            None if !open.is_delivered() => None,
             None => {
                 let turn = self.timing.unavailable.saturating_mul(self.place() - 1);
                 let patience = open.at.saturating_add(open.patience);

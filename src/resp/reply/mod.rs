@@ -258,7 +258,12 @@ fn read_error(
 }
 
 /// The error for a command that has to succeed.
-fn failure(expect: Expect, status: Status, error: &redis::ServerError, in_cluster: bool) -> Error {
+pub(crate) fn failure(
+    expect: Expect,
+    status: Status,
+    error: &redis::ServerError,
+    in_cluster: bool,
+) -> Error {
     let mut text = format!("the server says: {}", refusal::shown(error));
     let words = refusal::details(error);
     if matches!(expect, Expect::Subscribed(_)) && in_cluster && refusal::is_unknown(words) {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::Membership;
+use super::{Membership, priority};
 use crate::base::error::Error;
 use crate::protocol;
 use crate::protocol::hold::{Evidence, Input, Look};
@@ -51,8 +51,9 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) {
         let mut commands = stream.commands(&self.owner.names);
+        let priority = priority::of_hold(&other.as_deref().unwrap_or(&self.request).hold);
         self.add_outputs(other, &mut commands, now, stream);
-        stream.queue(&mut commands, now, Some(&self.owner));
+        stream.queue_as(priority, &mut commands, now, &self.owner);
         stream.keep(commands);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::outputs::Urgency;
+use super::priority::Trigger;
 use super::scan_state::Search;
 use super::{Membership, databases};
 use crate::base::error::Error;
@@ -14,7 +14,7 @@ use crate::protocol::{
     Timer,
 };
 use crate::resp::{self, rule};
-use crate::server::{Deferrable, RespStream};
+use crate::server::{Lane, Priority, RespStream};
 use crate::session::events::RequestEvent;
 use crate::session::usage::Usage;
 use crate::transport::Transport;
@@ -28,12 +28,25 @@ impl Membership {
     ) {
         self.contender.joins_at(self.time(now));
         self.tell_phase(now, stream);
-        if self.usage == Usage::Reserving && stream.has_room() {
+        if self.usage == Usage::Reserving && stream.is_ready_for(&self.owner.names) {
             self.tell(None, hold::Input::Starts, now, stream);
-        } else if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
+            self.carry_out(Trigger::Other, now, stream);
+            // The entry keeps others waiting, so the join must not stay behind.
+            return stream.expedite(&Lane::of(&self.owner.names), now);
+        }
+        if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
             self.request.put_off_claim(true);
         }
-        self.carry_out(Urgency::Deferrable(Deferrable::Join), now, stream);
+        let trigger = if self.usage == Usage::Returning { Trigger::Other } else { Trigger::Start };
+        self.carry_out(trigger, now, stream);
+    }
+
+    /// Takes back what it has queued to begin its attempt. Returns `false` if that is on its way.
+    pub(in crate::session) fn withdraw_commands<T: Transport>(
+        &self,
+        stream: &mut RespStream<T>,
+    ) -> bool {
+        stream.withdraw(&Lane::of(&self.owner.names), Priority::Join, self.owner.serial)
     }
 
     /// Takes back its first join and ends the request, if the join still waits to be sent. Returns whether it did.
@@ -41,7 +54,7 @@ impl Membership {
         &mut self,
         stream: &mut RespStream<T>,
     ) -> bool {
-        let is_withdrawn = self.joins_first() && stream.withdraw(&self.owner);
+        let is_withdrawn = self.joins_first() && self.withdraw_commands(stream);
         if is_withdrawn {
             self.request.depart();
         }
@@ -55,12 +68,9 @@ impl Membership {
         input: Input,
         stream: &mut RespStream<T>,
     ) {
-        let urgency = match input {
-            Input::Stop(_) => Urgency::Deferrable(Deferrable::Leave),
-            _ => Urgency::AtOnce,
-        };
+        let trigger = if let Input::Timer(_) = input { Trigger::Timer } else { Trigger::Other };
         self.feed(now, input);
-        self.carry_out(urgency, now, stream);
+        self.carry_out(trigger, now, stream);
     }
 
     /// Does the same for a message on this channel. Reap scans ping only the lock channel.
@@ -73,7 +83,7 @@ impl Membership {
     ) {
         self.feed(now, input);
         let is_scanned = channel == self.owner.names.channel().as_bytes();
-        self.carry_out(if is_scanned { Urgency::Owed } else { Urgency::AtOnce }, now, stream);
+        self.carry_out(if is_scanned { Trigger::LockChannel } else { Trigger::Other }, now, stream);
     }
 
     pub(super) fn feed(&mut self, now: Instant, input: Input) {
@@ -101,6 +111,7 @@ impl Membership {
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
             Input::Ping(ping) if ping.asker != Asker::Observer => RequestEvent::Met,
             _ if self.contender.phase() != Phase::Waiting => return,
+            Input::Timer(Timer::AskAgain) if self.contender.awaits_delivery() => return,
             Input::Timer(Timer::AskAgain | Timer::ReapScan) => RequestEvent::Unanswered,
             Input::Event(Event::Left(_)) => RequestEvent::Freed,
             _ => return,
@@ -138,7 +149,9 @@ impl Membership {
         stream: &mut RespStream<T>,
     ) {
         let Some(drawn) = drawn else { return };
-        self.send(now, stream, |commands| commands.keep_counter(&self.owner.names, drawn));
+        self.send(Priority::Urgent, now, stream, |commands| {
+            commands.keep_counter(&self.owner.names, drawn)
+        });
     }
 
     /// The input for the contender that an answer of the server stands for, if there is one.
@@ -212,6 +225,7 @@ impl Membership {
                 return None;
             }
             Answer::Alive => {
+                self.contender.liveness_check_sent(Some(self.time(now)));
                 self.tell(None, hold::Input::Alive, now, stream);
                 return None;
             }

@@ -11,7 +11,7 @@ use crate::protocol::{
     Asker, Event, Input, MemberId, Mutant, Names, Phase, Ping, Record, Standing, State, wire,
 };
 use crate::resp::{Commands, rule};
-use crate::server::RespStream;
+use crate::server::{Priority, RespStream};
 use crate::transport::Transport;
 
 impl Membership {
@@ -109,7 +109,9 @@ impl Membership {
         if !members.iter().any(|one| one.suspect.is_shared()) {
             return self.end_list(number, Some(members));
         }
-        self.send(now, stream, |commands| self.count_presence(&members, commands));
+        self.send(Priority::Urgent, now, stream, |commands| {
+            self.count_presence(&members, commands)
+        });
         self.reaping().counts.push_back(Presence::Listed(number, members));
         None
     }

@@ -8,6 +8,7 @@ mod holds;
 mod inputs;
 mod listing;
 mod outputs;
+mod priority;
 mod reaping;
 mod returning;
 mod scan_state;
@@ -28,7 +29,7 @@ use crate::protocol::{
     Time, Timer,
 };
 use crate::resp::{Commands, Owner};
-use crate::server::RespStream;
+use crate::server::{Priority, RespStream};
 use crate::transport::Transport;
 
 /// After how much silence the system closes a connection without health checks.
@@ -60,6 +61,11 @@ pub(crate) struct Membership {
     needs_role: bool,
     /// Whether it is subscribed to the events channel.
     follows_events: bool,
+    /// The other mode, if a membership with that one was still leaving when this one joined. If the server refuses that leave, the
+    /// connection must not stay a reader without being a member: other readers would then overlook a writer.
+    pub(super) earlier_mode: Option<Mode>,
+    /// Whether the server has refused its leave, so that it is still a member.
+    pub(super) is_leave_refused: bool,
     /// Whether it has a seat.
     has_seat: bool,
     /// Whether the connection shows others that it is the turn of foreign members.
@@ -97,6 +103,8 @@ impl Membership {
             usage,
             needs_role: false,
             follows_events: false,
+            earlier_mode: None,
+            is_leave_refused: false,
             has_seat: false,
             marks_turn: false,
             is_queued: false,
@@ -230,7 +238,7 @@ impl Membership {
 
     /// Asks the server for a sign of life.
     pub(super) fn ask_alive<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
-        self.send(now, stream, Commands::alive);
+        self.send(Priority::Urgent, now, stream, Commands::alive);
     }
 
     /// Tells whether a ticket is of use while it waits for the other memberships of this process. Readers never go into
@@ -242,7 +250,7 @@ impl Membership {
     /// Draws its ticket now, although it joins only after the other memberships of this process. So its place in the
     /// line depends on the time at which it came.
     pub(super) fn draw_early<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
-        self.send(now, stream, |commands| commands.draw_ticket(&self.owner.names));
+        self.send(Priority::Join, now, stream, |commands| commands.draw_ticket(&self.owner.names));
     }
 
     pub(super) fn into_request(self) -> Request {
@@ -259,13 +267,14 @@ impl Membership {
 
     fn send<T: Transport>(
         &self,
+        priority: Priority,
         now: Instant,
         stream: &mut RespStream<T>,
         write: impl FnOnce(&mut Commands),
     ) {
         let mut commands = stream.commands(&self.owner.names);
         write(&mut commands);
-        stream.queue(&mut commands, now, Some(&self.owner));
+        stream.queue_as(priority, &mut commands, now, &self.owner);
         stream.keep(commands);
     }
 

@@ -3,31 +3,22 @@
 use std::time::Instant;
 
 use super::Membership;
+use super::priority::{self, Trigger};
 use crate::protocol::{
     Answer, Asker, Audience, Event, Input, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State,
     hold, wire,
 };
 use crate::resp::{Commands, Members};
-use crate::server::{Count, Deferrable, RespStream};
+use crate::server::{Count, Priority, RespStream};
 use crate::session::events::RequestEvent;
 use crate::session::fault::Fault;
 use crate::transport::Transport;
-
-/// How soon the commands for an input have to reach the server.
-#[derive(Clone, Copy)]
-pub(super) enum Urgency {
-    /// They can wait for those of other locks.
-    Deferrable(Deferrable),
-    AtOnce,
-    /// At once, and a reap scan may wait for a pong among them.
-    Owed,
-}
 
 impl Membership {
     /// Carries out all outputs of the contender.
     pub(super) fn carry_out<T: Transport>(
         &mut self,
-        urgency: Urgency,
+        trigger: Trigger,
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
@@ -39,10 +30,17 @@ impl Membership {
             self.put_off_role(&mut commands);
         }
         let mut next = Some(first);
-        let mut has_joined = false;
+        let (mut has_joined, mut priority) = (false, Priority::Poll);
         while let Some(output) = next {
             has_joined |= matches!(output, Output::Join { .. });
+            priority = priority.min(priority::of_output(&output, trigger));
             match output {
+                Output::AskAlive if !stream.has_room() => {
+                    // The time in the send queue is no silence of the members. The reply to the `PING` marks its end.
+                    self.ask_alive_channel(&mut commands);
+                    commands.alive();
+                    self.contender.liveness_check_sent(None);
+                }
                 Output::Count(audience)
                     if self.contender.is_resolved()
                         || self.contender.is_scanning() && stream.is_shared() =>
@@ -58,8 +56,11 @@ impl Membership {
                         self.tell_within(&mut commands, input, now, stream);
                     }
                     let after = hold::Input::after(&output);
-                    let is_silent = self.request.hold.is_silent(stream.timeline.time(now));
-                    self.perform(output, urgency, is_silent, now, &mut commands);
+                    // A ping that comes after a refused leave has its look after the entry, too. Without a pong its sender
+                    // would reap the connection.
+                    let is_silent = !self.is_leave_refused
+                        && self.request.hold.is_silent(stream.timeline.time(now));
+                    self.perform(output, trigger, is_silent, now, &mut commands);
                     if let Some(input) = after {
                         self.tell_within(&mut commands, input, now, stream);
                     }
@@ -70,10 +71,7 @@ impl Membership {
         if has_joined && stream.needs_echo_test() {
             commands.test_echo(self.presence_channel());
         }
-        match urgency {
-            Urgency::Deferrable(kind) => stream.queue_paced(kind, &mut commands, now, &self.owner),
-            Urgency::AtOnce | Urgency::Owed => stream.queue(&mut commands, now, Some(&self.owner)),
-        }
+        stream.queue_as(priority, &mut commands, now, &self.owner);
         stream.keep(commands);
     }
 
@@ -102,7 +100,7 @@ impl Membership {
     fn perform(
         &mut self,
         output: Output,
-        urgency: Urgency,
+        trigger: Trigger,
         is_silent: bool,
         now: Instant,
         commands: &mut Commands,
@@ -163,7 +161,7 @@ impl Membership {
                     ReplyTo::Token(_) => commands.pong(
                         channel,
                         &payload,
-                        matches!(urgency, Urgency::Owed).then(|| self.terms.reap_after()),
+                        (trigger == Trigger::LockChannel).then(|| self.terms.reap_after()),
                     ),
                     // A ping can name any channel, even one on which this user may not publish.
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
@@ -261,7 +259,9 @@ impl Membership {
     }
 
     fn leave(&mut self, is_silent: bool, commands: &mut Commands) {
-        commands.leave(&self.channels());
+        let mut channels = self.channels();
+        channels.extend(self.earlier_mode.map(|mode| self.owner.names.mode_channel(mode)));
+        commands.leave(&channels);
         if !is_silent {
             self.say_left(commands);
         }

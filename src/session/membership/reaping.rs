@@ -8,7 +8,7 @@ use super::scan_state::{Presence, Reaping};
 use crate::protocol::wire;
 use crate::protocol::{Input, KnownBy, Mutant, Suspect};
 use crate::resp::{Commands, rule};
-use crate::server::RespStream;
+use crate::server::{Priority, RespStream};
 use crate::session::events::RequestEvent;
 use crate::transport::Transport;
 
@@ -62,7 +62,9 @@ impl Membership {
             payload == wire::NOTED && channel == self.presence_channel().to_string().as_bytes();
         if is_noted && !self.mutation().is(Mutant::KeepNote) {
             let (id, silence) = (self.connection_id(), Some(self.terms.reap_after()));
-            self.send(now, stream, |commands| commands.remove_note(&self.owner.names, id, silence));
+            self.send(Priority::Vital, now, stream, |commands| {
+                commands.remove_note(&self.owner.names, id, silence)
+            });
         }
         is_noted
     }

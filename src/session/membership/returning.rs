@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::Membership;
 use crate::protocol::hold::Input;
 use crate::protocol::{MemberId, Mode, Mutant, ReplyTo, Standing, State, wire};
-use crate::server::RespStream;
+use crate::server::{Priority, RespStream};
 use crate::session::usage::Usage;
 use crate::transport::Transport;
 
@@ -14,7 +14,7 @@ impl Membership {
     pub(super) fn ask_for_rivals<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
         let (names, reply_to) = (&self.owner.names, ReplyTo::Token(self.contender.reply_to(0)));
         let ping = wire::write_return(names, reply_to);
-        self.send(now, stream, |commands| match self.wants() {
+        self.send(Priority::Vital, now, stream, |commands| match self.wants() {
             Mode::Exclusive => commands.ask_members(names.channel(), &ping),
             Mode::Shared => commands.ping_writers(0, names, self.response(0), &ping),
         });

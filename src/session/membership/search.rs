@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Membership;
-use super::outputs::Urgency;
+use super::priority::Trigger;
 use super::scan_state::Presence;
 use crate::protocol::client_list::Listed;
 use crate::protocol::{Input, Mutant};
 use crate::resp::{Commands, rule};
-use crate::server::RespStream;
+use crate::server::{Priority, RespStream};
 use crate::session::directory::{Demand, Directory, Edition, SharedDirectory};
 use crate::transport::Transport;
 
@@ -67,9 +67,9 @@ impl Membership {
             Some(since) => self.relist(since, now, &mut commands),
             None => self.find_members(now, &mut commands),
         }
-        stream.queue(&mut commands, now, Some(&self.owner));
+        stream.queue_as(Priority::Urgent, &mut commands, now, &self.owner);
         stream.keep(commands);
-        self.carry_out(Urgency::AtOnce, now, stream);
+        self.carry_out(Trigger::Other, now, stream);
     }
 
     pub(super) fn find_members(&mut self, now: Instant, commands: &mut Commands) {
