@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::base::error::Result;
 use crate::base::mutex::lock;
-use crate::keepalive::{KeepAlive, Task, Timer};
+use crate::keepalive::{KeepAlive, SUSPENDED_AFTER, Task, Timer};
 
 /// Makes the keep-alive thread attend to a task, between [`start`](Self::start) and [`end`](Self::end).
 #[derive(Default)]
@@ -32,6 +32,11 @@ impl Alarm {
     /// Sets the timer, also to a later time. `None` unsets it.
     pub(super) fn set(&self, time: Option<Instant>) {
         lock(&self.0).iter_mut().for_each(|timer| timer.set(time));
+    }
+
+    /// Tries again later, because the task would have to wait for a suspended caller.
+    pub(super) fn put_off(&self) {
+        self.set(Some(Instant::now() + SUSPENDED_AFTER));
     }
 
     pub(super) fn end(&self) {

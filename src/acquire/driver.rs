@@ -281,6 +281,9 @@ impl Watcher for Waker {
 /// The keep-alive thread drives the started acquire and the upkeep.
 impl Task for LockCore {
     fn attend(&self) {
+        if self.pool.is_blocked() || self.connection().is_some_and(|own| own.is_blocked()) {
+            return self.alarm.put_off();
+        }
         let mut started = lock(&self.started);
         // Unset first: every later change sets the timer again.
         self.alarm.set(None);

@@ -32,6 +32,7 @@ mod witness;
 pub(crate) use awaiting::Awaiting;
 pub(crate) use connection::Connection;
 pub(crate) use connection::caller::{Reader, Service, Waiter};
+pub(crate) use connection::suspension::SUSPENDED_AFTER;
 pub(crate) use credentials::LoginRetry;
 pub(crate) use dispatch::{await_dispatch, dispatch, prepare_dispatch};
 pub(crate) use kept_dialogues::KeptDialogues;

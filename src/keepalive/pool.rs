@@ -264,6 +264,11 @@ impl Pool {
         }
     }
 
+    /// Whether a suspended caller blocks one of its shared connections.
+    pub(crate) fn is_blocked(&self) -> bool {
+        matches!(&self.connections, Connections::Shared(shared) if shared.is_blocked())
+    }
+
     fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {
         if let Some(sentinels) = self.target.sentinels()
             && membership.usage() != Usage::Plain

@@ -45,7 +45,7 @@ impl SharedConnections {
             return Ok(connection);
         }
         let connection = open(SharedConnectionId(terms.1.announce(terms.0, unique_id())))?;
-        let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.is_open()).collect();
+        let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.takes_locks()).collect();
         let surplus =
             connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TERMS);
         let astray = connections.iter().filter(|(_, other)| is_astray(other));
@@ -55,6 +55,12 @@ impl SharedConnections {
         drop(ended);
         outdated.iter().for_each(|(_, other)| other.retire());
         Ok(connection)
+    }
+
+    /// Whether a suspended caller blocks one of them.
+    pub(super) fn is_blocked(&self) -> bool {
+        let connections = lock(&self.0).clone();
+        connections.iter().any(|(_, connection)| connection.is_blocked())
     }
 
     /// Closes all connections as soon as no lock uses them.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use polling::{Event, Events, PollMode, Poller};
 
@@ -154,6 +154,13 @@ impl KeepAlive {
     pub(super) fn disarm(&self, key: usize, sockets: &Sockets) -> std::io::Result<()> {
         // The system reports the end of a connection even then, but in this mode only once.
         self.watch(sockets, [Event::none(key); 2], PollMode::Oneshot)
+    }
+
+    /// Calls a task again after this time, and not for what is ready now. Only the keep-alive thread may ask for this.
+    pub(super) fn put_off(&self, key: usize, sockets: &Sockets, span: Duration) {
+        // This fails if the task has just removed its sockets.
+        let _ = self.disarm(key, sockets);
+        lock(&self.timers).put_off(key, span);
     }
 
     fn watch(&self, sockets: &Sockets, events: [Event; 2], mode: PollMode) -> std::io::Result<()> {

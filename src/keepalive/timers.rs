@@ -1,6 +1,6 @@
 //! The timers of the keep-alive thread's tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,8 @@ const DUE_AT_ONCE: usize = 256;
 #[derive(Default)]
 pub(super) struct Timers {
     due: BTreeSet<(Instant, usize)>,
+    /// The tasks that could not run, and when each is called again.
+    put_off: BTreeMap<usize, Instant>,
     /// When the thread wakes up by itself. `None` means never.
     sleeps_until: Option<Instant>,
 }
@@ -37,6 +39,15 @@ impl Timers {
         oversleeps
     }
 
+    /// Replaces the timer of a task, if that is due, by one call after this time.
+    pub(super) fn put_off(&mut self, key: usize, span: Duration) {
+        let now = Instant::now();
+        if let Some(&timer) = self.due.range(..=(now, key)).find(|(_, own)| *own == key) {
+            self.due.remove(&timer);
+        }
+        self.put_off.insert(key, now + span);
+    }
+
     /// How long the thread can sleep now. `None` means without a limit.
     pub(super) fn sleep_span(&mut self) -> Option<Duration> {
         let now = Instant::now();
@@ -44,19 +55,19 @@ impl Timers {
         // for a timer that is gone costs less than one for each new timer.
         let stale = self.sleeps_until.filter(|until| *until > now);
         let first = self.due.first().map(|(at, _)| *at);
-        self.sleeps_until = [stale, first].into_iter().flatten().min();
+        self.sleeps_until =
+            [stale, first].into_iter().flatten().chain(self.put_off.values().copied()).min();
         self.sleeps_until.map(|at| at.saturating_duration_since(now))
     }
 
     /// The first tasks whose timers are due.
-    pub(super) fn due(&self) -> Vec<usize> {
+    pub(super) fn due(&mut self) -> Vec<usize> {
         let now = Instant::now();
-        self.due
-            .iter()
-            .take_while(|(at, _)| *at <= now)
-            .map(|(_, key)| *key)
-            .take(DUE_AT_ONCE)
-            .collect()
+        let timers = self.due.iter().take_while(|(at, _)| *at <= now).take(DUE_AT_ONCE);
+        let mut keys: Vec<_> = timers.map(|(_, key)| *key).collect();
+        keys.extend(self.put_off.iter().filter(|(_, at)| **at <= now).map(|(key, _)| *key));
+        self.put_off.retain(|_, at| now < *at);
+        keys
     }
 }
 

@@ -11,7 +11,7 @@ use crate::resp::{Commands, Owner};
 pub(crate) enum Priority {
     /// They keep a hold alive: pongs, health checks, renewals and removals of notes. They never wait for the window.
     Vital,
-    /// They finish what has begun: leaves, the steps towards a grant or a reap, and verifications.
+    /// They finish what has begun: leaves, and the steps towards a grant or a reap.
     Urgent,
     /// They begin an attempt, which can withdraw them until they are sent.
     Join,

@@ -105,6 +105,9 @@ impl Inner {
 
 impl Task for Composite {
     fn attend(&self) {
+        if self.pool.is_blocked() {
+            return self.alarm.put_off();
+        }
         self.look(&mut lock(&self.inner));
     }
 

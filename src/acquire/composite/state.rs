@@ -15,6 +15,7 @@ use crate::machine::HoldId;
 /// A lock object that is made of several ordinary locks.
 pub(crate) struct Composite {
     pub(super) handle: Arc<Handle>,
+    pub(super) pool: Arc<Pool>,
     /// It runs while the object is acquired or held.
     pub(super) alarm: Arc<Alarm>,
     /// Locked before the mutex of any connection, and never while a thread waits for the server.
@@ -66,6 +67,6 @@ impl Composite {
             parts,
             granted: Vec::new(),
         });
-        Ok(Arc::new(Self { handle, alarm, inner, grant: Mutex::default() }))
+        Ok(Arc::new(Self { handle, pool: pool.clone(), alarm, inner, grant: Mutex::default() }))
     }
 }

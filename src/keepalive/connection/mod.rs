@@ -7,6 +7,7 @@
 mod attempts;
 pub(super) mod caller;
 mod polling;
+pub(super) mod suspension;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -45,6 +46,10 @@ pub(crate) struct Connection {
     writers: AtomicUsize,
     /// `false` after its end, or if a socket has an old login that it cannot renew. Each acquire asks, so this needs no mutex.
     takes_locks: AtomicBool,
+    /// Whether the keep-alive thread has waited in vain for the present owner of the mutex.
+    was_blocked: AtomicBool,
+    /// Whether it has therefore stopped watching the connection.
+    is_put_off: AtomicBool,
     core: Mutex<Core>,
 }
 
@@ -130,6 +135,12 @@ struct Guard<'a> {
     ended: Ended,
 }
 
+impl<'a> Guard<'a> {
+    fn new(core: MutexGuard<'a, Core>) -> Self {
+        Self { core, _wakeups: Wakeups::put_off(), ended: Ended::default() }
+    }
+}
+
 impl Deref for Guard<'_> {
     type Target = Core;
 
@@ -211,6 +222,8 @@ impl Connection {
             idle_timeout: options.idle_timeout,
             writers: AtomicUsize::new(0),
             takes_locks: AtomicBool::new(true),
+            was_blocked: AtomicBool::new(false),
+            is_put_off: AtomicBool::new(false),
             core: Mutex::new(core),
         });
         connection.register()?;
@@ -299,7 +312,9 @@ impl Connection {
     }
 
     fn lock(&self) -> Guard<'_> {
-        Guard { core: lock(&self.core), _wakeups: Wakeups::put_off(), ended: Ended::default() }
+        let core = lock(&self.core);
+        self.was_blocked.store(false, Ordering::Relaxed);
+        Guard::new(core)
     }
 
     fn count(&self, core: &mut Core) {

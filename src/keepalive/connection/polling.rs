@@ -105,7 +105,7 @@ impl Connection {
 
 impl Task for Connection {
     fn attend(&self) {
-        let mut core = self.lock();
+        let Some(mut core) = self.lock_or_put_off() else { return };
         core.rest = Rest::No;
         if let ServedBy::Caller(_) = core.served_by {
             let take_over_at = core.take_over_at;

@@ -17,7 +17,7 @@ pub(super) enum Trigger {
 /// The priority of the commands for an output. A batch has the highest of its outputs.
 pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
     match (output, trigger) {
-        (Output::Pong { .. }, _) => Priority::Vital,
+        (Output::Pong { .. } | Output::Verify { .. }, _) => Priority::Vital,
         (_, Trigger::Start) => Priority::Join,
         (Output::ListMembers | Output::LeaveLine { .. }, _) => Priority::Urgent,
         // A scan repeats its notes and pings. Its second list must not go out of date behind those of other scans.

@@ -1,0 +1,46 @@
+//! A signal handler or a debugger can suspend a caller while it owns the mutex of a connection. The keep-alive thread serves all
+//! clients of the process, so it must not wait for that caller.
+
+use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{Connection, Core, Guard, ServedBy};
+use crate::base::mutex::lock_within;
+
+/// How long the keep-alive thread waits for the mutex, and after how long it tries again.
+pub(crate) const SUSPENDED_AFTER: Duration = Duration::from_millis(20);
+
+impl Connection {
+    /// Whether a call would have to wait for a suspended caller.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.lock_unless_blocked().is_none()
+    }
+
+    /// Locks the mutex for the keep-alive thread, or has that thread come back later.
+    pub(super) fn lock_or_put_off(&self) -> Option<Guard<'_>> {
+        let Some(core) = self.lock_unless_blocked() else {
+            self.is_put_off.store(true, Ordering::Relaxed);
+            self.keep_alive.put_off(self.key, &self.sockets, SUSPENDED_AFTER);
+            return None;
+        };
+        let mut core = Guard::new(core);
+        if self.is_put_off.swap(false, Ordering::Relaxed) {
+            // The thread has stopped watching the timer and the sockets, and could not note that here.
+            core.timer.set(None);
+            if let ServedBy::KeepAlive(polled) = &mut core.served_by {
+                *polled = None;
+            }
+        }
+        Some(core)
+    }
+
+    /// Waits only once for each suspension, because a thousand acquires may ask.
+    fn lock_unless_blocked(&self) -> Option<MutexGuard<'_, Core>> {
+        let was_blocked = self.was_blocked.load(Ordering::Relaxed);
+        let core =
+            lock_within(&self.core, if was_blocked { Duration::ZERO } else { SUSPENDED_AFTER });
+        self.was_blocked.store(core.is_none(), Ordering::Relaxed);
+        core
+    }
+}
