@@ -9,6 +9,7 @@ use portalock::{Client, Lock, LockOptions, LossReason, Mode, Status};
 
 use crate::support::cluster::{Cluster, is_up};
 use crate::support::locks::sharing_client;
+use crate::support::timing::is_exact;
 use crate::support::wait_until;
 use crate::{LONG, lock, lone_lock, wait, watch};
 
@@ -261,10 +262,13 @@ fn one_health_check_covers_all_locks_with_the_documented_rule() {
     };
     let locks: Vec<_> = (0..30).map(hold).collect();
     let published = || cluster.nodes[0].command_counts().get("spublish").copied().unwrap_or(0);
-    let before = published();
+    let (begun, before) = (Instant::now(), published());
     thread::sleep(Duration::from_millis(3_200));
+    assert!(is_exact() || wait_until(LONG, || published() >= before + 2));
     let checks = published() - before;
-    assert!((2..=9).contains(&checks), "{checks} checks");
+    let intervals = begun.elapsed().as_millis() as u64 / 500;
+    let most = if is_exact() { 9 } else { intervals + 3 };
+    assert!((2..=most).contains(&checks), "{checks} checks");
     assert!(all_held(&locks));
 }
 

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use crate::portalock;
 use crate::process::{LONG, Program};
+use crate::support::timing::at_most;
 use crate::support::{Server, skip, wait_until};
 
 /// Leaves thirty orphans behind, which end at once.
@@ -70,11 +71,16 @@ fn zombies(root: i32) -> usize {
 
 /// Counts only below the run: the test process has children of its own.
 fn leaves_no_zombies(program: Program) {
-    let script = format!("{LEAVE}; sleep 2; {LEAVE}; exit 7");
+    // The command runs while this file exists. After its end there would be no zombies to count.
+    let gate = tempfile::NamedTempFile::new().unwrap();
+    let path = gate.path().display();
+    let script = format!("{LEAVE}; while [ -e '{path}' ]; do sleep 0.1; done; {LEAVE}; exit 7");
     let running = program.args(&["run", "x", "-c", &script]).start();
     running.await_out("left");
-    let gone = wait_until(std::time::Duration::from_millis(1_500), || zombies(running.pid()) == 0);
+    let limit = at_most(std::time::Duration::from_millis(1_500));
+    let gone = wait_until(limit, || zombies(running.pid()) == 0);
     assert!(gone, "{} zombies", zombies(running.pid()));
+    drop(gate);
     assert_eq!(running.wait().code(), 7);
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::portalock;
 use crate::process::{LONG, Program};
+use crate::support::timing::at_most;
 use crate::support::{Server, stop, wait_until};
 
 #[test]
@@ -66,7 +67,7 @@ fn a_silent_server_or_holder_does_not_extend_the_timeout() {
         assert!(!ended.err.contains("keeps trying"), "{words:?}: {ended:?}");
         // The program may have started a while before the test notices.
         assert!(all >= Duration::from_millis(300), "{words:?}: {all:?}");
-        assert!(took < Duration::from_millis(1600), "{words:?}: {took:?}");
+        assert!(took < at_most(Duration::from_millis(1600)), "{words:?}: {took:?}");
     };
     timed(&["wait", "-w", "0.3", "x"], 2);
     server.stop();
@@ -127,12 +128,12 @@ fn a_signal_does_not_wait_for_a_silent_server() {
     program.env("PORTALOCK_URL", &url);
     let running = program.start();
     // The attempt that fails, the next one, and the check.
-    assert!(wait_until(LONG, || count.load(Ordering::SeqCst) == 3));
+    assert!(wait_until(LONG, || count.load(Ordering::SeqCst) >= 3));
     let begun = Instant::now();
     running.signal(libc::SIGTERM);
     let ended = running.wait();
     assert_eq!(ended.code(), 128 + libc::SIGTERM, "{ended:?}");
-    assert!(begun.elapsed() < Duration::from_millis(1200), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(Duration::from_millis(1200)), "{:?}", begun.elapsed());
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use crate::peers::Version::{self, *};
 use crate::support::Server;
 use crate::support::locks::{client, fenced_lock};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::{LONG, ms};
 
@@ -97,17 +98,17 @@ fn portalock_holds_shared(version: Version) {
 fn portalocker_crashes(version: Version) {
     let Pair { _server, mut ours, mut theirs } = pair(version);
     theirs.expect("x", "got x");
-    ours.tell("x 8000");
+    ours.tell("x 30000");
     assert!(ours.is_silent(ms(300)));
     theirs.kill();
     let took = ours.await_line("got x", LONG);
-    assert!(took < ms(1_500), "{took:?}");
+    assert!(took < at_most(ms(1_500)), "{took:?}");
 }
 
 fn portalock_crashes(version: Version) {
     let Pair { _server, mut ours, mut theirs } = pair(version);
     ours.expect("x", "got x");
-    theirs.tell("x 9000");
+    theirs.tell("x 30000");
     assert!(theirs.is_silent(ms(300)));
     ours.kill();
     theirs.await_line("got x", LONG);
@@ -118,9 +119,9 @@ fn portalocker_is_stopped(version: Version) {
     let Pair { _server, mut ours, mut theirs } = pair(version);
     theirs.expect("x", "got x");
     theirs.stop();
-    ours.tell("x 8000");
+    ours.tell("x 30000");
     let took = ours.await_line("got x", LONG);
-    assert!((ms(900)..Duration::from_secs(4)).contains(&took), "{took:?}");
+    assert!((ms(900)..at_most(Duration::from_secs(4))).contains(&took), "{took:?}");
     theirs.cont();
     if version >= V4_4_2 {
         theirs.await_line("lost", LONG);

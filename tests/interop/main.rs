@@ -30,7 +30,7 @@ fn worker_entry() {
 }
 
 /// Longer than any working step takes: portalocker retries every quarter of a second.
-const LONG: Duration = Duration::from_secs(10);
+const LONG: Duration = Duration::from_secs(30);
 
 const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)

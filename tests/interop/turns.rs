@@ -8,6 +8,7 @@ use portalock::Wait;
 use crate::peers::Version::{V3_2_0, V4_5_0};
 use crate::support::cut_off::SESSION_TIMEOUT;
 use crate::support::locks::lone_lock;
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
@@ -81,7 +82,10 @@ fn a_stopped_holder_is_replaced_while_portalockers_come_and_go() {
     let begun = Instant::now();
     let got_in = |worker: &Worker| worker.line(ms(5)).is_some_and(|said| said == "got x");
     while !got_in(&ours) && !theirs.iter().any(got_in) {
-        assert!(begun.elapsed() < SESSION_TIMEOUT + Duration::from_secs(5), "nobody gets the lock");
+        assert!(
+            begun.elapsed() < at_most(SESSION_TIMEOUT + Duration::from_secs(5)),
+            "nobody gets the lock"
+        );
     }
     println!("after {:?}", begun.elapsed());
 }

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::support::program::{Program, await_line, library};
+use crate::support::timing::at_most;
 use crate::support::{Server, signal, wait_until};
 
 fn run_program(source: &str) {
@@ -106,7 +107,7 @@ fn guarded_jobs_wait_for_each_other() {
         let args = args(label.to_owned());
         let child = program.start(&args.each_ref().map(String::as_str));
         arrived += 1;
-        assert!(wait_until(Duration::from_secs(5), || server.members("job") == arrived));
+        assert!(wait_until(at_most(Duration::from_secs(5)), || server.members("job") == arrived));
         std::thread::sleep(Duration::from_millis(50));
         child
     };
@@ -130,7 +131,7 @@ fn a_guarded_job_stops_when_its_lock_is_lost() {
     let mut said = BufReader::new(job.stdout.take().unwrap());
     await_line(&mut said, "holds");
     assert!(server.kill_client(&server.member("job").unwrap()));
-    let over = wait_until(Duration::from_secs(5), || job.try_wait().unwrap().is_some());
+    let over = wait_until(at_most(Duration::from_secs(5)), || job.try_wait().unwrap().is_some());
     assert!(over, "the job does not stop");
     let said = std::io::read_to_string(said).unwrap();
     assert_eq!(job.wait().unwrap().code(), Some(3), "{said}");
@@ -165,7 +166,7 @@ fn a_poll_loop_takes_over_a_hundred_locks() {
     signal(second.id() as i32, libc::SIGTERM);
     await_line(&mut second_said, "has left");
     assert!(second.wait().unwrap().success());
-    assert!(wait_until(Duration::from_secs(1), || server.members("shard-0") == 0));
+    assert!(wait_until(at_most(Duration::from_secs(1)), || server.members("shard-0") == 0));
 }
 
 fn path(path: &Path) -> String {

@@ -12,6 +12,7 @@ use portalock::Wait;
 
 use crate::support::locks::lone_lock;
 use crate::support::program::Program;
+use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
 use crate::support::{Server, is_alive, signal, wait_until};
 
@@ -92,7 +93,7 @@ fn forks() -> Program {
 }
 
 fn has_members(server: &Server, members: u64) -> bool {
-    wait_until(AT_ONCE, || server.members("forks") == members)
+    wait_until(at_most(AT_ONCE), || server.members("forks") == members)
 }
 
 /// The connections of the program. Some have the name of the lock, and some have none.
@@ -112,7 +113,10 @@ fn a_dead_parents_locks_are_free_while_the_child_lives() {
         assert_eq!(server.members("forks"), 1, "{way}");
         parent.kill();
         assert!(has_members(&server, 0), "{way}: still held");
-        assert!(wait_until(AT_ONCE, || connections(&server) == 0), "{way}: still connected");
+        assert!(
+            wait_until(at_most(AT_ONCE), || connections(&server) == 0),
+            "{way}: still connected"
+        );
         assert!(child.is_alive(), "{way}");
     }
 }
@@ -130,7 +134,10 @@ fn a_dead_parents_waits_and_idle_connections_end() {
         let child = parent.fork();
         parent.kill();
         assert!(has_members(&server, 1), "{way}");
-        assert!(wait_until(AT_ONCE, || connections(&server) == 1), "{way}: still connected");
+        assert!(
+            wait_until(at_most(AT_ONCE), || connections(&server) == 1),
+            "{way}: still connected"
+        );
         assert!(child.is_alive() && holder.is_held(), "{way}");
     }
 }
@@ -211,7 +218,7 @@ fn forks_work_the_same_with_tls() {
         assert_eq!(secure.server.members("forks"), 1, "{way}");
         parent.kill();
         assert!(has_members(&secure.server, 0), "{way}: still held");
-        assert!(wait_until(AT_ONCE, || connections(&secure.server) == 0), "{way}");
+        assert!(wait_until(at_most(AT_ONCE), || connections(&secure.server) == 0), "{way}");
         assert!(child.is_alive(), "{way}");
     }
     let mut parent = Forker::over_tls(&program, &secure, &authority, "held");
@@ -264,7 +271,8 @@ fn the_lock_is_free_however_its_process_ends() {
             child.kill().unwrap();
             child.wait().unwrap();
         } else {
-            let over = wait_until(Duration::from_secs(5), || child.try_wait().unwrap().is_some());
+            let over =
+                wait_until(at_most(Duration::from_secs(5)), || child.try_wait().unwrap().is_some());
             assert!(over, "{way} hangs");
             let status = child.wait().unwrap();
             let as_wanted = match signal {
@@ -273,7 +281,7 @@ fn the_lock_is_free_however_its_process_ends() {
             };
             assert!(as_wanted, "{way}: {status}");
         }
-        let free = wait_until(Duration::from_secs(1), || server.members("leaving") == 0);
+        let free = wait_until(at_most(Duration::from_secs(1)), || server.members("leaving") == 0);
         assert!(free, "still held after {way}");
     }
 }
@@ -308,7 +316,7 @@ fn static_cpp_objects_can_outlive_main() {
     let mut process = program.start(&[&server.url()]);
     assert!(wait_until(LONG, || process.try_wait().unwrap().is_some()), "the program hangs");
     assert!(process.wait().unwrap().success());
-    assert!(wait_until(AT_ONCE, || server.members("leaving") == 0));
+    assert!(wait_until(at_most(AT_ONCE), || server.members("leaving") == 0));
 }
 
 #[test]

@@ -13,6 +13,7 @@ use std::time::Duration;
 use portalock::{Client, ClientOptions, LockOptions, Wait};
 
 use crate::support::program::{Program, await_line, remove_test_variables, root};
+use crate::support::timing::at_most;
 use crate::support::{Server, die_with_parent, relay, signal, wait_until};
 
 /// A compiled example.
@@ -235,5 +236,5 @@ fn the_cpp_poll_loop_ends_on_sigterm() {
     await_line(&mut output_of(&mut child), "owns 3 of 3 shards");
     signal(child.id() as i32, libc::SIGTERM);
     assert!(child.wait().unwrap().success());
-    assert!(wait_until(Duration::from_secs(5), || server.members("shard-0") == 0));
+    assert!(wait_until(at_most(Duration::from_secs(5)), || server.members("shard-0") == 0));
 }

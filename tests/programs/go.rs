@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use crate::examples::assert_a_cut_off_leader_stops_first;
 use crate::support::go::{build, command as go, home, output, text};
 use crate::support::program::{await_line, root};
+use crate::support::timing::at_most;
 use crate::support::{Server, die_with_parent, signal, skip, wait_until};
 
 /// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match nothing.
@@ -114,7 +115,7 @@ fn guarded_jobs_take_turns_and_stop_after_a_loss() {
     let url = server.url();
     let start = |ms, label| examples.start("guarded_job", &[&url, "job", ms, label]);
     let first = start("1000", "one");
-    assert!(wait_until(Duration::from_secs(5), || server.members("job") == 1));
+    assert!(wait_until(at_most(Duration::from_secs(5)), || server.members("job") == 1));
     let second = start("10", "two");
     let first = finish(first).join("\n");
     let second = finish(second).join("\n");
@@ -191,7 +192,7 @@ fn an_event_loop_takes_over_a_hundred_locks() {
     await_line(&mut first_said, "owns 100 of 100 shards");
     let (mut second, mut second_said) = start();
     let all_wait = || (0..100).all(|shard| server.members(&format!("shard-{shard}")) == 2);
-    assert!(wait_until(Duration::from_secs(10), all_wait));
+    assert!(wait_until(at_most(Duration::from_secs(10)), all_wait));
     first.kill().unwrap();
     first.wait().unwrap();
     await_line(&mut second_said, "owns 100 of 100 shards");
@@ -205,7 +206,7 @@ fn an_event_loop_takes_over_a_hundred_locks() {
     signal(second.id() as i32, libc::SIGTERM);
     await_line(&mut second_said, "has left");
     assert!(second.wait().unwrap().success());
-    assert!(wait_until(Duration::from_secs(1), || server.members("shard-0") == 0));
+    assert!(wait_until(at_most(Duration::from_secs(1)), || server.members("shard-0") == 0));
 }
 
 /// The values of the text exposition format. The key is the name with its labels.

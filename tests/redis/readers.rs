@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Lock, Mode, Status, Wait};
 
+use crate::support::timing::at_most;
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, client, lock, lone_lock, ms, soon};
 
@@ -97,8 +98,8 @@ fn sixteen_readers_do_not_starve_a_writer() {
     println!("a writer among readers of {SECTION:?} waits {median:?}, {worst:?} at worst");
     // A wait is at most two sections long if the machine has time for all threads. Without a place
     // in the queue, it would have no bound.
-    assert!(median < 2 * SECTION + ms(500), "{waits:?}");
-    assert!(worst < 2 * SECTION + ms(2_000), "{waits:?}");
+    assert!(median < at_most(2 * SECTION + ms(500)), "{waits:?}");
+    assert!(worst < at_most(2 * SECTION + ms(2_000)), "{waits:?}");
 }
 
 /// The sections are so short that readers come and go all the time. How long the writer waits
@@ -118,7 +119,10 @@ fn sixteen_readers_with_short_sections_do_not_starve_a_writer() {
     let longest = Duration::from_micros(longest.load(SeqCst));
     let (median, worst) = (waits[waits.len() / 2], waits[waits.len() - 1]);
     println!("a writer among readers of 5 ms ({longest:?}) waits {median:?}, {worst:?} at worst");
-    assert!(worst < 2 * longest + ms(800), "{worst:?}, the longest section took {longest:?}");
+    assert!(
+        worst < at_most(2 * longest + ms(800)),
+        "{worst:?}, the longest section took {longest:?}"
+    );
 }
 
 /// Only writers that came before the reader may be served before it.

@@ -6,6 +6,7 @@ use portalock::Wait;
 
 use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::network::BOTH_WAYS;
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, logged, lone_lock, ms, soon, wait};
@@ -20,7 +21,7 @@ fn a_stopped_holder_is_reaped_and_told_later() {
     let begun = Instant::now();
     lock.acquire(Wait::For(LONG)).unwrap();
     let took = begun.elapsed();
-    assert!(crate::PASSED.contains(&took), "{took:?}");
+    assert!((crate::PASSED.start..at_most(crate::PASSED.end)).contains(&took), "{took:?}");
     holder.cont();
     holder.await_line("lost", LONG);
     holder.expect("r", "Lost");

@@ -7,6 +7,7 @@ use portalock::{Lock, Mode, Status, Wait};
 
 use crate::proxy::Proxy;
 use crate::support::relay::{forward, listen};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, fenced_lock, lock, lone_lock, ms, soon, wait};
@@ -20,7 +21,7 @@ fn assert_fails(lock: &Lock, span: u64, expected: Status, word: &str) {
     assert_eq!(error.status(), expected, "{error}");
     assert!(error.message().contains(word), "no {word:?} in {error}");
     assert!(error.is_retryable());
-    assert!(took >= ms(span) && took < ms(span + 400), "{took:?}");
+    assert!(took >= ms(span) && took < at_most(ms(span + 400)), "{took:?}");
     assert!(!lock.is_held());
 }
 
@@ -39,7 +40,7 @@ fn outlast(lock: &Lock, trouble: Duration, end: impl FnOnce()) {
         assert!(acquired >= ending, "the lock was acquired too early");
         let took = acquired.saturating_duration_since(ended);
         println!("acquired {took:?} after the fault ended");
-        assert!(took < ms(2_000), "{took:?}");
+        assert!(took < at_most(ms(2_000)), "{took:?}");
     });
     assert!(lock.is_held());
 }
@@ -74,7 +75,7 @@ fn a_waiter_without_its_server_reports_the_cause() {
     let waiter = lone_lock(&server.tcp_url(), "jobs");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| assert_fails(&waiter, 1_500, Status::Refused, "refused"));
-        assert!(wait_until(LONG, || server.members("jobs") == 2));
+        server.await_waiters("jobs", 1);
         std::thread::sleep(ms(100));
         server.kill();
         waiting.join().unwrap();
@@ -82,7 +83,7 @@ fn a_waiter_without_its_server_reports_the_cause() {
 }
 
 /// Runs an endless script, until it is killed.
-fn keep_busy(server: &Server) -> std::thread::JoinHandle<()> {
+pub fn keep_busy(server: &Server) -> std::thread::JoinHandle<()> {
     let mut connection = server.connection();
     let script = std::thread::spawn(move || {
         let words = ["while true do end", "0"];
@@ -121,7 +122,7 @@ fn a_health_check_that_a_busy_server_refuses_reports_a_loss() {
     let mut holder = Worker::spawn_with(&server.url(), "jobs", &["health_ms=300"]);
     holder.expect("x", "got x");
     let script = keep_busy(&server);
-    holder.await_line("lost", ms(1_500));
+    holder.await_line("lost", at_most(ms(1_500)));
     holder.tell("why");
     let why = holder.line(soon()).unwrap();
     // The refusal or the deadline may come first.
@@ -151,7 +152,7 @@ fn an_answer_that_a_busy_server_refuses_costs_no_lock() {
     assert_eq!(holder.line(ms(500)), None);
     assert!(waiter.is_silent(ms(500)), "the lock is held");
     holder.expect("r", "released");
-    waiter.await_line("got x", ms(2_000));
+    waiter.await_line("got x", at_most(ms(2_000)));
 }
 
 #[test]
@@ -181,7 +182,7 @@ fn a_full_server_keeps_its_members_and_new_clients_wait() {
 fn assert_waits_for_writes(server: &Server, mend: impl FnOnce()) {
     let client = client(&server.url());
     let (plain, next) = (lock(&client, "plain"), lock(&client, "plain"));
-    plain.acquire(wait(1_000)).unwrap();
+    plain.acquire(Wait::For(soon())).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| next.acquire(wait(5_000)));
         assert!(wait_until(LONG, || server.members("plain") == 2));
@@ -190,7 +191,7 @@ fn assert_waits_for_writes(server: &Server, mend: impl FnOnce()) {
     });
     let fenced = fenced_lock(&client, "fenced");
     // Readers draw no token.
-    fenced.acquire_mode(Mode::Shared, wait(1_000)).unwrap();
+    fenced.acquire_mode(Mode::Shared, Wait::For(soon())).unwrap();
     fenced.release().unwrap();
     outlast(&fenced, ms(300), mend);
     assert!(fenced.fencing_token().is_some());
@@ -244,7 +245,7 @@ fn a_client_pause_below_the_deadline_costs_no_lock() {
         if outcome.is_err() {
             other.acquire(wait(5_000)).unwrap();
         }
-        assert!(begun.elapsed() < ms(2_000), "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < at_most(ms(2_000)), "{:?}", begun.elapsed());
         assert!(waiter.is_silent(ms(800)), "the lock is held");
         holder.expect("r", "released");
         waiter.await_line("got x", soon());

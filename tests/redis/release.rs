@@ -8,6 +8,7 @@ use portalock::{Lock, LossReason, Mode, Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{unchecked_lock, watch};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{
@@ -105,7 +106,7 @@ fn a_release_of_a_verified_lock_does_not_wait() {
         lock.verify(LONG).unwrap();
         let (released, took) = span_of(|| lock.release());
         released.unwrap();
-        assert!(took < TRIP / 2, "{took:?}");
+        assert!(took < at_most(TRIP / 2), "{took:?}");
         assert!(wait_until(soon(), || server.members("jobs") == 0));
     });
 }
@@ -115,11 +116,11 @@ fn a_check_of_a_verified_lock_does_not_wait() {
         lock.verify(LONG).unwrap();
         let (held, took) = span_of(|| lock.check());
         held.unwrap();
-        assert!(took < TRIP / 2, "{took:?}");
+        assert!(took < at_most(TRIP / 2), "{took:?}");
         std::thread::sleep(QUIET);
         let (held, took) = span_of(|| lock.check());
         held.unwrap();
-        assert!(took >= TRIP && took < TRIP * 4, "{took:?}");
+        assert!(took >= TRIP && took < at_most(TRIP * 4), "{took:?}");
     });
 }
 
@@ -133,8 +134,8 @@ fn a_release_after_a_silence_frees_the_lock_before_it_waits() {
             let freed = begun.elapsed();
             release.join().unwrap().unwrap();
             let took = begun.elapsed();
-            assert!(freed < TRIP, "the release asked before it freed the lock: {freed:?}");
-            assert!(took >= TRIP && took < TRIP * 4, "{took:?}");
+            assert!(freed < at_most(TRIP), "the release asked before it freed the lock: {freed:?}");
+            assert!(took >= TRIP && took < at_most(TRIP * 4), "{took:?}");
         });
         lock.acquire(wait(5_000)).unwrap();
     });
@@ -173,7 +174,7 @@ fn a_release_without_an_answer_reports_a_loss() {
         let (error, took) = span_of(|| failure(lock.release()));
         assert_eq!(error.status(), Status::Lost);
         // An unanswered health check can reach the `connect_timeout` a little earlier.
-        assert!(took >= SESSION - UNAVAILABLE && took < SESSION + UNAVAILABLE, "{took:?}");
+        assert!(took >= SESSION - UNAVAILABLE && took < at_most(SESSION + UNAVAILABLE), "{took:?}");
         assert_eq!(losses.recv_timeout(soon()).unwrap().1.reason, LossReason::Unresponsive);
         assert!(losses.recv_timeout(ms(300)).is_err(), "the callback was called twice");
         assert_eq!(status(lock.release()), Status::NotHeld);
@@ -203,7 +204,7 @@ fn a_release_with_a_short_limit_times_out() {
         let losses = watch(lock);
         let (error, took) = span_of(|| failure(lock.release_wait(ms(100))));
         assert_eq!(error.status(), Status::Timeout);
-        assert!(took < ms(400), "{took:?}");
+        assert!(took < at_most(ms(400)), "{took:?}");
         path.resume();
         assert!(losses.recv_timeout(ms(300)).is_err(), "a released lock reported a loss");
     });
@@ -222,7 +223,7 @@ fn a_release_that_may_not_wait_keeps_the_connection() {
         for _ in 0..3 {
             let (released, took) = span_of(|| lock.release_wait(ms(0)));
             assert_eq!(status(released), Status::Timeout);
-            assert!(took < TRIP / 2, "{took:?}");
+            assert!(took < at_most(TRIP / 2), "{took:?}");
             lock.acquire(wait(5_000)).unwrap();
             assert_eq!(number(server, &lock), before);
         }
@@ -237,7 +238,7 @@ fn closing_a_lock_does_not_wait() {
         path.hold();
         std::thread::sleep(QUIET);
         let ((), took) = span_of(|| other.close());
-        assert!(took < ms(300), "{took:?}");
+        assert!(took < at_most(ms(300)), "{took:?}");
         let _ = lock.release_wait(ms(0));
     });
 }

@@ -10,6 +10,7 @@ use portalock::{LockOptions, LossReason, Mode, State, Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
 use crate::support::relay::{forward, listen};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, field, reconnect, wait_until};
 use crate::{
@@ -329,7 +330,7 @@ fn a_release_behind_a_pong_goes_on_as_soon_as_the_pong_is_answered() {
         holder.release().unwrap();
         drop(gate);
         assert!(wait_until(LONG, || server.members("jobs") == 0));
-        pinged.elapsed() < ms(200)
+        pinged.elapsed() < at_most(ms(200))
     };
     assert!((0..12).any(is_before_the_timer));
 }

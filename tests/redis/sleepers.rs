@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use portalock::State;
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, ms, soon, together};
@@ -34,7 +35,7 @@ impl Queue {
         for number in 0..count {
             let mut waiter = Worker::spawn_with(&server.url(), "jobs", options);
             waiter.tell("x 60000");
-            assert!(wait_until(LONG, || server.members("jobs") == 2 + number));
+            server.await_waiters("jobs", 1 + number);
             waiters.push(waiter);
         }
         std::thread::sleep(ms(100));
@@ -108,7 +109,7 @@ fn check_reaped_waiter(options: &[&str]) {
     queue.holder.expect("r", "released");
     let took = queue.waiters[1].await_line("got x", LONG);
     println!("passed over after {took:?}");
-    assert!(took < REAPED, "{took:?}");
+    assert!(took < at_most(REAPED), "{took:?}");
     queue.waiters[0].cont();
     // The waiter keeps its id, and so its place before all that came later.
     queue.await_order(&[1, 0, 2]);
@@ -131,16 +132,16 @@ fn several_stopped_members_are_reaped_and_the_order_stays() {
     }
     let took = queue.waiters[1].await_line("got x", LONG);
     println!("passed over after {took:?}");
-    assert!(took < REAPED, "{took:?}");
+    assert!(took < at_most(REAPED), "{took:?}");
     queue.waiters[1].expect("r", "released");
-    queue.waiters[3].await_line("got x", REAPED);
+    queue.waiters[3].await_line("got x", at_most(REAPED));
     queue.holder.cont();
     queue.holder.await_line("lost", soon());
     // The reaped holder queues again, behind the last waiter.
     queue.holder.tell("x 20000");
     std::thread::sleep(ms(200));
     queue.waiters[3].expect("r", "released");
-    queue.holder.await_line("got x", REAPED);
+    queue.holder.await_line("got x", at_most(REAPED));
 }
 
 fn a_server_pause_below_the_deadline_has_no_effect() {
@@ -163,7 +164,7 @@ fn a_longer_server_pause_is_reported_before_it_ends() {
     queue.server.stop();
     let told = queue.holder.await_line("lost", LONG);
     // The interval, the deadline, and slack.
-    assert!(told < ms(500 + 500 + 700), "{told:?}");
+    assert!(told < at_most(ms(500 + 500 + 700)), "{told:?}");
     queue.holder.expect("why", "Unresponsive");
     queue.holder.expect("r", "Lost");
     std::thread::sleep(ms(3_000).saturating_sub(told));

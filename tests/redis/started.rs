@@ -8,6 +8,7 @@ use portalock::{
     Mode, Status, Wait,
 };
 
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::unusable::{serve, swallow};
@@ -21,7 +22,7 @@ fn start(lock: &Lock, mode: Mode, wait: Wait) -> Receiver<Status> {
     });
     let begun = Instant::now();
     lock.start_acquire(Some(mode), wait, Some(told)).unwrap();
-    assert!(begun.elapsed() < ms(200), "the call waited: {:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(200)), "the call waited: {:?}", begun.elapsed());
     outcomes
 }
 
@@ -96,7 +97,7 @@ fn a_cancel_ends_a_started_acquire_without_a_server() {
             let begun = Instant::now();
             lock.cancel();
             assert_eq!(outcome.recv_timeout(LONG), Ok(Status::Cancelled), "{url}");
-            assert!(begun.elapsed() < ms(250), "{url}: {:?}", begun.elapsed());
+            assert!(begun.elapsed() < at_most(ms(250)), "{url}: {:?}", begun.elapsed());
         }
     }
 }

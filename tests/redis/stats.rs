@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
+use crate::support::locks::{spawn_waiter, waiting_in};
 use crate::support::recipes::{semaphore, set};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -63,13 +64,17 @@ fn warm(client: &Client, name: &str) -> Lock {
 /// Acquires the lock in another thread, and calls `meanwhile` while that thread waits.
 fn acquire_during<R>(
     server: &Server,
+    client: &Client,
     lock: &Lock,
     meanwhile: impl FnOnce() -> R,
 ) -> (portalock::Result<()>, R) {
     let members = server.members(lock.name());
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| lock.acquire(Wait::For(LONG)));
-        wait_until(ms(200), || server.members(lock.name()) > members);
+        // The server does not see a waiter whose shared connection holds the lock.
+        let is_unseen = server.member(lock.name()).is_none();
+        let has_joined =
+            || waiting_in(client) == 1 && (is_unseen || server.members(lock.name()) > members);
+        let waiting = spawn_waiter(scope, has_joined, || lock.acquire(Wait::For(LONG)));
         // Leave the waiter time to ask the other members.
         std::thread::sleep(ms(60));
         let result = meanwhile();
@@ -118,7 +123,7 @@ fn failed_acquires_are_counted_by_their_reason() {
             assert_eq!(status(lock.acquire(wait(60))), Status::Timeout);
         });
         assert_changes(&client, &[("cancelled", 1), ("waits", 1)], || {
-            let (outcome, ()) = acquire_during(server, &lock, || lock.cancel());
+            let (outcome, ()) = acquire_during(server, &client, &lock, || lock.cancel());
             assert_eq!(status(outcome), Status::Cancelled);
         });
         assert_changes(&client, &[("timeouts", 1), ("waits", 1)], || {
@@ -185,14 +190,14 @@ fn a_grant_after_a_crash_is_no_hand_over() {
         holder.acquire(Wait::Default).unwrap();
         let let_in = [("acquires", 1), ("held", 1), ("waits", 1)];
         assert_changes(&client, &[let_in.as_slice(), &[("hand_overs", 1)]].concat(), || {
-            acquire_during(server, &lock, || holder.release().unwrap()).0.unwrap();
+            acquire_during(server, &client, &lock, || holder.release().unwrap()).0.unwrap();
         });
         lock.release_wait(LONG).unwrap();
 
         let mut worker = Worker::spawn(&server.url(), "passed");
         worker.expect("x", "got x");
         assert_changes(&client, &let_in, || {
-            acquire_during(server, &lock, || worker.kill()).0.unwrap();
+            acquire_during(server, &client, &lock, || worker.kill()).0.unwrap();
         });
         lock.release_wait(LONG).unwrap();
     });
@@ -208,7 +213,7 @@ fn hand_overs_within_one_client_are_counted() {
         let mut all = vec![("acquires", 1), ("hand_overs", 1), ("waits", 1)];
         all.extend(is_alone.then(|| new_member(server)));
         assert_changes(&client, &all, || {
-            acquire_during(server, &second, || first.release().unwrap()).0.unwrap();
+            acquire_during(server, &client, &second, || first.release().unwrap()).0.unwrap();
         });
     });
 }
@@ -328,7 +333,7 @@ fn held_and_waiting_locks_can_be_read_at_any_time() {
         own.acquire(Wait::Default).unwrap();
         let waiter = lock(&client, "gauged");
         let begun = Instant::now();
-        acquire_during(server, &waiter, || {
+        acquire_during(server, &client, &waiter, || {
             let stats = client.stats().unwrap();
             assert_eq!((stats.held, stats.waiting), (1, 1));
             holder.release().unwrap();
@@ -356,7 +361,7 @@ fn closing_a_waiting_lock_counts_as_cancelled() {
         drop(lock);
         let waiter = self::lock(&client, "closed");
         assert_changes(&client, &[("cancelled", 1), ("waits", 1)], || {
-            let (outcome, ()) = acquire_during(server, &waiter, || waiter.close());
+            let (outcome, ()) = acquire_during(server, &client, &waiter, || waiter.close());
             assert_eq!(status(outcome), Status::Cancelled);
         });
         holder.release_wait(LONG).unwrap();

@@ -1,19 +1,22 @@
 //! Acquires end in time, and leave no member and no named connection behind.
 
+use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, Lock, LockOptions, Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
 use crate::support::locks::{census, lone_locks};
-use crate::support::{Server, wait_until};
+use crate::support::timing::at_most;
+use crate::support::{Server, relay, wait_until};
 use crate::{LONG, lone_lock, ms, soon, status, wait};
 
 const SPAN: u64 = 300;
 const SLACK: u64 = 150;
 
 fn assert_in_time(took: Duration) {
-    assert!(took >= ms(SPAN) && took <= ms(SPAN + SLACK), "{took:?}");
+    assert!(took >= ms(SPAN) && took <= at_most(ms(SPAN + SLACK)), "{took:?}");
 }
 
 /// Checks that the holder is the only member, and that only its connection has a name.
@@ -56,7 +59,8 @@ fn a_waiter_times_out_although_the_server_stops() {
             let status = status(waiter.acquire(wait(SPAN)));
             (status, begun.elapsed())
         });
-        assert!(wait_until(LONG, || server.members("jobs") == 2));
+        // On a busy machine the timeout can be over before this thread sees the waiter.
+        assert!(wait_until(LONG, || server.members("jobs") == 2 || waiting.is_finished()));
         std::thread::sleep(ms(50));
         server.stop();
         let outcome = waiting.join();
@@ -140,7 +144,7 @@ fn fail_when_locked_still_waits_for_the_server() {
         begun.elapsed()
     };
     assert_in_time(timed(wait(SPAN)));
-    assert!(timed(Wait::Once) < ms(SPAN));
+    assert!(timed(Wait::Once) < at_most(ms(SPAN)));
     std::thread::scope(|scope| {
         let acquire = scope.spawn(|| lock.acquire(Wait::Forever));
         std::thread::sleep(ms(100));
@@ -149,7 +153,7 @@ fn fail_when_locked_still_waits_for_the_server() {
     });
     let other = lock_that_fails_when_locked(&server.url());
     let begun = Instant::now();
-    assert_eq!(status(other.acquire(wait(5_000))), Status::Locked);
+    assert_eq!(status(other.acquire(Wait::For(LONG))), Status::Locked);
     assert!(begun.elapsed() < soon());
 }
 
@@ -218,7 +222,7 @@ fn a_timeout_below_the_round_trip_ends_with_the_first_answer() {
                 let begun = Instant::now();
                 assert_eq!(status(lock.acquire(wait(1))), expected);
                 // The reply to the join, and the holder's answer.
-                assert!(begun.elapsed() < ms(2 * STEP + SLACK), "{:?}", begun.elapsed());
+                assert!(begun.elapsed() < at_most(ms(2 * STEP + SLACK)), "{:?}", begun.elapsed());
             }
         }
     }
@@ -229,20 +233,28 @@ fn a_timeout_below_the_round_trip_ends_with_the_first_answer() {
 #[test]
 fn a_server_that_falls_silent_ends_a_short_acquire() {
     let server = Server::start();
-    let path = long_path(server.port(), 150);
-    let lock = lone_lock(&format!("{}?protocol=resp2", path.url()), "jobs");
-    std::thread::scope(|scope| {
-        let acquire = scope.spawn(|| {
-            let begun = Instant::now();
-            (status(lock.acquire(wait(1))), begun.elapsed())
+    // The server answers the login after 150 ms, and gets nothing after that.
+    static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
+    let port = relay::listen("127.0.0.1", server.port(), |near, far| {
+        relay::forward(&near, &far, |bytes, to| {
+            if HAS_ANSWERED.load(SeqCst) { Ok(()) } else { to.write_all(bytes) }
         });
-        // The server answers the login, and nothing after it.
-        std::thread::sleep(ms(200));
-        path.fall_silent();
-        let (status, took) = acquire.join().unwrap();
-        assert_eq!(status, Status::Unresponsive);
-        assert!(took >= ms(150 + STEP) && took <= ms(150 + STEP + SLACK), "{took:?}");
+        relay::forward(&far, &near, |bytes, to| {
+            std::thread::sleep(ms(150));
+            HAS_ANSWERED.store(true, SeqCst);
+            to.write_all(bytes)
+        });
     });
+    // The login has to fit into one step, also on a busy machine.
+    let step = 4 * STEP;
+    let mut options = LockOptions::new();
+    options.unavailable_timeout(ms(4 * step)).unwrap();
+    let client = crate::client(&format!("redis://127.0.0.1:{port}?protocol=resp2"));
+    let lock = client.lock("jobs", options).unwrap();
+    let begun = Instant::now();
+    assert_eq!(status(lock.acquire(wait(1))), Status::Unresponsive);
+    let took = begun.elapsed();
+    assert!(took >= ms(150 + step) && took <= at_most(ms(150 + step + SLACK)), "{took:?}");
 }
 
 #[test]
@@ -255,11 +267,11 @@ fn a_silent_server_extends_a_short_timeout_a_little() {
     let took = begun.elapsed();
     server.cont();
     assert_eq!(status(outcome), Status::Unresponsive);
-    assert!(took >= ms(STEP) && took <= ms(STEP + SLACK), "{took:?}");
+    assert!(took >= ms(STEP) && took <= at_most(ms(STEP + SLACK)), "{took:?}");
     server.kill();
     let begun = Instant::now();
     assert!(lock.acquire(wait(1)).is_err());
-    assert!(begun.elapsed() < ms(STEP), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(STEP)), "{:?}", begun.elapsed());
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::time::Instant;
 use portalock::{Client, ClientOptions, Status};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 
+use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
 use crate::support::wait_until;
 use crate::timeouts::{assert_acquires_free_locks, long_path};
@@ -247,7 +248,7 @@ fn a_handshake_with_a_silent_server_ends_in_time() {
     let begun = Instant::now();
     assert_eq!(failure(client.ping(ms(300))).status(), Status::Unresponsive);
     assert_eq!(failure(lock(&client, "job").acquire(wait(600))).status(), Status::Unresponsive);
-    assert!((ms(600)..ms(8_000)).contains(&begun.elapsed()));
+    assert!((ms(600)..at_most(ms(8_000))).contains(&begun.elapsed()));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use portalock::{Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::unusable::{serve, swallow};
@@ -16,11 +17,7 @@ use crate::{LONG, checked_lock, client, failure, fenced_lock, lone_lock, ms, sta
 #[test]
 fn an_acquire_waits_for_an_endless_script_and_names_it() {
     let server = Server::with(&[("lua-time-limit", "50")]);
-    let mut connection = server.connection();
-    let busy = std::thread::spawn(move || {
-        redis::cmd("EVAL").arg("while true do end").arg(0).query::<()>(&mut connection)
-    });
-    std::thread::sleep(ms(200));
+    let script = crate::recovery::keep_busy(&server);
     let error = failure(lone_lock(&server.url(), "jobs").acquire(wait(300)));
     assert_eq!(error.status(), Status::Server, "{error}");
     assert!(error.message().contains("BUSY") && error.is_retryable(), "{error}");
@@ -31,7 +28,7 @@ fn an_acquire_waits_for_an_endless_script_and_names_it() {
         server.run::<()>(&["SCRIPT", "KILL"]);
         acquire.join().unwrap().unwrap();
     });
-    assert!(busy.join().unwrap().is_err());
+    script.join().unwrap();
 }
 
 /// Subscriptions work while the server loads its data. Only the fencing token has to wait.
@@ -139,7 +136,7 @@ fn a_paused_server_fails_a_health_check() {
     let lock = checked_lock(&server.url(), "jobs", 300);
     lock.acquire(wait(5_000)).unwrap();
     server.run::<()>(&["CLIENT", "PAUSE", "60000"]);
-    assert!(wait_until(ms(5_000), || !lock.is_held()));
+    assert!(wait_until(at_most(ms(5_000)), || !lock.is_held()));
     let error = failure(lock.release());
     assert_eq!(error.status(), Status::Lost);
     assert!(error.message().contains("health check"), "{error}");
@@ -188,7 +185,7 @@ fn an_acquire_over_a_one_way_path_ends_in_time() {
         let error = failure(lone_lock(&url, "jobs").acquire(wait(400)));
         assert_eq!(error.status(), Status::Unresponsive, "{what}: {error}");
         let took = begun.elapsed();
-        assert!(took >= ms(400) && took < ms(2_000), "{what}: {took:?}");
+        assert!(took >= ms(400) && took < at_most(ms(2_000)), "{what}: {took:?}");
     }
 }
 
@@ -224,7 +221,9 @@ fn login_and_permission_errors_end_an_acquire_at_once() {
         let begun = Instant::now();
         let error = failure(lone_lock(&url, "jobs").acquire(Wait::Forever));
         assert_eq!(error.status(), expected, "{error}");
-        assert!(begun.elapsed() < Duration::from_secs(2) && !error.message().contains("right"));
+        assert!(
+            begun.elapsed() < at_most(Duration::from_secs(2)) && !error.message().contains("right")
+        );
     }
 }
 
@@ -238,7 +237,7 @@ fn a_missing_database_is_reported_at_once() {
         let error = failure(lone_lock(&url, "jobs").acquire(Wait::Forever));
         assert_eq!(error.status(), Status::Invalid, "{error}");
         assert!(error.message().contains("ERR DB index is out of range"), "{error}");
-        assert!(!error.is_retryable() && begun.elapsed() < Duration::from_secs(2));
+        assert!(!error.is_retryable() && begun.elapsed() < at_most(Duration::from_secs(2)));
         let error = failure(client(&url).holders("jobs", LONG));
         assert!(error.message().contains("ERR DB index is out of range"), "{error}");
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, LockOptions, Status};
 
+use crate::support::timing::at_most;
 use crate::support::{Server, free_port};
 use crate::{failure, ms, wait};
 
@@ -26,7 +27,7 @@ fn assert_unusable(url: &str, expected: Status) {
         let took = begun.elapsed();
         println!("{url}: {what}: {:?} after {took:?}: {error}", error.status());
         assert_eq!(error.status(), expected, "{what}: {error}");
-        assert!(took < ms(SPAN + SLACK), "{what}: {took:?}");
+        assert!(took < at_most(ms(SPAN + SLACK)), "{what}: {took:?}");
         let said = format!("{error} {error:?} {client:?} {lock:?}");
         assert!(!said.contains(PASSWORD), "{said}");
     };
@@ -91,13 +92,13 @@ fn an_unknown_host_is_unreachable() {
         Client::new(&format!("redis://:{PASSWORD}@no.invalid"), ClientOptions::new()).unwrap();
     let begun = Instant::now();
     let error = failure(client.ping(ms(SPAN)));
-    assert!(begun.elapsed() < ms(SPAN + SLACK), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(SPAN + SLACK)), "{:?}", begun.elapsed());
     assert_eq!(error.status(), Status::Unreachable, "{error}");
     assert!(!format!("{error} {error:?}").contains(PASSWORD));
     let lock = client.lock("jobs", LockOptions::new()).unwrap();
     let begun = Instant::now();
     let error = failure(lock.acquire(wait(SPAN)));
-    assert!(begun.elapsed() < ms(SPAN + SLACK), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(SPAN + SLACK)), "{:?}", begun.elapsed());
     assert_eq!(error.status(), Status::Unreachable, "{error}");
     assert!(!format!("{error} {error:?} {client:?} {lock:?}").contains(PASSWORD));
 }
@@ -154,7 +155,7 @@ fn assert_unusable_lock(url: &str, expected: Status) {
     let error = failure(lock.acquire(wait(SPAN)));
     println!("{:?} after {:?}: {error}", error.status(), begun.elapsed());
     assert_eq!(error.status(), expected, "{error}");
-    assert!(begun.elapsed() < ms(SPAN + SLACK), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(SPAN + SLACK)), "{:?}", begun.elapsed());
     assert!(!format!("{error} {error:?} {client:?} {lock:?}").contains(PASSWORD));
 }
 

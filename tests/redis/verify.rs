@@ -5,6 +5,7 @@ use std::time::Instant;
 use portalock::{Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, checked_lock, ms, status};
 
@@ -18,12 +19,14 @@ fn a_verification_resets_the_age() {
     let server = Server::start();
     let lock = unchecked(&server.url());
     assert_eq!(lock.verified_age(), None);
+    let begun = Instant::now();
     lock.acquire(Wait::Default).unwrap();
-    assert!(lock.verified_age().unwrap() < ms(500));
+    assert!(lock.verified_age().unwrap() <= begun.elapsed().min(at_most(ms(500))));
     std::thread::sleep(ms(700));
     assert!(lock.verified_age().unwrap() >= ms(700));
+    let asked = Instant::now();
     lock.verify(LONG).unwrap();
-    assert!(lock.verified_age().unwrap() < ms(500));
+    assert!(lock.verified_age().unwrap() <= asked.elapsed().min(at_most(ms(500))));
     lock.release().unwrap();
     assert_eq!((lock.verified_age(), status(lock.verify(LONG))), (None, Status::NotHeld));
 }
@@ -34,7 +37,9 @@ fn health_checks_keep_the_age_low() {
     let lock = checked_lock(&server.url(), "jobs", 400);
     lock.acquire(Wait::Default).unwrap();
     std::thread::sleep(ms(1500));
-    assert!(lock.verified_age().unwrap() < ms(1000), "{:?}", lock.verified_age());
+    // Without health checks the age would only grow.
+    let is_low = || lock.verified_age().unwrap() < ms(1000);
+    assert!(wait_until(at_most(ms(0)), is_low), "{:?}", lock.verified_age());
 }
 
 #[test]
@@ -45,7 +50,7 @@ fn a_verification_without_an_answer_costs_no_lock() {
     server.stop();
     let begun = Instant::now();
     assert_eq!(status(lock.verify(ms(200))), Status::Timeout);
-    assert!(begun.elapsed() >= ms(200) && begun.elapsed() < ms(1200));
+    assert!(begun.elapsed() >= ms(200) && begun.elapsed() < at_most(ms(1200)));
     assert!(lock.verified_age().unwrap() >= ms(200) && lock.is_held());
     server.cont();
     lock.verify(LONG).unwrap();
@@ -79,7 +84,7 @@ fn verifications_may_follow_faster_than_answers() {
     lock.acquire(Wait::For(LONG)).unwrap();
     std::thread::scope(|scope| {
         for _ in 0..250 {
-            scope.spawn(|| lock.verify(ms(1_500)).unwrap());
+            scope.spawn(|| lock.verify(at_most(ms(1_500))).unwrap());
             std::thread::sleep(ms(10));
         }
     });

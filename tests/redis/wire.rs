@@ -9,6 +9,7 @@ use portalock::{Client, ClientOptions, LockOptions, Status};
 
 use crate::support::dice::Dice;
 use crate::support::relay::{forward, listen};
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::unusable::{serve, swallow};
 use crate::{LONG, client, lock, lone_lock, ms, soon, status, wait};
@@ -123,7 +124,7 @@ fn replies_that_break_off_end_an_acquire_in_time() {
             Ok(()) => assert!(keep > 100, "granted by {keep} bytes"),
             Err(error) => assert_eq!(error.status(), Status::Disconnected, "{keep}: {error}"),
         }
-        assert!(begun.elapsed() < ms(1_300), "{keep}: {:?}", begun.elapsed());
+        assert!(begun.elapsed() < at_most(ms(1_300)), "{keep}: {:?}", begun.elapsed());
     }
     assert!(wait_until(soon(), || server.members("jobs") == 0));
     lone_lock(&server.url(), "jobs").try_acquire().unwrap();
@@ -168,7 +169,7 @@ fn damaged_replies_cause_no_internal_error() {
         let lock = client.lock(name, LockOptions::new()).unwrap();
         let begun = Instant::now();
         let outcome = lock.acquire(wait(60)).map_err(|error| error.status());
-        assert!(begun.elapsed() < limit, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < at_most(limit), "{:?}", begun.elapsed());
         assert_ne!(outcome, Err(Status::Internal));
         *outcomes.entry(format!("{name}: {outcome:?}")).or_insert(0) += 1;
     }
@@ -236,7 +237,7 @@ fn invalid_replies_end_an_acquire_with_a_clear_status() {
         let error = lock.acquire(wait(80)).unwrap_err();
         let known = [Status::NotRedis, Status::Unresponsive, Status::Disconnected, Status::Server];
         assert!(known.contains(&error.status()), "{shown:?}: {:?} {error}", error.status());
-        assert!(begun.elapsed() < ms(500), "{shown:?}: {:?}", begun.elapsed());
+        assert!(begun.elapsed() < at_most(ms(500)), "{shown:?}: {:?}", begun.elapsed());
     }
     let server = Server::start();
     exercise(&server.url(), &server);

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use portalock::{Finding, Severity, Status};
 
 use crate::support::sentinel::{Estate, MASTER, Sentinel};
+use crate::support::timing::at_most;
 use crate::support::{free_port, wait_until};
 use crate::{LONG, client, lock, lone_lock, wait};
 
@@ -40,7 +41,7 @@ fn any_live_sentinel_leads_to_the_master() {
     assert!(begun.elapsed() >= Duration::from_millis(500), "{:?}", begun.elapsed());
     let begun = Instant::now();
     lock(&client, "silent").try_acquire().unwrap();
-    assert!(begun.elapsed() < Duration::from_millis(500), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(Duration::from_millis(500)), "{:?}", begun.elapsed());
     estate.sentinels[1].cont();
 }
 
@@ -150,8 +151,8 @@ fn a_client_has_one_subscription_at_the_sentinels() {
     assert_eq!(listeners(), 1);
     let begun = Instant::now();
     drop((locks, client));
-    assert!(begun.elapsed() < Duration::from_millis(300), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(Duration::from_millis(300)), "{:?}", begun.elapsed());
     assert!(wait_until(LONG, || listeners() == 0));
     println!("the subscription ended after {:?}", begun.elapsed());
-    assert!(begun.elapsed() < Duration::from_secs(5));
+    assert!(begun.elapsed() < at_most(Duration::from_secs(5)));
 }

@@ -13,6 +13,7 @@ use super::dice::Dice;
 use super::features::{Feature, has};
 use super::locks::{census, client, lock, sharing_client, watch};
 use super::network::{BOTH_WAYS, Network, SILENCES};
+use super::timing::at_most;
 use super::wait_until;
 use super::worker::Worker;
 
@@ -285,7 +286,7 @@ impl<'a> Topology<'a> {
                 network.silence(BOTH_WAYS);
                 let since = Instant::now();
                 let took = waiting.join().unwrap() - since;
-                assert!(took < NEXT_GRANT, "{took:?}");
+                assert!(took < at_most(NEXT_GRANT), "{took:?}");
             });
         });
     }

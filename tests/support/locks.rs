@@ -2,13 +2,14 @@
 
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
+use std::thread::{Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Finding, Lock, LockOptions, Loss, Severity, State, Wait};
 
 use super::crowd::overtaken_by;
 use super::features::{Feature, has};
-use super::wait_until;
+use super::{process_state, wait_until};
 
 /// A time limit that is longer than a queue needs to form or to be served.
 const LONG: Duration = Duration::from_secs(30);
@@ -86,6 +87,31 @@ pub fn problems(url: &str, name: Option<&str>) -> Vec<Finding> {
     found
 }
 
+/// Runs `acquire` in a thread, and returns when that thread sleeps and `is_counted` is true.
+///
+/// A client counts a waiter before the waiter's thread has put it into the client's queue. So the count alone is too early.
+pub fn spawn_waiter<'scope, T: Send + 'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    is_counted: impl Fn() -> bool,
+    acquire: impl FnOnce() -> T + Send + 'scope,
+) -> ScopedJoinHandle<'scope, T> {
+    let (sender, thread_id) = channel();
+    let waiter = scope.spawn(move || {
+        // SAFETY: a plain system call.
+        sender.send(unsafe { libc::gettid() }).unwrap();
+        acquire()
+    });
+    let thread_id = thread_id.recv().unwrap();
+    let waits = || process_state(thread_id) == Some('S') && is_counted();
+    assert!(wait_until(LONG, waits), "the waiter does not appear in the queue");
+    waiter
+}
+
+/// Counts the running acquires of a client.
+pub fn waiting_in(client: &Client) -> usize {
+    client.stats().unwrap().waiting as usize
+}
+
 /// The least time until all waiters have come.
 const ARRIVAL: Duration = Duration::from_secs(1);
 /// On a busy machine, waiters that come within this time may overtake each other.
@@ -111,16 +137,15 @@ pub fn come_in_order_by(locks: &[Lock], waiting: impl Fn() -> usize) {
     std::thread::scope(|scope| {
         for (number, lock) in locks.iter().enumerate().skip(1) {
             let served = &served;
-            begun.push(Instant::now());
-            scope.spawn(move || {
+            let (sender, start) = channel();
+            let is_counted = || waiting() == number;
+            spawn_waiter(scope, is_counted, move || {
+                sender.send(Instant::now()).unwrap();
                 lock.acquire(Wait::For(LONG)).unwrap();
                 served.lock().unwrap().push(number);
                 lock.release().unwrap();
             });
-            assert!(
-                wait_until(LONG, || waiting() == number),
-                "waiter {number} does not appear in the queue"
-            );
+            begun.push(start.recv().unwrap());
             std::thread::sleep(ARRIVAL / locks.len() as u32);
         }
         locks[0].release().unwrap();

@@ -10,6 +10,7 @@ use portalock::{
 };
 
 use super::locks::{client, lock, sharing_client, watch};
+use super::timing::at_most;
 use super::{Server, wait_until};
 
 const LONG: Duration = Duration::from_secs(30);
@@ -65,7 +66,7 @@ pub fn check_failover(url: &str, stem: &str, fail_over: impl FnOnce()) {
     assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
     // Sentinels leave the former master alone for about 10 s.
     let is_shown = || leaders.next(Some(Duration::ZERO)).is_ok_and(|leader| leader.is_some());
-    assert!(wait_until(Duration::from_secs(5), is_shown));
+    assert!(wait_until(at_most(Duration::from_secs(5)), is_shown));
     assert!(losses.iter().all(|losses| losses.recv_timeout(LONG).is_ok()));
     assert!(wait_until(LONG, || waiters.iter().all(|waiter| waiter.verify(LONG).is_ok())));
     assert_eq!(operator.permits(&name("gpu"), LONG).unwrap().in_use(), 1);

@@ -12,6 +12,7 @@ use portalock::{Lock, LockOptions, Mode, Status, Wait};
 use super::far_from;
 use crate::support::network::{Direction, Network};
 use crate::support::recipes::set;
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, ms};
 
@@ -64,7 +65,8 @@ fn a_large_set_takes_few_round_trips_and_one_connection() {
         set.acquire(wait).unwrap();
         set.verify(LONG).unwrap();
         set.release_wait(LONG).unwrap();
-        assert!(begun.elapsed() < FAR * 25, "{:?}", begun.elapsed());
+        // No delay excuses a round trip for each lock.
+        assert!(begun.elapsed() < at_most(FAR * 25).min(FAR * 64), "{:?}", begun.elapsed());
     }
     assert_eq!(own.stats().unwrap().connections, 1);
 }

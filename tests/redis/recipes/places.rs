@@ -7,6 +7,7 @@ use portalock::{Client, Lock, Status, Wait};
 
 use super::{await_view, held, waiting};
 use crate::support::recipes::{Judge, options, semaphore};
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status};
 
@@ -107,7 +108,7 @@ fn a_holder_whose_connection_ends_frees_its_place_at_once() {
     let killed = Instant::now();
     assert!(connections.iter().all(|name| server.kill_client(name)));
     assert!(wait_until(LONG, || next.slot() == Some(0)));
-    assert!(killed.elapsed() < LONG / 4);
+    assert!(killed.elapsed() < at_most(LONG / 4));
 }
 
 #[test]
