@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use portalock::{Client, Error, EventKind, Lock, Mode, Status, Wait};
 
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, fenced_lock, lock, lone_lock, ms, status, wait};
@@ -63,6 +64,7 @@ fn outcome<T>(result: portalock::Result<T>) -> Outcome {
 struct Setup {
     server: Server,
     client: Client,
+    rules: Vec<String>,
 }
 
 impl Setup {
@@ -70,23 +72,29 @@ impl Setup {
         let server = Server::start();
         server.run_acl(words);
         let client = client(&Self::url(&server, words[2]));
-        Self { server, client }
+        Self { server, client, rules: words.iter().map(ToString::to_string).collect() }
     }
 
     fn url(server: &Server, user: &str) -> String {
         format!("redis://{user}:secret@127.0.0.1:{}", server.port())
     }
 
+    /// The timeout of a step that runs into it if the user lacks one of these rules, and has to succeed otherwise.
+    fn timeout(&self, time: u64, needed: &[&str]) -> Wait {
+        let has_all = needed.iter().all(|rule| self.rules.iter().any(|own| own == rule));
+        Wait::For(if has_all { at_most(ms(time)) } else { ms(time) })
+    }
+
     /// Acquires the lock as the default user, who has all rights.
     fn held_by_another(&self, name: &str, mode: Mode) -> Lock {
         let other = lone_lock(&self.server.url(), name);
-        other.acquire_mode(mode, wait(3_000)).unwrap();
+        other.acquire_mode(mode, Wait::For(LONG)).unwrap();
         other
     }
 
     fn alone(&self, mode: Mode) -> portalock::Result<()> {
         let lock = lock(&self.client, "jobs-alone");
-        lock.acquire_mode(mode, wait(3_000))?;
+        lock.acquire_mode(mode, Wait::For(LONG))?;
         lock.release_wait(LONG)
     }
 
@@ -94,10 +102,10 @@ impl Setup {
         // A health check would find a missing rule first.
         let [first, second] =
             [(); 2].map(|()| crate::support::locks::unchecked_lock(&self.client, name));
-        first.acquire(wait(3_000))?;
+        first.acquire(Wait::For(LONG))?;
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| second.acquire(wait(4_000)));
-            wait_until(ms(500), || self.server.members(name) == 2);
+            let waiting = scope.spawn(|| second.acquire(Wait::For(LONG)));
+            wait_until(LONG, || waiting.is_finished() || self.server.members(name) == 2);
             first.release()?;
             waiting.join().unwrap()
         })
@@ -108,8 +116,13 @@ impl Setup {
     fn stopped_waiter(&self) -> Outcome {
         let holder = self.held_by_another("jobs-late", Mode::Exclusive);
         let mut waiter = Worker::spawn(&Self::url(&self.server, "portalock"), "jobs-late");
-        waiter.tell("x 6000");
-        if wait_until(ms(1_500), || self.server.members("jobs-late") == 2) {
+        waiter.tell("x 20000");
+        let mut early = None;
+        assert!(wait_until(LONG, || {
+            early = waiter.line(ms(0));
+            early.is_some() || self.server.members("jobs-late") == 2
+        }));
+        if early.is_none() {
             // Leave the waiter time to ask the holder and to get the answer.
             std::thread::sleep(ms(300));
             waiter.stop();
@@ -118,7 +131,7 @@ impl Setup {
             std::thread::sleep(ms(50));
             waiter.cont();
         }
-        match waiter.line(LONG).expect("the worker printed nothing").as_str() {
+        match early.or_else(|| waiter.line(LONG)).expect("the worker printed nothing").as_str() {
             "got x" => Ok(()),
             other => Err((name_of(other), None)),
         }
@@ -126,20 +139,20 @@ impl Setup {
 
     fn verify(&self) -> portalock::Result<()> {
         let lock = lock(&self.client, "jobs-verified");
-        lock.acquire(wait(3_000))?;
-        lock.verify(ms(2_000))
+        lock.acquire(Wait::For(LONG))?;
+        lock.verify(at_most(ms(2_000)))
     }
 
     fn token(&self) -> portalock::Result<()> {
         let lock = fenced_lock(&self.client, "jobs-fenced");
-        lock.acquire(wait(3_000))?;
+        lock.acquire(Wait::For(LONG))?;
         assert_eq!(lock.fencing_token(), Some(1));
         Ok(())
     }
 
     fn probe(&self) -> portalock::Result<()> {
         let _holder = self.held_by_another("jobs-probed", Mode::Exclusive);
-        let holders = self.client.holders("jobs-probed", ms(2_000))?;
+        let holders = self.client.holders("jobs-probed", at_most(ms(2_000)))?;
         assert_eq!(holders.len(), 1);
         Ok(())
     }
@@ -152,7 +165,7 @@ impl Setup {
         client.event_descriptor()?;
         holder.stop();
         let lock = lock(&client, "jobs-stopped");
-        lock.acquire(wait(6_000))?;
+        lock.acquire(self.timeout(6_000, &["+client|list", "+client|kill"]))?;
         let event = client.next_event(Some(LONG))?.expect("no event");
         assert!(matches!(event.kind, EventKind::Reaped(Some(_))), "{event:?}");
         Ok(())
@@ -166,7 +179,8 @@ impl Setup {
         let reader = self.held_by_another("jobs-seen", Mode::Shared);
         let writer = lock(&self.client, "jobs-seen");
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| writer.acquire(wait(3_000)));
+            let waiting = scope.spawn(|| writer.acquire(self.timeout(3_000, &["+eval"])));
+            wait_until(LONG, || waiting.is_finished() || self.server.members("jobs-seen") == 2);
             std::thread::sleep(ms(300));
             reader.release_wait(LONG).unwrap();
             waiting.join().unwrap()
@@ -178,7 +192,7 @@ impl Setup {
         let client = client(&Self::url(&self.server, "portalock"));
         client.event_descriptor()?;
         let lock = lock(&client, "jobs-told");
-        lock.start_acquire(None, wait(3_000), None)?;
+        lock.start_acquire(None, Wait::For(LONG), None)?;
         let next = || client.next_event(Some(LONG)).map(|event| event.expect("no event").kind);
         match next()? {
             EventKind::Acquired(end) => end?,
@@ -199,9 +213,9 @@ impl Setup {
             ("verify", outcome(self.verify())),
             ("token", outcome(self.token())),
             ("probe", outcome(self.probe())),
-            ("ping", outcome(self.client.ping(ms(2_000)))),
+            ("ping", outcome(self.client.ping(at_most(ms(2_000))))),
             ("reap", outcome(self.reap())),
-            ("reap_silent", outcome(self.client.reap_silent("jobs-free", ms(2_000)))),
+            ("reap_silent", outcome(self.client.reap_silent("jobs-free", at_most(ms(2_000))))),
             ("pattern", outcome(self.beside_pattern_subscriber())),
         ]
     }
@@ -305,7 +319,7 @@ fn a_user_of_one_lock_needs_only_its_channels_and_keys() {
     let setup = Setup::new(&words);
     setup.hand_over("jobs").unwrap();
     let fenced = fenced_lock(&setup.client, "jobs");
-    fenced.acquire(wait(3_000)).unwrap();
+    fenced.acquire(Wait::For(LONG)).unwrap();
     assert_eq!(status(lock(&setup.client, "jobs2").acquire(Wait::Forever)), Status::Denied);
 }
 
@@ -350,9 +364,9 @@ fn a_ping_with_a_forbidden_response_channel_costs_no_lock() {
     needs!(ChannelRules);
     let setup = Setup::new(&documented_user("portalock"));
     let (holder, waiter) = (lock(&setup.client, "jobs"), lock(&setup.client, "jobs"));
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.acquire(wait(10_000)));
+        let waiting = scope.spawn(|| waiter.acquire(Wait::For(LONG)));
         assert!(wait_until(LONG, || setup.server.members("jobs") == 2));
         let ping = "{\"message\":\"ping\",\"response_channel\":\"somewhere else\"}";
         assert_eq!(setup.server.run::<u64>(&["PUBLISH", "jobs", ping]), 2);
@@ -370,7 +384,7 @@ fn another_database_needs_the_select_rule() {
         let setup = Setup::new(&words);
         let url = format!("{}/1", Setup::url(&setup.server, "portalock"));
         let elsewhere = client(&url);
-        let outcome = lock(&elsewhere, "jobs").acquire(wait(3_000));
+        let outcome = lock(&elsewhere, "jobs").acquire(Wait::For(LONG));
         let named = |error: &Error| error.message().ends_with(&named("+select"));
         assert!(outcome.as_ref().err().is_none_or(named), "{outcome:?}");
         assert_eq!(outcome.err().map(|error| error.status()), expected);
@@ -383,7 +397,7 @@ fn an_acl_change_costs_locks_only_if_it_removes_channels() {
     needs!(ChannelRules);
     let setup = Setup::new(&documented_user("portalock"));
     let holder = lock(&setup.client, "jobs");
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     setup.server.run_acl(&["ACL", "SETUSER", "portalock", "+select", ">other", "&more*"]);
     holder.verify(LONG).unwrap();
     setup.server.run_acl(&["ACL", "SETUSER", "portalock", "resetchannels", "&more*"]);
@@ -400,9 +414,9 @@ fn a_user_name_without_a_password_is_used_for_the_login() {
     server.run_acl(&["ACL", "SETUSER", "shut", "on", ">secret", "~*", "&*", "+@all"]);
     let url = |user: &str| format!("redis://{user}@127.0.0.1:{}", server.port());
     let held = lone_lock(&url("open"), "jobs");
-    held.acquire(wait(3_000)).unwrap();
+    held.acquire(Wait::For(LONG)).unwrap();
     let holder = server.clients().into_iter().find(|line| line.contains("name=jobs-lock-"));
     assert!(holder.unwrap().contains("user=open"));
-    let refused = lone_lock(&url("shut"), "jobs").acquire(wait(3_000));
+    let refused = lone_lock(&url("shut"), "jobs").acquire(Wait::For(LONG));
     assert_eq!(refused.unwrap_err().status(), Status::Auth);
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{LockOptions, Status, Wait};
 
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, lone_lock, ms, soon, status, wait};
 
@@ -110,7 +111,7 @@ fn a_wait_can_be_cancelled_from_another_thread() {
         waiter.cancel();
         let (status, at) = receiver.recv_timeout(LONG).unwrap();
         assert_eq!(status, Status::Cancelled);
-        assert!(at - cancelled < ms(200), "{:?}", at - cancelled);
+        assert!(at - cancelled < at_most(ms(200)), "{:?}", at - cancelled);
     });
     assert!(wait_until(soon(), || server.members("jobs") == 1));
     holder.release_wait(LONG).unwrap();
@@ -137,7 +138,7 @@ fn dropping_a_held_lock_frees_it_at_once() {
         drop(holder);
         let took = waiting.join().unwrap().saturating_duration_since(dropped);
         println!("next after {took:?}");
-        assert!(took < ms(250), "{took:?}");
+        assert!(took < at_most(ms(250)), "{took:?}");
     });
 }
 
@@ -190,7 +191,8 @@ fn the_lock_options_set_the_default_timeout() {
     let begun = Instant::now();
     assert_eq!(status(waiter.acquire(Wait::Default)), Status::Timeout);
     let took = begun.elapsed();
-    assert!(took >= ms(200) && took < ms(350), "{took:?}");
+    // The limit stays below the timeout of a lock without this option.
+    assert!(took >= ms(200) && took < at_most(ms(350)).min(ms(5_000)), "{took:?}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use portalock::protocol::{Terms, drift_in};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Status};
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, ms, status, wait};
@@ -53,7 +54,7 @@ fn check_reap_time(unavailable: u64, waits_already: bool, bounds: Range<Duration
     holder.expect("x", "got x");
     if waits_already {
         waiter.tell("x 20000");
-        assert!(wait_until(LONG, || server.members("jobs") == 2));
+        server.await_waiters("jobs", 1);
         std::thread::sleep(ms(300));
     }
     holder.stop();
@@ -64,7 +65,7 @@ fn check_reap_time(unavailable: u64, waits_already: bool, bounds: Range<Duration
     }
     waiter.await_line("got x", LONG);
     let took = begun.elapsed();
-    assert!(bounds.contains(&took), "{unavailable} ms: {took:?}");
+    assert!((bounds.start..at_most(bounds.end)).contains(&took), "{unavailable} ms: {took:?}");
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn a_cut_off_holder_learns_its_loss_before_the_next_grant() {
         holder.expect("x", "got x");
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| next.acquire(wait(20_000)).map(|()| Instant::now()));
-            assert!(wait_until(LONG, || server.members("jobs") == 2));
+            server.await_waiters("jobs", 1);
             std::thread::sleep(ms(300 + phase));
             proxy.fall_silent();
             holder.await_line("lost", LONG);
@@ -122,9 +123,9 @@ fn round_trips_above_the_unavailable_timeout_cost_no_lock() {
 /// A lock that expects no reply has no deadline to miss.
 #[test]
 fn a_lock_with_an_overdue_reply_is_lost() {
-    let server = Server::with_debug();
+    let server = Server::with(&[]);
     let mut options = ClientOptions::new();
-    options.connect_timeout(ms(500)).unwrap();
+    options.connect_timeout(ms(2_000)).unwrap();
     let client = Client::new(&server.url(), options).unwrap();
     let unchecked = |name: &str| {
         let mut options = LockOptions::new();
@@ -134,13 +135,13 @@ fn a_lock_with_an_overdue_reply_is_lost() {
         lock
     };
     let [asks, sleeps] = ["asks", "sleeps"].map(unchecked);
-    std::thread::scope(|scope| {
-        scope.spawn(|| server.run::<()>(&["DEBUG", "SLEEP", "3"]));
-        std::thread::sleep(ms(300));
-        assert_eq!(status(asks.verify(ms(100))), Status::Timeout);
-        assert!(asks.is_held());
-        assert!(wait_until(LONG, || !asks.is_held()));
-        assert_eq!(status(asks.release()), Status::Lost);
-    });
+    server.stop();
+    assert_eq!(status(asks.verify(ms(100))), Status::Timeout);
+    assert!(asks.is_held());
+    assert!(wait_until(LONG, || !asks.is_held()));
+    assert_eq!(status(asks.release()), Status::Lost);
+    // The stall goes on, well beyond any deadline that the other lock could have.
+    std::thread::sleep(ms(1_000));
+    server.cont();
     sleeps.verify(LONG).unwrap();
 }

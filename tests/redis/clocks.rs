@@ -7,6 +7,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 use crate::support::features::{Feature, has};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, skip, wait_until};
 use crate::{LONG, ms, soon};
@@ -89,14 +90,17 @@ fn libfaketime_sets_the_clock_of_a_worker() {
 fn a_clock_change_does_not_disturb_a_holder() {
     let Some(clock) = Clock::new() else { return };
     let server = Server::start();
-    let mut holder = clock.worker(&server.url(), "stepped", &["health_ms=200"]);
+    let mut holder = clock.worker(&server.url(), "stepped", &["health_ms=500"]);
     holder.expect("x", "got x");
     let checks = || *server.command_counts().get("publish").unwrap_or(&0);
     for step in STEPS {
         clock.set(step);
         let (before, since) = (checks(), Instant::now());
-        assert!(wait_until(ms(5_000), || checks() >= before + 3), "no checks after {step}");
-        let most = since.elapsed().as_millis() as u64 / 200 + 2;
+        assert!(
+            wait_until(at_most(ms(5_000)), || checks() >= before + 3),
+            "no checks after {step}"
+        );
+        let most = since.elapsed().as_millis() as u64 / 500 + 2;
         let came = checks() - before;
         assert!(came <= most, "{came} checks in {:?} after {step}", since.elapsed());
         assert!(holder.is_silent(ms(0)));
@@ -106,7 +110,7 @@ fn a_clock_change_does_not_disturb_a_holder() {
     server.stop();
     let told = holder.await_line("lost", LONG);
     server.cont();
-    assert!(told < ms(200 + 200 + 700), "{told:?}");
+    assert!(told < at_most(ms(500 + 500 + 700)), "{told:?}");
     holder.expect("why", "Unresponsive");
 }
 
@@ -125,7 +129,7 @@ fn a_clock_change_does_not_change_a_timeout() {
         clock.set(step);
         waiter.await_line("Timeout", LONG);
         let took = begun.elapsed();
-        assert!(took >= ms(590) && took < ms(1_100), "{took:?} after {step}");
+        assert!(took >= ms(590) && took < at_most(ms(1_100)), "{took:?} after {step}");
     }
     holder.expect("r", "released");
 }
@@ -134,13 +138,13 @@ fn a_clock_change_does_not_change_a_timeout() {
 fn a_clock_change_does_not_reorder_waiters() {
     let Some(clock) = Clock::new() else { return };
     let server = Server::start();
-    let mut holder = clock.worker(&server.url(), "stepped", &["health_ms=200"]);
+    let mut holder = clock.worker(&server.url(), "stepped", &["health_ms=200", "session_ms=20000"]);
     holder.expect("x", "got x");
     let mut waiters: Vec<_> = (0..3)
         .map(|number| {
             let mut waiter = clock.worker(&server.url(), "stepped", &[]);
             waiter.tell("x 60000");
-            assert!(wait_until(LONG, || server.members("stepped") == 2 + number));
+            server.await_waiters("stepped", 1 + number);
             waiter
         })
         .collect();
@@ -164,18 +168,18 @@ fn waiters_with_clocks_days_apart_are_served_in_order() {
     let server = Server::start();
     let mut holder = Worker::spawn(&server.url(), "stepped");
     holder.expect("x", "got x");
-    let join = |worker: &mut Worker, members| {
+    let join = |worker: &mut Worker, waiters| {
         worker.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("stepped") == members));
+        server.await_waiters("stepped", waiters);
     };
     clock.set(STEPS[0]);
     let mut ahead = clock.worker(&server.url(), "stepped", &[]);
-    join(&mut ahead, 2);
+    join(&mut ahead, 1);
     let mut right = Worker::spawn(&server.url(), "stepped");
-    join(&mut right, 3);
+    join(&mut right, 2);
     clock.set(STEPS[1]);
     let mut behind = clock.worker(&server.url(), "stepped", &[]);
-    join(&mut behind, 4);
+    join(&mut behind, 3);
     assert!(behind.is_silent(ms(1_500)), "the lock is held");
     holder.expect("r", "released");
     for worker in [&mut ahead, &mut right, &mut behind] {

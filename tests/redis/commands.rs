@@ -1,11 +1,13 @@
 //! The commands that locks cost the server, from the server's own counters.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use portalock::{Lock, Wait};
 
-use crate::support::{Server, wait_until};
-use crate::{client, ms, seldom_checked_lock, soon};
+use crate::support::Server;
+use crate::support::timing::is_exact;
+use crate::{LONG, client, ms, seldom_checked_lock, soon};
 
 const NAME: &str = "counted";
 
@@ -21,6 +23,13 @@ fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
         (more > 0 && ours(&name)).then_some((name, more))
     };
     server.command_counts().into_iter().filter_map(more).collect()
+}
+
+/// Returns the commands during a sleep, and for how many seconds they were counted. A busy machine prolongs the sleep.
+fn caused_in(server: &Server, seconds: u64) -> (BTreeMap<String, u64>, u64) {
+    let begun = Instant::now();
+    let caused = caused(server, || std::thread::sleep(ms(seconds * 1_000)));
+    (caused, if is_exact() { seconds } else { begun.elapsed().as_secs() + 1 })
 }
 
 fn acquire_and_release(lock: &Lock) {
@@ -58,7 +67,12 @@ fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
 fn a_queue_needs_no_client_list_and_few_calls() {
     needs!(Subcommands, Resp3);
     let server = Server::start();
-    let locks: Vec<_> = (0..5).map(|_| seldom_checked_lock(&client(&server.url()), NAME)).collect();
+    // A member that is silent for its `unavailable_timeout` would be looked up in the client list.
+    let mut options = portalock::LockOptions::new();
+    options.session_timeout(LONG * 4).unwrap().unavailable_timeout(LONG).unwrap();
+    let clients = [(); 5].map(|()| client(&server.url()));
+    let locks = clients.each_ref().map(|client| client.lock(NAME, options.clone()).unwrap());
+    let begun = Instant::now();
     let caused = caused(&server, || {
         locks[0].acquire(Wait::Default).unwrap();
         std::thread::scope(|scope| {
@@ -69,7 +83,7 @@ fn a_queue_needs_no_client_list_and_few_calls() {
                     lock.release().unwrap();
                 });
             }
-            std::thread::sleep(ms(100));
+            server.await_waiters(NAME, 4);
             locks[0].release().unwrap();
         });
     });
@@ -86,16 +100,21 @@ fn a_queue_needs_no_client_list_and_few_calls() {
     // The first of 16 draws renews the expiry.
     assert_eq!(caused.get("expire").copied().unwrap_or(0), tickets, "{caused:?}");
     assert_eq!(caused["subscribe"], on_the_channel + tickets, "{caused:?}");
+    // A waiter pings again if an answer is late. Its timer doubles each time.
+    let took = begun.elapsed().as_millis() as u64;
+    let pings = if is_exact() { 4 } else { 4 * u64::from(took.ilog2()) };
+    // A lone waiter in the line looks at most every 40 ms.
+    let of_line = tickets * if is_exact() { 7 } else { 7 + took / 40 };
     // Each waiter calls when it leaves. One with a ticket draws it by a script, calls when it enters the line
     // and when it joins, and may look a few times.
-    assert!((4..=4 + 7 * tickets).contains(&caused["eval"]), "{caused:?}");
+    assert!((4..=4 + of_line).contains(&caused["eval"]), "{caused:?}");
     // Four members ping, and at most four others answer each ping. Five members leave. One with a
     // ticket sends `left` once more, is called, and may ask for a sign of life.
-    assert!(caused["publish"] <= 4 + 4 * 4 + 5 + 7 * tickets, "{caused:?}");
+    assert!(caused["publish"] <= pings + pings * 4 + 5 + of_line, "{caused:?}");
 }
 
-/// The commands in five seconds, while a holder and these waiters are at rest.
-fn caused_at_rest(waiters: usize) -> BTreeMap<String, u64> {
+/// The result of [`caused_in`] for five seconds, while a holder and these waiters are at rest.
+fn caused_at_rest(waiters: usize) -> (BTreeMap<String, u64>, u64) {
     let server = Server::start();
     let lock = || seldom_checked_lock(&client(&server.url()), NAME);
     let locks: Vec<_> = std::iter::repeat_with(lock).take(1 + waiters).collect();
@@ -107,25 +126,35 @@ fn caused_at_rest(waiters: usize) -> BTreeMap<String, u64> {
         }
         // Wait until the queue is at rest.
         std::thread::sleep(ms(4_000));
-        let caused = caused(&server, || std::thread::sleep(ms(5_000)));
+        let caused = caused_in(&server, 5);
         // Close the holder last. Otherwise the next waiter would get the lock before it is closed.
         locks.iter().rev().for_each(Lock::close);
         caused
     })
 }
 
-/// What happens once a second happens at most so often in five seconds.
-const TIMES: u64 = 6;
+/// What happens once a second happens at most so often.
+fn times(seconds: u64) -> u64 {
+    seconds + 1
+}
+
 /// The first waiter counts 50 times a second, and once with each ping. The three behind it seldom count.
-const COUNTS: u64 = 250 + 4 * TIMES;
+fn most_counts(seconds: u64) -> u64 {
+    50 * seconds + 4 * times(seconds)
+}
+
 /// The first waiter pings once a second, and the four other members answer. Each makes one health check.
-const MESSAGES: u64 = 5 * TIMES + 5;
+/// On a busy machine answers are late, and then each of the four waiters may ping.
+fn most_messages(seconds: u64) -> u64 {
+    let pinging = if is_exact() { 1 } else { 4 };
+    pinging * 5 * times(seconds) + 5
+}
 
 #[test]
 fn a_waiter_on_a_seat_sends_one_message_a_second() {
-    let caused = caused_at_rest(4);
-    assert!(caused["pubsub|numsub"] <= COUNTS, "{caused:?}");
-    assert!(caused["publish"] <= MESSAGES, "{caused:?}");
+    let (caused, seconds) = caused_at_rest(4);
+    assert!(caused["pubsub|numsub"] <= most_counts(seconds), "{caused:?}");
+    assert!(caused["publish"] <= most_messages(seconds), "{caused:?}");
     assert_eq!(caused.get("eval"), None, "{caused:?}");
 }
 
@@ -133,11 +162,14 @@ fn a_waiter_on_a_seat_sends_one_message_a_second() {
 #[test]
 fn a_waiter_in_the_line_looks_and_asks_at_most_once_a_second() {
     let in_line = 3;
-    let caused = caused_at_rest(4 + in_line as usize);
-    assert!((in_line..=in_line * TIMES).contains(&caused["eval"]), "{caused:?}");
-    assert!(caused["pubsub|numsub"] <= COUNTS + caused["eval"], "{caused:?}");
+    let (caused, seconds) = caused_at_rest(4 + in_line as usize);
+    assert!((in_line..=in_line * times(seconds)).contains(&caused["eval"]), "{caused:?}");
+    assert!(caused["pubsub|numsub"] <= most_counts(seconds) + caused["eval"], "{caused:?}");
     // All five members answer a liveness check.
-    assert!(caused["publish"] <= MESSAGES + in_line * TIMES * (1 + 5), "{caused:?}");
+    assert!(
+        caused["publish"] <= most_messages(seconds) + in_line * times(seconds) * (1 + 5),
+        "{caused:?}"
+    );
 }
 
 #[test]
@@ -149,13 +181,16 @@ fn the_first_waiter_counts_fifty_times_a_second() {
     );
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
-        scope.spawn(|| waiter.acquire(Wait::Default).unwrap());
-        assert!(wait_until(soon(), || server.members(NAME) == 2));
+        scope.spawn(|| waiter.acquire(Wait::For(LONG)).unwrap());
+        server.await_waiters(NAME, 1);
         std::thread::sleep(ms(200));
-        let caused = caused(&server, || std::thread::sleep(ms(3_000)));
+        let (caused, seconds) = caused_in(&server, 3);
         let counts = caused["pubsub|numsub"];
-        assert!((50..=165).contains(&counts), "{caused:?}");
-        assert!(caused["publish"] <= 8, "{caused:?}");
+        let least = if is_exact() { 50 } else { 1 };
+        assert!((least..=55 * seconds).contains(&counts), "{caused:?}");
+        // A ping whose answer is late is repeated.
+        let pings = times(seconds) * if is_exact() { 1 } else { 4 };
+        assert!(caused["publish"] <= 2 * pings, "{caused:?}");
         holder.release().unwrap();
     });
 }

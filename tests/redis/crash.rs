@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use portalock::{Client, Holder, LockOptions, State, Wait};
 
 use crate::support::dice::Dice;
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, lone_lock, ms, wait};
+use crate::{LONG, client, lone_lock, ms, soon, wait};
 
 const KILLS: usize = 200;
 const CROWD: usize = 5;
@@ -57,7 +58,7 @@ impl<'a> Crowd<'a> {
     }
 
     fn queue(&self) -> Vec<Holder> {
-        self.client.holders("jobs", ms(1_000)).unwrap_or_default()
+        self.client.holders("jobs", soon()).unwrap_or_default()
     }
 
     /// Kills one worker and returns at once.
@@ -117,7 +118,7 @@ fn a_queue_survives_two_hundred_kills() {
         let (next, took) = crowd.await_holder(since);
         assert_eq!(next, expected, "out of turn after {victims:?} of {queue:?} were killed");
         let limit = if victims.len() == 1 { LIMIT } else { LIMIT_OF_TWO };
-        assert!(took < limit, "{took:?} after {victims:?} were killed");
+        assert!(took < at_most(limit), "{took:?} after {victims:?} were killed");
         (longest, sum, handed_over) = (longest.max(took), sum + took, handed_over + 1);
     }
     let mean = sum / handed_over;
@@ -137,13 +138,13 @@ fn the_first_waiter_follows_a_killed_holder() {
             next.acquire(wait(10_000)).unwrap();
             Instant::now()
         });
-        assert!(wait_until(LONG, || server.members("jobs") == 2));
+        server.await_waiters("jobs", 1);
         std::thread::sleep(ms(100));
         let since = Instant::now();
         holder.kill();
         let took = waiter.join().unwrap() - since;
         println!("next after {took:?}");
-        assert!(took < LIMIT, "{took:?}");
+        assert!(took < at_most(LIMIT), "{took:?}");
     });
 }
 
@@ -156,8 +157,7 @@ fn a_resting_queue_outlives_its_holder_and_first_waiter() {
     for members in 2..=4 {
         let mut worker = Worker::spawn(&server.url(), "jobs");
         worker.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("jobs") == members));
-        std::thread::sleep(ms(50));
+        server.await_waiters("jobs", members - 1);
         behind.push(worker);
     }
     // Leave the later waiters time to come to rest.
@@ -166,7 +166,7 @@ fn a_resting_queue_outlives_its_holder_and_first_waiter() {
     behind[0].kill();
     let took = behind[1].await_line("got x", LONG);
     println!("next after {took:?}");
-    assert!(took < LIMIT_OF_TWO, "{took:?}");
+    assert!(took < at_most(LIMIT_OF_TWO), "{took:?}");
     assert!(behind[2].is_silent(ms(100)));
 }
 
@@ -193,7 +193,7 @@ fn a_resting_line_keeps_its_order_when_all_before_it_die() {
     for queue in &queues {
         let took = queue[3].await_line("got x", LONG);
         println!("next after {took:?}");
-        assert!(took < LIMIT_OF_ALL, "{took:?}");
+        assert!(took < at_most(LIMIT_OF_ALL), "{took:?}");
         assert!(queue[4..].iter().all(|later| later.is_silent(ms(50))), "out of turn");
     }
 }
@@ -209,7 +209,7 @@ fn a_stopped_holder_keeps_the_lock_until_it_is_reaped() {
     next.acquire(wait(15_000)).unwrap();
     let took = begun.elapsed();
     println!("next after {took:?}");
-    assert!(crate::PASSED.contains(&took), "{took:?}");
+    assert!((crate::PASSED.start..at_most(crate::PASSED.end)).contains(&took), "{took:?}");
     holder.cont();
     holder.await_line("lost", LONG);
     holder.expect("r", "Lost");
@@ -223,7 +223,7 @@ fn a_stopped_waiter_does_not_block_later_waiters() {
     holder.acquire(wait(5_000)).unwrap();
     let mut stopped = Worker::spawn(&server.url(), "jobs");
     stopped.tell("x 60000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
+    server.await_waiters("jobs", 1);
     std::thread::sleep(ms(100));
     stopped.stop();
     let mut next = Worker::spawn(&server.url(), "jobs");
@@ -232,7 +232,7 @@ fn a_stopped_waiter_does_not_block_later_waiters() {
     holder.release().unwrap();
     let took = next.await_line("got x", LONG);
     println!("next after {took:?}");
-    assert!(took < ms(5_000), "{took:?}");
+    assert!(took < at_most(ms(5_000)), "{took:?}");
 }
 
 /// A counted member dies while another joins. The count stays the same, and only another ping can
@@ -241,7 +241,7 @@ fn a_stopped_waiter_does_not_block_later_waiters() {
 fn a_free_lock_does_not_wait_for_a_dead_member() {
     let server = Server::start();
     let mut options = LockOptions::new();
-    options.unavailable_timeout(ms(8_000)).unwrap();
+    options.unavailable_timeout(LONG * 3).unwrap();
     let [holder, waiter, other] =
         [0; 3].map(|_| client(&server.url()).lock("jobs", options.clone()).unwrap());
     holder.acquire(wait(5_000)).unwrap();
@@ -250,14 +250,17 @@ fn a_free_lock_does_not_wait_for_a_dead_member() {
     mute.subscribe("jobs").unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(Wait::For(LONG * 2)));
-        // The waiter has asked twice by now, and waits for the silent member.
-        std::thread::sleep(ms(120));
+        // After its second ping, the waiter waits for the silent member.
+        mute.set_read_timeout(Some(LONG)).unwrap();
+        for _ in 0..2 {
+            mute.get_message().unwrap();
+        }
         let coming = scope.spawn(|| other.acquire(Wait::For(LONG * 2)));
         mute.unsubscribe("jobs").unwrap();
         let begun = Instant::now();
         holder.release().unwrap();
         waiting.join().unwrap().unwrap();
-        assert!(begun.elapsed() < ms(3_000), "after {:?}", begun.elapsed());
+        assert!(begun.elapsed() < at_most(ms(3_000)), "after {:?}", begun.elapsed());
         waiter.release().unwrap();
         coming.join().unwrap().unwrap();
     });

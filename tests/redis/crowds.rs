@@ -14,7 +14,8 @@ use portalock::{Lock, Mode, Wait};
 use crate::support::Server;
 use crate::support::crowd::Crowd;
 use crate::support::meter::Meter;
-use crate::{lone_lock, wait};
+use crate::support::timing::is_exact;
+use crate::{client, seldom_checked_lock, wait};
 
 const NAME: &str = "crowd";
 
@@ -26,7 +27,7 @@ fn start(server: &Server, count: usize) -> Crowd {
 }
 
 fn held(server: &Server) -> Lock {
-    let holder = lone_lock(&server.url(), NAME);
+    let holder = seldom_checked_lock(&client(&server.url()), NAME);
     holder.on_lost(Some(Box::new(|loss| eprintln!("the first holder: {loss:?}"))));
     holder.acquire(wait(5_000)).unwrap();
     holder
@@ -34,4 +35,18 @@ fn held(server: &Server) -> Lock {
 
 fn meter(server: &Server) -> Meter {
     Meter::new(server.connection())
+}
+
+/// The commands that a queue may cause by waiting for so many seconds, which a busy machine adds to any step.
+/// An exact run allows none.
+///
+/// The waiters with seats count up to 100 times a second, and a short line looks 50 times a second, with two commands.
+/// A waiter in a long line looks less than twice a second. See `docs/internals/protocol.md`, 4.6 and 4.8.
+fn cost_of_waiting(waiters: usize, seconds: f64) -> f64 {
+    if is_exact() { 0.0 } else { (200.0 + 4.0 * waiters as f64) * seconds }
+}
+
+/// The share of each waiter in the [`cost_of_waiting`] since this time.
+fn share_of_waiting(waiters: usize, since: std::time::Instant) -> f64 {
+    cost_of_waiting(waiters, since.elapsed().as_secs_f64()) / waiters as f64
 }

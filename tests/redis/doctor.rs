@@ -6,11 +6,11 @@ mod reconnect;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use portalock::{Finding, Severity, Status};
+use portalock::{Finding, Severity, Status, Wait};
 
 use crate::support::Server;
 use crate::support::features::{Feature, has, is_finding_of_version};
-use crate::{LONG, client, lock, status, wait};
+use crate::{LONG, client, lock, status};
 
 fn examine(url: &str, name: Option<&str>) -> Vec<Finding> {
     client(url).examine(name, LONG).unwrap()
@@ -265,7 +265,7 @@ fn an_examination_changes_nothing() {
     needs!(Users);
     let server = Server::start();
     let held = lock(&client(&server.url()), "jobs");
-    held.acquire(wait(1_000)).unwrap();
+    held.acquire(Wait::For(LONG)).unwrap();
     let state = || {
         let keys: u64 = server.run(&["DBSIZE"]);
         let config: std::collections::BTreeMap<String, String> =

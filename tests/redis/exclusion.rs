@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, wait};
@@ -102,12 +103,14 @@ fn a_waiter_that_gives_up_does_not_delay_the_next() {
     holder.acquire(wait(5_000)).unwrap();
     let mut first = Worker::spawn(&server.url(), "jobs");
     let mut second = Worker::spawn(&server.url(), "jobs");
-    first.tell("x 300");
+    // The second one has to be running, so that it joins before the first one gives up.
+    second.expect("hello", "hello");
+    first.tell("x 2000");
     assert!(wait_until(LONG, || server.members("jobs") == 2));
-    second.tell("x 10000");
+    second.tell("x 20000");
     assert!(wait_until(LONG, || server.members("jobs") == 3));
     first.await_line("Timeout", LONG);
     holder.release().unwrap();
     let waited = second.await_line("got x", LONG);
-    assert!(waited < ms(250), "{waited:?}");
+    assert!(waited < at_most(ms(250)), "{waited:?}");
 }

@@ -3,7 +3,7 @@
 use portalock::{Mode, Status, Wait};
 
 use crate::support::Server;
-use crate::{client, fenced_lock, lone_lock, soon, wait};
+use crate::{LONG, client, fenced_lock, lone_lock, soon};
 
 #[test]
 fn fencing_tokens_rise_over_clients_and_hand_overs() {
@@ -72,10 +72,10 @@ fn an_invalid_counter_fails_the_acquire_and_frees_the_lock() {
         server.run::<()>(&["DEL", "fenced-fence"]);
         server.run::<()>(&[command, "fenced-fence", value]);
         let lock = fenced_lock(&client(&server.url()), "fenced");
-        let error = lock.acquire(wait(2_000)).unwrap_err();
+        let error = lock.acquire(Wait::For(LONG)).unwrap_err();
         assert_eq!(error.status(), Status::Fence, "{error}");
         assert!(!lock.is_held());
         assert!(crate::support::wait_until(soon(), || server.members("fenced") == 0));
-        lone_lock(&server.url(), "fenced").acquire(wait(1_000)).unwrap();
+        lone_lock(&server.url(), "fenced").acquire(Wait::For(LONG)).unwrap();
     }
 }

@@ -6,7 +6,7 @@ use portalock::{Status, Wait};
 
 use crate::support::dice::Dice;
 use crate::support::{Server, wait_until};
-use crate::{LONG, lone_lock, ms, soon, wait};
+use crate::{LONG, lone_lock, ms, seldom_checked_lock, soon, wait};
 
 const NAME: &str = "noisy";
 
@@ -38,7 +38,8 @@ fn garbage(dice: &mut Dice, number: usize) -> Vec<u8> {
 #[test]
 fn ten_thousand_invalid_messages_change_nothing() {
     let server = Server::start();
-    let (holder, waiter) = (lone_lock(&server.url(), NAME), lone_lock(&server.url(), NAME));
+    let [holder, waiter] =
+        [(); 2].map(|()| seldom_checked_lock(&crate::client(&server.url()), NAME));
     holder.on_lost(Some(Box::new(|loss| panic!("lost: {loss:?}"))));
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
@@ -80,7 +81,7 @@ fn a_flood_of_pings_does_not_stop_a_hand_over() {
     let (holder, waiter) = (lone_lock(&server.url(), NAME), lone_lock(&server.url(), NAME));
     holder.acquire(Wait::Default).unwrap();
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.acquire(Wait::Default));
+        let waiting = scope.spawn(|| waiter.acquire(Wait::For(LONG)));
         assert!(wait_until(soon(), || server.members(NAME) == 2));
         let mut connection = server.connection();
         let ping = format!("{{\"message\":\"ping\",\"response_channel\":\"{NAME}-nobody\"}}");

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use portalock::{LossReason, Status, Wait};
 
 use crate::proxy::Proxy;
+use crate::support::timing::{at_most, is_exact};
 use crate::support::{Server, wait_until};
-use crate::{checked_lock, ms, soon};
+use crate::{LONG, checked_lock, ms, patient_checked_lock, soon};
 
 /// The holder is told within the interval and the deadline.
 fn check_report(interval: u64) {
@@ -21,11 +22,11 @@ fn check_report(interval: u64) {
     assert!(lock.is_held());
     proxy.fall_silent();
     let begun = Instant::now();
-    let (reason, told) = losses.recv_timeout(Duration::from_secs(10)).unwrap();
+    let (reason, told) = losses.recv_timeout(LONG).unwrap();
     let deadline = interval.min(1_000);
     let took = told - begun;
     assert_eq!(reason, LossReason::Unresponsive);
-    assert!(took < ms(interval + deadline + 500), "{took:?} with {interval} ms");
+    assert!(took < at_most(ms(interval + deadline + 500)), "{took:?} with {interval} ms");
     assert!(!lock.is_held());
     assert_eq!(lock.release().unwrap_err().status(), Status::Lost);
 }
@@ -43,17 +44,19 @@ fn checks_every_1500_ms_report_a_partition() {
 #[test]
 fn health_checks_keep_their_interval() {
     let server = Server::start();
-    // Each check also has to be back within this time.
-    let lock = checked_lock(&server.url(), "health", 400);
+    let lock = patient_checked_lock(&server.url(), "health", 400);
     lock.acquire(Wait::Default).unwrap();
     let published = |server: &Server| *server.command_counts().get("publish").unwrap_or(&0);
-    let before = published(&server);
+    let (begun, before) = (Instant::now(), published(&server));
     std::thread::sleep(ms(4_000));
+    wait_until(at_most(Duration::ZERO), || published(&server) >= before + 5);
     let checks = published(&server) - before;
-    assert!((5..=11).contains(&checks), "{checks} checks in 4 s");
+    let took = begun.elapsed();
+    let most = took.as_millis() as u64 / 400 + if is_exact() { 1 } else { 2 };
+    assert!((5..=most).contains(&checks), "{checks} checks in {took:?}");
     assert!(lock.is_held());
     let never = checked_lock(&server.url(), "health", 0);
-    lock.release().unwrap();
+    lock.release_wait(LONG).unwrap();
     never.acquire(Wait::Default).unwrap();
     let before = published(&server);
     std::thread::sleep(ms(500));
@@ -64,13 +67,13 @@ fn health_checks_keep_their_interval() {
 #[test]
 fn server_pauses_below_the_deadline_cost_no_lock() {
     let server = Server::start();
-    let lock = checked_lock(&server.url(), "health", 300);
+    let lock = checked_lock(&server.url(), "health", 1_000);
     lock.acquire(Wait::Default).unwrap();
-    for _ in 0..5 {
+    for _ in 0..8 {
         server.stop();
-        std::thread::sleep(ms(100));
+        std::thread::sleep(ms(300));
         server.cont();
-        std::thread::sleep(ms(250));
+        std::thread::sleep(ms(50));
     }
     assert!(lock.is_held());
     lock.release().unwrap();

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
+use crate::support::timing::at_most;
 use crate::support::{Server, field, wait_until};
 use crate::unusable::{serve, swallow};
 use crate::{LONG, lone_lock, ms, soon, status, wait};
@@ -23,7 +24,7 @@ fn end(lock: &Lock, under_way: impl Fn() -> bool, pause: u64, how: impl Fn(&Lock
         let (status, at) = acquire.join().unwrap();
         let took = at.saturating_duration_since(since);
         println!("  {status:?} after {took:?}");
-        assert!(took < AT_ONCE, "{took:?}");
+        assert!(took < at_most(AT_ONCE), "{took:?}");
         status
     })
 }

@@ -3,7 +3,7 @@
 use std::sync::mpsc::channel;
 use std::time::Instant;
 
-use portalock::{Lock, Loss, LossReason, Status};
+use portalock::{Lock, Loss, LossReason, Status, Wait};
 
 use crate::support::locks::watch;
 use crate::support::worker::Worker;
@@ -86,7 +86,7 @@ fn waiters_get_the_lock_after_a_server_restart() {
     let mut waiters: Vec<_> = (0..3).map(|_| Worker::spawn(&server.url(), "jobs")).collect();
     for (number, waiter) in waiters.iter_mut().enumerate() {
         waiter.tell("x 20000");
-        assert!(wait_until(LONG, || server.members("jobs") == 2 + number as u64));
+        server.await_waiters("jobs", 1 + number as u64);
     }
     std::thread::sleep(ms(100));
     let restarted = Instant::now();
@@ -141,7 +141,7 @@ fn the_next_waiter_gets_a_lost_lock() {
     let (holder, next) = (lone_lock(&server.url(), "jobs"), lone_lock(&server.url(), "jobs"));
     holder.acquire(wait(5_000)).unwrap();
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| next.acquire(wait(10_000)));
+        let waiting = scope.spawn(|| next.acquire(Wait::For(LONG)));
         assert!(wait_until(LONG, || server.members("jobs") == 2));
         lose("CLIENT KILL", &holder, || {
             assert!(server.kill_client(&holder.client_name().unwrap()));
@@ -160,7 +160,7 @@ fn a_loss_callback_may_use_its_lock() {
     lock.on_lost(Some(Box::new(move |_| {
         let lock = inner.upgrade().unwrap();
         let released = status(lock.release());
-        let again = lock.acquire(wait(5_000));
+        let again = lock.acquire(Wait::For(LONG));
         sender.send((released, again)).unwrap();
     })));
     lock.acquire(wait(5_000)).unwrap();

@@ -142,3 +142,10 @@ fn seldom_checked_lock(client: &portalock::Client, name: &str) -> portalock::Loc
     options.session_timeout(ms(40_000)).unwrap();
     client.lock(name, options).unwrap()
 }
+
+/// A lock with its own client, this health check interval in milliseconds, and a session timeout that outlasts a busy machine.
+fn patient_checked_lock(url: &str, name: &str, interval: u64) -> Lock {
+    let mut options = LockOptions::new();
+    options.health_check_interval(ms(interval)).unwrap().session_timeout(LONG).unwrap();
+    client(url).lock(name, options).unwrap()
+}

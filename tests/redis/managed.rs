@@ -13,7 +13,10 @@ use crate::support::netns::Cable;
 use crate::support::relay::{forward, listen};
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::{LONG, checked_lock, client, fenced_lock, lock, lone_lock, ms, status, wait};
+use crate::{
+    LONG, checked_lock, client, fenced_lock, lock, lone_lock, ms, patient_checked_lock, status,
+    wait,
+};
 
 /// The provider denies the commands for settings, users and connections.
 #[test]
@@ -93,7 +96,7 @@ impl IdleLimit {
 fn health_checks_keep_a_lock_where_idle_connections_end() {
     let server = Server::start();
     let path = IdleLimit::before(&server, ms(1_500));
-    let often = checked_lock(&path.url, "often", 500);
+    let often = patient_checked_lock(&path.url, "often", 500);
     let seldom = checked_lock(&path.url, "seldom", 60_000);
     let losses = watch(&seldom);
     let begun = Instant::now();
@@ -108,6 +111,7 @@ fn health_checks_keep_a_lock_where_idle_connections_end() {
     let waiter = lone_lock(&path.url, "often");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| waiter.acquire(wait(20_000)));
+        server.await_waiters("often", 1);
         std::thread::sleep(ms(5_000));
         assert!(often.is_held());
         often.verify(LONG).unwrap();

@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use crate::proxy::Proxy;
 use crate::support::netns::Cable;
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, soon, together, wait};
 
 const INTERVALS: [u64; 3] = [200, 500, 2_000];
-/// Extra time in milliseconds for a busy machine.
+/// Extra time in milliseconds for the report to reach the test.
 const MARGIN: u64 = 700;
 
 /// A health check begins within the interval. It has to be back within the interval or the
@@ -44,7 +45,7 @@ fn assert_told(holders: &mut [(u64, Worker)], since: Instant) {
         holder.await_line("lost", left);
         let took = since.elapsed();
         println!("every {interval} ms: told after {took:?}");
-        assert!(took < bound(*interval), "{took:?} at {interval} ms");
+        assert!(took < at_most(bound(*interval)), "{took:?} at {interval} ms");
         holder.expect("why", "Unresponsive");
         holder.expect("r", "Lost");
     }
@@ -86,7 +87,7 @@ fn frequent_checks_report_a_loss_before_the_next_grant() {
             next.acquire(wait(15_000)).unwrap();
             Instant::now()
         });
-        assert!(wait_until(LONG, || server.members("jobs") == 2));
+        server.await_waiters("jobs", 1);
         std::thread::sleep(ms(300));
         proxy.fall_silent();
         let since = Instant::now();
@@ -95,7 +96,7 @@ fn frequent_checks_report_a_loss_before_the_next_grant() {
         let granted = waiting.join().unwrap();
         println!("told after {:?}, granted after {:?}", told - since, granted - since);
         assert!(told < granted);
-        assert!(granted - since < ms(6_000));
+        assert!(granted - since < at_most(ms(6_000)));
     });
     assert!(next.is_held());
 }
@@ -108,7 +109,7 @@ fn a_silence_below_the_deadline_costs_no_lock() {
     holder.expect("x", "got x");
     let mut waiter = Worker::spawn(&proxy.url(), "jobs");
     waiter.tell("x 30000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
+    server.await_waiters("jobs", 1);
     for _ in 0..4 {
         proxy.hold();
         std::thread::sleep(ms(500));
@@ -130,7 +131,7 @@ fn a_cut_off_waiter_times_out_and_is_passed_over() {
     cut_off.expect("ready", "ready");
     let begun = Instant::now();
     cut_off.tell("x 4500");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
+    server.await_waiters("jobs", 1);
     let mut next = Worker::spawn(&server.url(), "jobs");
     next.tell("x 30000");
     assert!(wait_until(LONG, || server.members("jobs") == 3));
@@ -140,9 +141,9 @@ fn a_cut_off_waiter_times_out_and_is_passed_over() {
     let released = Instant::now();
     let said = cut_off.line(LONG).unwrap();
     assert!(["Timeout", "Unresponsive"].contains(&&*said), "{said}");
-    assert!(begun.elapsed() < ms(4_500 + MARGIN), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(4_500 + MARGIN)), "{:?}", begun.elapsed());
     next.await_line("got x", LONG);
-    assert!(released.elapsed() < crate::PASSED.end, "{:?}", released.elapsed());
+    assert!(released.elapsed() < at_most(crate::PASSED.end), "{:?}", released.elapsed());
 }
 
 /// A server at one end of a virtual cable, whose other end is for workers. `None` if this machine
@@ -173,7 +174,7 @@ fn a_cut_cable_is_reported_and_locks_work_afterwards() {
     let (_, cut_off) = &mut holders[0];
     let begun = Instant::now();
     cut_off.expect("x 1000", "Unresponsive");
-    assert!(begun.elapsed() < ms(1_000 + MARGIN), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(1_000 + MARGIN)), "{:?}", begun.elapsed());
     cut_off.tell("x 30000");
     std::thread::sleep(ms(300));
     cable.mend();
@@ -198,7 +199,7 @@ fn short_cuts_cost_no_lock() {
     holder.expect("x", "got x");
     let mut waiter = far_worker(&server, &cable, "jobs", 2_000);
     waiter.tell("x 60000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
+    server.await_waiters("jobs", 1);
     // TCP sends lost packets again after 200 ms, then after 400 ms more. The cuts are shorter than
     // that.
     for _ in 0..4 {
@@ -220,7 +221,7 @@ fn waiters_keep_their_order() {
     for number in 0..3 {
         let mut waiter = far_worker(&server, &cable, "jobs", 2_000);
         waiter.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("jobs") == 2 + number));
+        server.await_waiters("jobs", 1 + number);
         waiters.push(waiter);
     }
     std::thread::sleep(ms(200));

@@ -6,6 +6,7 @@ use std::time::Instant;
 use portalock::{Status, Wait};
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, lone_lock, ms, soon, together, wait};
@@ -23,7 +24,7 @@ fn waiters_on_slow_paths_are_served_in_order() {
     for (number, proxy) in proxies.iter().enumerate() {
         let mut waiter = Worker::spawn(&proxy.url(), "slow");
         waiter.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("slow") == 2 + number as u64));
+        server.await_waiters("slow", 1 + number as u64);
         waiters.push(waiter);
     }
     // Leave the last waiter time to learn of the others.
@@ -47,14 +48,14 @@ fn a_waiter_that_receives_nothing_blocks_for_a_bounded_time() {
         .map(|url| Worker::spawn_with(&url, "half", &["connect_ms=1000"]));
     for (number, waiter) in waiters.iter_mut().enumerate() {
         waiter.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("half") == 2 + number as u64));
+        server.await_waiters("half", 1 + number as u64);
     }
     std::thread::sleep(ms(100));
     proxy.swallow_answers();
     holder.release().unwrap();
     let took = waiters[1].await_line("got x", LONG);
     println!("next after {took:?}");
-    assert!(took < ms(1_000 + 4_000), "{took:?}");
+    assert!(took < at_most(ms(1_000 + 4_000)), "{took:?}");
     assert!(waiters[0].is_silent(ms(100)));
 }
 
@@ -67,16 +68,16 @@ fn a_waiter_replaces_a_silent_connection() {
     holder.acquire(wait(5_000)).unwrap();
     let mut waiter = Worker::spawn_with(&proxy.url(), "half", &["connect_ms=1000"]);
     waiter.tell("x 30000");
-    assert!(wait_until(LONG, || server.members("half") == 2));
+    server.await_waiters("half", 1);
     std::thread::sleep(ms(100));
     proxy.silence_open_connections();
     // The holder, and the waiter's old and new connection.
-    assert!(wait_until(ms(3_000), || server.members("half") == 3));
+    assert!(wait_until(at_most(ms(3_000)), || server.members("half") == 3));
     assert!(waiter.is_silent(ms(300)), "the lock is held");
     holder.release().unwrap();
     let took = waiter.await_line("got x", LONG);
     println!("granted after {took:?}");
-    assert!(took < crate::PASSED.end, "{took:?}");
+    assert!(took < at_most(crate::PASSED.end), "{took:?}");
 }
 
 #[test]

@@ -7,8 +7,9 @@ use std::time::Instant;
 
 use portalock::Status;
 
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
-use crate::support::{Server, SetAtEnd, wait_until};
+use crate::support::{Server, SetAtEnd};
 use crate::{LONG, lone_lock, ms, status, wait};
 
 /// Reads everything that the server sends, until the value is dropped.
@@ -72,7 +73,7 @@ fn failed_acquires_keep_their_status_beside_a_listener() {
     holder.try_acquire().unwrap();
     let begun = Instant::now();
     assert_eq!(status(other.try_acquire()), Status::Locked);
-    assert!(begun.elapsed() < ms(500), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(500)), "{:?}", begun.elapsed());
     assert_eq!(status(other.acquire(wait(100))), Status::Timeout);
     holder.release().unwrap();
     other.acquire(wait(5_000)).unwrap();
@@ -97,7 +98,7 @@ fn take_turns(server: &Server, what: &str) {
         }
     });
     println!("{what}: 200 turns in {:?}", begun.elapsed());
-    assert!(begun.elapsed() < LONG, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(LONG), "{:?}", begun.elapsed());
 }
 
 fn survive_a_kill(server: &Server, what: &str) {
@@ -105,10 +106,10 @@ fn survive_a_kill(server: &Server, what: &str) {
     holder.expect("x 5000", "got x");
     let mut next = Worker::spawn(&server.url(), "kills");
     next.tell("x 10000");
-    assert!(wait_until(LONG, || server.members("kills") == 2));
+    server.await_waiters("kills", 1);
     std::thread::sleep(ms(100));
     holder.kill();
     let took = next.await_line("got x", LONG);
     println!("{what}: next after {took:?}");
-    assert!(took < ms(250), "{took:?}");
+    assert!(took < at_most(ms(250)), "{took:?}");
 }

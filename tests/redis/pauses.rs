@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use portalock::Wait;
 
 use crate::proxy::{Delay, Proxy};
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, lone_lock, ms, wait};
@@ -20,7 +21,7 @@ fn queue(server: &Server) -> [Worker; 3] {
     workers[0].expect("x 5000", "got x");
     for (number, worker) in workers.iter_mut().enumerate().skip(1) {
         worker.tell("x 60000");
-        assert!(wait_until(LONG, || server.members("jobs") == number as u64 + 1));
+        server.await_waiters("jobs", number as u64);
         std::thread::sleep(ms(100));
     }
     workers
@@ -73,10 +74,10 @@ fn a_server_pause_costs_no_lock_and_no_place() {
                     [(); 3].map(|()| Worker::spawn_with(&server.url(), "jobs", &["health_ms=0"]));
                 workers[0].expect("x 5000", "got x");
                 workers[1].tell("x 60000");
-                assert!(wait_until(LONG, || server.members("jobs") == 2));
+                server.await_waiters("jobs", 1);
                 std::thread::sleep(ms(100));
                 workers[2].tell("x 60000");
-                assert!(wait_until(LONG, || server.members("jobs") == 3));
+                server.await_waiters("jobs", 2);
                 std::thread::sleep(ms(100));
                 workers
             }
@@ -99,7 +100,7 @@ fn a_holder_paused_for_ten_seconds_loses_its_lock() {
     assert!(wait_until(LONG, || server.members("jobs") == 2));
     holder.stop();
     let took = next.await_line("got x", LONG);
-    assert!(took < ms(6_000), "{took:?}");
+    assert!(took < at_most(ms(6_000)), "{took:?}");
     std::thread::sleep(ms(10_000).saturating_sub(took));
     holder.cont();
     holder.await_line("lost", LONG);
@@ -114,7 +115,7 @@ fn a_paused_waiter_is_passed_over_and_served_later() {
     holder.acquire(Wait::Default).unwrap();
     let mut paused = Worker::spawn(&server.url(), "jobs");
     paused.tell("x 60000");
-    assert!(wait_until(LONG, || server.members("jobs") == 2));
+    server.await_waiters("jobs", 1);
     std::thread::sleep(ms(100));
     paused.stop();
     let next = lone_lock(&server.url(), "jobs");
@@ -151,7 +152,7 @@ fn a_delayed_event_grants_no_lock() {
         far.on_lost(Some(Box::new(move |_| told.store(true, Ordering::SeqCst))));
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| far.acquire(wait(20_000)));
-            assert!(wait_until(LONG, || server.members("jobs") == 2));
+            server.await_waiters("jobs", 1);
             std::thread::sleep(ms(200));
             proxy.hold();
             let acquire = scope.spawn(|| next.acquire(wait(20_000)));
@@ -208,7 +209,7 @@ fn a_paused_observer_does_not_delay_a_hand_over() {
     observer.stop();
     std::thread::sleep(ms(200));
     std::thread::scope(|scope| {
-        let acquire = scope.spawn(|| second.acquire(wait(10_000)));
+        let acquire = scope.spawn(|| second.acquire(Wait::For(LONG)));
         assert!(wait_until(LONG, || server.members("jobs") == 2));
         first.release().unwrap();
         acquire.join().unwrap().unwrap();

@@ -1,8 +1,9 @@
 //! Rights that are removed while a lock is held or waited for, and users with few channels.
 
-use portalock::{Error, Lock, Mode, Status};
+use portalock::{Error, Lock, Mode, Status, Wait};
 
 use super::{Setup, documented_user, named};
+use crate::support::timing::at_most;
 use crate::support::wait_until;
 use crate::{LONG, failure, lock, lone_lock, ms, status, wait};
 
@@ -28,8 +29,8 @@ impl Setup {
         let holder = self.held_by_another("jobs", Mode::Exclusive);
         let waiter = lock(&self.client, "jobs");
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| waiter.acquire(wait(4_000)));
-            assert!(wait_until(LONG, || self.server.members("jobs") == 2));
+            let waiting = scope.spawn(|| waiter.acquire(Wait::For(LONG)));
+            self.server.await_waiters("jobs", 1);
             // Leave the waiter time to ask the holder and to get the answer.
             std::thread::sleep(ms(500));
             self.change(rule);
@@ -39,7 +40,7 @@ impl Setup {
     }
 
     fn is_free_for_another(&self) -> bool {
-        lone_lock(&self.server.url(), "jobs").acquire(wait(3_000)).is_ok()
+        lone_lock(&self.server.url(), "jobs").acquire(Wait::For(LONG)).is_ok()
     }
 }
 
@@ -53,9 +54,9 @@ fn waiters_need_the_events_channel_and_observers_do_not() {
     needs!(ChannelRules);
     let setup =
         Setup::of_channels(&["&jobs", "&jobs-[0-9a-f]*", "&jobs-probed", "&jobs-probed-[0-9a-f]*"]);
-    lock(&setup.client, "jobs").acquire(wait(3_000)).unwrap();
+    lock(&setup.client, "jobs").acquire(Wait::For(LONG)).unwrap();
     let other = setup.held_by_another("jobs", Mode::Exclusive);
-    assert_denied(&failure(lock(&setup.client, "jobs").acquire(wait(3_000))), "&jobs*");
+    assert_denied(&failure(lock(&setup.client, "jobs").acquire(Wait::For(LONG))), "&jobs*");
     other.release_wait(LONG).unwrap();
     setup.probe().unwrap();
     assert!(setup.is_free_for_another());
@@ -65,8 +66,8 @@ fn waiters_need_the_events_channel_and_observers_do_not() {
 fn locking_and_observing_need_the_response_channels() {
     needs!(ChannelRules);
     let setup = Setup::of_channels(&["&jobs", "&jobs-lock-events"]);
-    assert_denied(&failure(lock(&setup.client, "jobs").acquire(wait(3_000))), "&jobs*");
-    assert_denied(&setup.client.holders("jobs", ms(2_000)).unwrap_err(), "&jobs*");
+    assert_denied(&failure(lock(&setup.client, "jobs").acquire(Wait::For(LONG))), "&jobs*");
+    assert_denied(&setup.client.holders("jobs", at_most(ms(2_000))).unwrap_err(), "&jobs*");
     assert!(setup.is_free_for_another());
 }
 
@@ -75,7 +76,7 @@ fn a_holder_keeps_its_lock_without_the_rights_to_acquire() {
     needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     for rule in [
         "-client",
         "-subscribe",
@@ -99,7 +100,7 @@ fn a_holder_without_publish_loses_its_lock_at_the_next_check() {
     needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     setup.change("-publish");
     let error = holder.verify(LONG).unwrap_err();
     assert_eq!(error.status(), Status::Lost, "{error}");
@@ -113,7 +114,7 @@ fn a_holder_that_cannot_answer_a_ping_loses_its_lock() {
     needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     setup.change("-publish");
     let _other = setup.held_by_another("jobs", Mode::Exclusive);
     assert!(!holder.is_held());
@@ -124,7 +125,7 @@ fn a_holder_without_unsubscribe_still_frees_its_lock() {
     needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     setup.change("-unsubscribe");
     let _ = holder.release_wait(LONG);
     assert!(wait_until(LONG, || setup.server.members("jobs") == 0));
@@ -136,7 +137,7 @@ fn a_deleted_user_loses_its_locks() {
     needs!(Users);
     let setup = Setup::documented();
     let holder = lock(&setup.client, "jobs");
-    holder.acquire(wait(3_000)).unwrap();
+    holder.acquire(Wait::For(LONG)).unwrap();
     setup.server.run::<()>(&["ACL", "DELUSER", "portalock"]);
     assert!(wait_until(LONG, || !holder.is_held()));
     assert_eq!(status(lock(&setup.client, "jobs").acquire(wait(3_000))), Status::Auth);

@@ -5,9 +5,10 @@ use std::time::Instant;
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
-use super::{NAME, held, meter, start};
+use super::{NAME, held, meter, share_of_waiting, start};
 use crate::proxy::{Delay, Proxy};
 use crate::support::crowd::Crowd;
+use crate::support::timing::at_most;
 use crate::support::{Server, SetAtEnd, wait_until};
 use crate::{LONG, ms, wait};
 
@@ -32,6 +33,7 @@ fn check_crowd(server: &Server, url: &str, most: f64) {
     crowd.drain(COUNT);
     let turn = meter.end(begun.0).each(COUNT);
     println!("all are served in {:?}, with {:.1} commands each", begun.1.elapsed(), turn.commands);
+    let most = most + share_of_waiting(COUNT, crowd.begun[0]);
     assert!(join.commands <= most && turn.commands <= most, "{join:?}, {turn:?}");
 }
 
@@ -107,7 +109,7 @@ fn many_single_attempts_at_once_return_locked() {
     holder.release().unwrap();
     queue.drain(10);
     // Attempts that are on the channel at the same time may receive each other's messages.
-    assert!(each.commands <= 2.0 * COUNT as f64, "{each:?}");
+    assert!(each.commands <= 2.0 * COUNT as f64 + share_of_waiting(COUNT, begun.1), "{each:?}");
 }
 
 /// Each lock waits for 100 ms at a time, and is held for 1 ms.
@@ -117,9 +119,14 @@ fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
     let client = client(&server);
     let (served, inside) = (AtomicU64::new(0), AtomicBool::new(false));
     let begun = Instant::now();
+    // A busy machine gets more time for the same number of grants.
+    let goes_on = || {
+        let time = ms(3_000);
+        begun.elapsed() < if served.load(SeqCst) < 60 { at_most(time) } else { time }
+    };
     let work = || {
         let lock = client.lock(NAME, LockOptions::new()).unwrap();
-        while begun.elapsed() < ms(3_000) {
+        while goes_on() {
             match lock.acquire(wait(100)) {
                 Ok(()) => {
                     assert!(!inside.swap(true, SeqCst));
@@ -137,7 +144,7 @@ fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
         }
     };
     std::thread::scope(|scope| (0..COUNT).for_each(|_| drop(scope.spawn(work))));
-    println!("{} grants in 3 s", served.load(SeqCst));
+    println!("{} grants in {:?}", served.load(SeqCst), begun.elapsed());
     // A waiter that leaves calls the next one with `EVAL`, and does not wait for the reply. Only
     // the server's statistics show errors there.
     let stats: String = server.run(&["INFO", "commandstats"]);
@@ -167,5 +174,5 @@ fn waiters_that_give_up_do_not_delay_later_waiters() {
     first.drain(10);
     last.drain(10);
     println!("twenty are served in {:?}, over a gap of 150", begun.elapsed());
-    assert!(begun.elapsed() < ms(3_000), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(3_000)), "{:?}", begun.elapsed());
 }

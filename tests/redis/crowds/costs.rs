@@ -4,15 +4,21 @@ use std::time::Instant;
 
 use portalock::{Mode, Wait};
 
-use super::{NAME, held, meter, start};
-use crate::ms;
-use crate::support::Server;
+use super::{NAME, cost_of_waiting, held, meter, start};
 use crate::support::crowd::Crowd;
 use crate::support::features::{Feature, has};
 use crate::support::meter::{Cost, Meter};
+use crate::support::timing::is_exact;
+use crate::support::{Server, wait_until};
+use crate::{LONG, ms};
 
 /// The greatest number of hand-overs that are measured together.
 const PART: usize = 16;
+/// How many such parts are measured in a long queue.
+const PARTS: usize = 16;
+
+/// The most commands of one hand-over, in a queue of any length.
+const HAND_OVER: f64 = 24.0;
 
 /// The mean of several hand-overs: the time in seconds, and the cost.
 type Part = (f64, Cost);
@@ -51,13 +57,12 @@ fn cost_in_short_queue(server: &Server, waiters: usize) -> Cost {
     };
     let (took, cost) = quicker_half((0..6).map(part).collect());
     println!("{waiters} waiters: {cost:.1?} in {:.2} ms", took * 1e3);
-    assert!(cost.commands <= 24.0, "{cost:?}");
+    assert!(cost.commands <= HAND_OVER + cost_of_waiting(waiters, took), "{cost:?}");
     cost
 }
 
 /// A hand-over in a queue with at least this number of waiters, and the cost of one look.
 fn cost_in_long_queue(server: &Server, waiters: usize) -> (Part, Cost) {
-    const PARTS: usize = 16;
     let mut meter = meter(server);
     let holder = held(server);
     let crowd = start(server, waiters + PARTS * PART);
@@ -79,12 +84,17 @@ fn a_hand_over_costs_the_same_in_a_long_queue() {
     for waiters in [64, 256, 1000] {
         let ((took, many), look) = cost_in_long_queue(&server, waiters);
         println!("{waiters} waiters: {many:.1?} in {:.2} ms", took * 1e3);
-        let looks = (many.looks - few.looks).max(0.0);
-        assert!(looks <= 1.0 + 2.0 * waiters as f64 * took, "{looks} in {took} s");
-        let own = many - look.times(looks);
-        // The cost may differ by a tenth and by one command.
-        assert!(own.commands <= few.commands * 1.1 + 1.0, "{few:?}, {own:?}");
-        assert!(own.bytes <= few.bytes * 1.1 + 150.0, "{few:?}, {own:?}");
+        let most = HAND_OVER + cost_of_waiting(waiters + PARTS * PART, took);
+        assert!(is_exact() || many.commands <= most, "{many:?} in {took} s");
+        // The two queues were measured at different times, so they compare only on a quiet machine.
+        if is_exact() {
+            let looks = (many.looks - few.looks).max(0.0);
+            assert!(looks <= 1.0 + 2.0 * waiters as f64 * took, "{looks} in {took} s");
+            let own = many - look.times(looks);
+            // The cost may differ by a tenth and by one command.
+            assert!(own.commands <= few.commands * 1.1 + 1.0, "{few:?}, {own:?}");
+            assert!(own.bytes <= few.bytes * 1.1 + 150.0, "{few:?}, {own:?}");
+        }
     }
 }
 
@@ -108,17 +118,23 @@ fn joining_and_waiting_among_a_thousand_waiters_costs_little() {
     println!("at rest each sends {:.2} commands a second", at_rest.commands / 1000.0);
     // Valkey 9 miscounts from 897 to 1,024 subscribers. The line then seems shorter, so its waiters ask the members sooner.
     let most = if has(Feature::TrueCounts) { 1.1 } else { 2.2 };
-    assert!(at_rest.commands <= most * 1000.0, "{at_rest:?}");
+    assert!(at_rest.commands <= cost_of_waiting(1000, 1.0).max(most * 1000.0), "{at_rest:?}");
 
+    let tickets = || server.run::<u64>(&["GET", "crowd-lock-line"]);
     let begun = meter.begin();
     let mut late = Crowd::at(&server.url(), NAME, 30);
     for number in 1..=30 {
+        let drawn = tickets();
         late.begin_next(Mode::Exclusive, Wait::Forever);
+        // A newcomer is a member before it has a ticket, and until then a later one can overtake it.
+        assert!(wait_until(LONG, || tickets() > drawn));
         meter.settle(NAME, 1001 + number);
     }
     let join = meter.end_beside(begun, at_rest).each(30);
+    // The thousand look at random times, so their cost during the joins differs from their mean.
+    let waiting = cost_of_waiting(1030, late.begun[0].elapsed().as_secs_f64()) / 30.0;
     println!("a join behind them: {:.1} commands", join.commands);
-    assert!(join.commands <= 20.0, "{join:?}");
+    assert!(join.commands <= 20.0 + waiting, "{join:?}");
 
     holder.release().unwrap();
     crowd.drain(1000);

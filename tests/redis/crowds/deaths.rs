@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::NAME;
 use crate::support::Server;
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::{LONG, ms};
 
-/// The longest time to the next grant, on a busy machine.
+/// The longest time to the next grant, on a quiet machine.
 const WORST: Duration = Duration::from_millis(2_500);
 
 /// Starts processes one after the other. The first one holds the lock.
@@ -28,7 +29,7 @@ fn queue(server: &Server, count: u64) -> Vec<Worker> {
 fn next(workers: &[Worker]) -> (usize, Duration) {
     let (next, took) = Worker::await_one(workers, "got x", LONG);
     println!("{next} after {took:?}");
-    assert!(took < WORST, "{took:?}");
+    assert!(took < at_most(WORST), "{took:?}");
     (next, took)
 }
 
@@ -45,7 +46,7 @@ fn the_first_waiter_of_a_long_line_follows_a_killed_holder() {
         })
         .collect();
     took.sort();
-    assert!(took[3] < ms(200), "{took:?}");
+    assert!(took[3] < at_most(ms(200)), "{took:?}");
 }
 
 /// Kills neighbours in the line, and later the holder with the waiters behind it. If all members of

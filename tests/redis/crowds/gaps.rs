@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use portalock::{LockOptions, Mode, Wait};
 
-use super::{NAME, held, meter};
+use super::{NAME, held};
 use crate::support::crowd::{Crowd, slowdown};
 use crate::support::worker::Worker;
 use crate::support::{Server, SetAtEnd, wait_until};
@@ -16,15 +16,15 @@ fn waiters_keep_their_order_across_gaps_of_any_size() {
     const GAPS: [u64; 14] = [0, 0, 0, 0, 0, 14, 0, 240, 3, 4_000, 61_000, 0, 130_000, 17];
     for start in [0, (1 << 40) - 20] {
         let server = Server::start();
-        let (mut meter, holder) = (meter(&server), held(&server));
+        let holder = held(&server);
         let mut crowd = Crowd::at(&server.url(), NAME, GAPS.len());
         let draw =
             |count: u64| server.run::<u64>(&["INCRBY", "crowd-lock-line", &count.to_string()]);
         draw(start);
-        for (members, gap) in (2..).zip(GAPS) {
+        for (waiters, gap) in (1..).zip(GAPS) {
             draw(gap);
             crowd.begin_next(Mode::Exclusive, Wait::Forever);
-            meter.settle(NAME, members);
+            server.await_waiters(NAME, waiters);
         }
         holder.release().unwrap();
         assert_eq!(crowd.drain(GAPS.len()), Vec::from_iter(0..GAPS.len()));
@@ -35,18 +35,18 @@ fn waiters_keep_their_order_across_gaps_of_any_size() {
 #[test]
 fn stopped_waiters_in_the_line_are_passed_over_and_served_later() {
     let server = Server::start();
-    let (mut meter, holder) = (meter(&server), held(&server));
+    let holder = held(&server);
     let first = super::start(&server, 4);
-    meter.settle(NAME, 5);
-    let come = |members| {
+    server.await_waiters(NAME, 4);
+    let come = |waiters| {
         let mut worker = Worker::spawn(&server.url(), NAME);
         worker.tell(&format!("x {}", 60_000 * slowdown()));
-        meter.settle(NAME, members);
+        server.await_waiters(NAME, waiters);
         worker
     };
-    let mut stopped: Vec<_> = (6..=8).map(come).collect();
+    let mut stopped: Vec<_> = (5..=7).map(come).collect();
     let last = super::start(&server, 12);
-    meter.settle(NAME, 20);
+    server.await_waiters(NAME, 19);
     stopped.iter_mut().for_each(|worker| worker.stop());
     holder.release().unwrap();
     first.drain(4);
@@ -100,11 +100,11 @@ fn a_waiter_that_gives_up_lets_nobody_overtake() {
 fn a_call_makes_a_lost_counter_that_expires_and_ends_with_a_strange_one() {
     for counter in [None, Some(1_i64 << 60), Some(-(1 << 60))] {
         let server = Server::start();
-        let (mut meter, holder) = (meter(&server), held(&server));
+        let holder = held(&server);
         let mut crowd = Crowd::at(&server.url(), NAME, 6);
-        for members in 2..=7 {
+        for waiters in 1..=6 {
             crowd.begin_next(Mode::Exclusive, Wait::Forever);
-            meter.settle(NAME, members);
+            server.await_waiters(NAME, waiters);
         }
         match counter {
             None => server.run::<()>(&["DEL", "crowd-lock-line"]),

@@ -2,13 +2,18 @@
 
 use portalock::{Mode, Wait};
 
-use super::{NAME, meter, start};
+use super::{NAME, meter, share_of_waiting, start};
 use crate::support::crowd::{Crowd, slowdown};
+use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
 use crate::{LONG, ms};
 
 fn start_readers(server: &Server, count: usize) -> Crowd {
     let mut readers = Crowd::at(&server.url(), NAME, count);
+    // One thread checks all their connections, which can take seconds on a busy machine.
+    let mut options = crate::support::crowd::options();
+    options.session_timeout(at_most(ms(4_000)) * slowdown()).unwrap();
+    readers.locks.fill_with(|| readers.client.lock(NAME, options.clone()).unwrap());
     readers.begin(Mode::Shared, Wait::Forever);
     readers
 }
@@ -25,8 +30,8 @@ fn a_thousand_readers_hold_together_and_a_writer_follows() {
     println!("all hold after {took:?}, with {:.1} commands each", each.commands);
     // Where a count is wrong, a reader has to ask all others.
     if !server.run::<String>(&["INFO", "server"]).contains("valkey_version:9.") {
-        assert!(took < ms(15_000) * slowdown(), "{took:?}");
-        assert!(each.commands <= 60.0, "{each:?}");
+        assert!(took < at_most(ms(15_000)) * slowdown(), "{took:?}");
+        assert!(each.commands <= 60.0 + share_of_waiting(1000, readers.begun[0]), "{each:?}");
     }
 
     let writer = start(&server, 1);

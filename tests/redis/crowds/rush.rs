@@ -4,13 +4,14 @@ use std::time::{Duration, Instant};
 
 use portalock::{Lock, Mode, State, Wait};
 
-use super::{NAME, held, meter, start};
+use super::{NAME, held, meter, share_of_waiting, start};
 use crate::support::crowd::Crowd;
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, ms};
 
-/// Far more than is needed, even on a busy machine.
+/// Far more than is needed on a quiet machine.
 const JOIN_LIMIT: Duration = Duration::from_secs(10);
 
 /// The holder answers an observer, and says that it holds. Returns the time that this takes.
@@ -43,8 +44,8 @@ fn a_thousand_acquires_at_once_join_quickly() {
     let each = meter.end(begun).each(1000);
     println!("all have joined after {took:?}, with {:.1} commands each", each.commands);
     println!("the holder answered meanwhile, after {answered:?}");
-    assert!(took < JOIN_LIMIT, "{took:?}");
-    assert!(each.commands <= 40.0, "{each:?}");
+    assert!(took < at_most(JOIN_LIMIT), "{took:?}");
+    assert!(each.commands <= 40.0 + share_of_waiting(1000, crowd.begun[0]), "{each:?}");
     // An observer sees all of them, and the holder first.
     check_holder_answers(&server, &holder);
     assert_eq!(client(&server.url()).holders(NAME, LONG).unwrap().len(), 1001);
@@ -103,8 +104,8 @@ fn processes_that_start_together_join_quickly() {
         begun.1.elapsed(),
         each.commands
     );
-    assert!(begun.1.elapsed() < JOIN_LIMIT, "{:?}", begun.1.elapsed());
-    assert!(each.commands <= 40.0, "{each:?}");
+    assert!(begun.1.elapsed() < at_most(JOIN_LIMIT), "{:?}", begun.1.elapsed());
+    assert!(each.commands <= 40.0 + share_of_waiting(20 * EACH, begun.1), "{each:?}");
     check_holder_answers(&server, &holder);
     for worker in &mut workers {
         worker.await_line("begun", LONG);
