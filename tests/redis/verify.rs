@@ -83,8 +83,11 @@ fn verifications_may_follow_faster_than_answers() {
     let lock = unchecked(&proxy.url());
     lock.acquire(Wait::For(LONG)).unwrap();
     std::thread::scope(|scope| {
-        for _ in 0..250 {
-            scope.spawn(|| lock.verify(at_most(ms(1_500))).unwrap());
+        let verify = || lock.verify(at_most(ms(1_500))).unwrap();
+        let first = scope.spawn(verify);
+        // The first one has to succeed while others still follow, however long its limit is.
+        for _ in (1..).take_while(|sent| *sent < 250 || !first.is_finished()) {
+            scope.spawn(verify);
             std::thread::sleep(ms(10));
         }
     });
