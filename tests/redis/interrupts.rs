@@ -7,7 +7,7 @@ use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::timing::at_most;
 use crate::support::{Server, field, wait_until};
-use crate::unusable::{serve, swallow};
+use crate::unusable::{serve, swallow, unanswered_port};
 use crate::{LONG, lone_lock, ms, soon, status, wait};
 
 /// The longest time from the cancel or close to the end of the acquire.
@@ -35,8 +35,7 @@ fn useless_urls() -> Vec<(&'static str, String)> {
         ("a server that never answers", serve(swallow)),
         ("a server that closes at once", serve(drop)),
         ("a missing socket", "unix:///nowhere/redis.sock".into()),
-        // TEST-NET-1 (RFC 5737): no answer, or the error that there is no route.
-        ("an address that leads nowhere", "redis://192.0.2.1".into()),
+        ("an address that leads nowhere", unanswered_port()),
         ("a host that does not exist", "redis://no.invalid".into()),
     ]
 }

@@ -11,7 +11,7 @@ use portalock::{
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::unusable::{serve, swallow};
+use crate::unusable::{serve, swallow, unanswered_port};
 use crate::{LONG, client, lone_lock, ms, status, wait};
 
 /// Starts an acquire. The receiver gets the status that the callback was called with.
@@ -89,7 +89,7 @@ fn started_acquires_end_with_the_status_of_waiting_ones() {
 
 #[test]
 fn a_cancel_ends_a_started_acquire_without_a_server() {
-    for url in [&serve(swallow), "redis://192.0.2.1", "redis://no.invalid", "unix:///nowhere"] {
+    for url in [&*serve(swallow), &unanswered_port(), "redis://no.invalid", "unix:///nowhere"] {
         for pause in [0, 5, 100] {
             let lock = lone_lock(url, "jobs");
             let outcome = start(&lock, Mode::Exclusive, Wait::Forever);

@@ -256,3 +256,13 @@ fn an_acquire_uses_a_server_that_starts_later() {
     });
     assert!(lock.is_held());
 }
+
+/// Returns a URL at which a connect gets no answer, because the listener's backlog is full.
+pub fn unanswered_port() -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    socket2::SockRef::from(&listener).listen(0).unwrap();
+    let address = listener.local_addr().unwrap();
+    let unaccepted = std::net::TcpStream::connect(address).unwrap();
+    std::mem::forget((listener, unaccepted));
+    format!("redis://{address}")
+}
