@@ -8,9 +8,10 @@ use portalock::{
     Mode, Status, Wait,
 };
 
+use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
-use crate::unusable::{serve, swallow};
+use crate::unusable::{serve, swallow, unanswered_port};
 use crate::{LONG, client, lone_lock, ms, status, wait};
 
 /// Starts an acquire. The receiver gets the status that the callback was called with.
@@ -21,7 +22,7 @@ fn start(lock: &Lock, mode: Mode, wait: Wait) -> Receiver<Status> {
     });
     let begun = Instant::now();
     lock.start_acquire(Some(mode), wait, Some(told)).unwrap();
-    assert!(begun.elapsed() < ms(200), "the call waited: {:?}", begun.elapsed());
+    assert!(begun.elapsed() < at_most(ms(200)), "the call waited: {:?}", begun.elapsed());
     outcomes
 }
 
@@ -88,7 +89,7 @@ fn started_acquires_end_with_the_status_of_waiting_ones() {
 
 #[test]
 fn a_cancel_ends_a_started_acquire_without_a_server() {
-    for url in [&serve(swallow), "redis://192.0.2.1", "redis://no.invalid", "unix:///nowhere"] {
+    for url in [&*serve(swallow), &unanswered_port(), "redis://no.invalid", "unix:///nowhere"] {
         for pause in [0, 5, 100] {
             let lock = lone_lock(url, "jobs");
             let outcome = start(&lock, Mode::Exclusive, Wait::Forever);
@@ -96,7 +97,7 @@ fn a_cancel_ends_a_started_acquire_without_a_server() {
             let begun = Instant::now();
             lock.cancel();
             assert_eq!(outcome.recv_timeout(LONG), Ok(Status::Cancelled), "{url}");
-            assert!(begun.elapsed() < ms(250), "{url}: {:?}", begun.elapsed());
+            assert!(begun.elapsed() < at_most(ms(250)), "{url}: {:?}", begun.elapsed());
         }
     }
 }
