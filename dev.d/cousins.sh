@@ -151,14 +151,14 @@ cousin_tests() {
         "${RUN[@]}" "${suites[@]/#/--test=}" -- "${ALONE[@]}" "${@:4}"
 }
 
-# on_cousin NAME WHAT FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.
+# on_cousin NAME WHAT SUITE FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.
 on_cousin() {
     local step="$2 on $1"
     if ! need_cousin "$1"; then
         skip "$step" "this server cannot be installed here"
         return
     fi
-    cousin_tests "$step" "$1" redis "${@:3}"
+    cousin_tests "$step" "$1" "${@:3}"
 }
 
 # on_few_processors NAME "SUITE...": runs the heavy tests a few at a time with two I/O threads, and all others with eight.

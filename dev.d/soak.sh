@@ -58,6 +58,6 @@ soak_times() {
     count_steps
     build_tests
     REPEAT="./dev soak times" tests "tests with exact times" env PORTALOCK_EXACT_TIMES=1 \
-        "${RUN[@]}" "${WAITING[@]/#/--test=}" -- "${ALONE[@]}" "$@"
+        "${RUN[@]}" "${WAITING[@]/#/--test=}" --test=programs -- "${ALONE[@]}" "$@"
     exit 0
 }

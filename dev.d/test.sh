@@ -61,6 +61,7 @@ build_tests() {
     # The downloads take no time from the build. If one fails, its step tries again, and is then skipped.
     need_cousin valkey-9.1
     need_cousin redis-6.0
+    need_cousin redis-7.4
     finish check "build of the tests" || exit
 }
 
@@ -73,10 +74,12 @@ tests_in_real_time() {
     begin "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 \
         "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
     # This one refuses HELLO to a user without the rule, and lists no connections by id.
-    on_cousin redis-6.0 "replicas and full lists" replicas:: full_lists::
+    on_cousin redis-6.0 "replicas and full lists" redis replicas:: full_lists::
+    # This one refuses SUNSUBSCRIBE while it moves the slot.
+    on_cousin redis-7.4 "refused leaves" cluster shared::a_refused_leave
     REPEAT="PORTALOCK_IN_MEMORY=1 $REPEAT" finish tests "tests/redis, in memory"
     # This server counts too high. With a second I/O thread, which spins, it garbles what a connection publishes to itself.
-    on_cousin valkey-9.1 "wrong counts and garbling" counts:: exclusion:: garbling::
+    on_cousin valkey-9.1 "wrong counts and garbling" redis counts:: exclusion:: garbling::
 }
 
 has_nextest() { [ "${RUN[1]}" = nextest ]; }

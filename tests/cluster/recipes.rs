@@ -53,9 +53,7 @@ fn waiters_get_offers_and_follow_their_slot_without_harm_to_other_locks() {
     // The key of the queue has left, so the node redirects the script on the connection that both share.
     cluster.begin_move(NAME, home, (home + 1) % 3);
     assert!(semaphore(&own, NAME, 8).acquire(wait(LONG / 30)).is_err());
-    let keeps_connection = cluster.lets_leave(home, NAME);
     cluster.end_move(NAME, home, (home + 1) % 3);
     serve_all(queue);
-    let verified = other.verify(LONG);
-    assert_eq!(verified.is_ok(), keeps_connection, "{verified:?}");
+    other.verify(LONG).unwrap();
 }

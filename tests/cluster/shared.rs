@@ -315,3 +315,32 @@ fn a_storm_of_acquires_succeeds_while_slots_move() {
     let alone = || (0..2).all(|at| names.iter().all(|name| cluster.members(at, name) == 0));
     assert!(wait_until(LONG, alone), "a member has not left its channel");
 }
+
+/// A node refuses the leave during a long script. Redis 7.2 to 8.0 also do while they move the slot.
+#[test]
+fn a_refused_leave_costs_no_lock_of_another_slot() {
+    needs!(ShardedPubsub);
+    let cluster = Cluster::with(&[("lua-time-limit", "50"), ("cluster-node-timeout", "60000")]);
+    let (node, client) = (&cluster.nodes[0], sharing_client(&cluster.url()));
+    let mut options = LockOptions::new();
+    options.session_timeout(LONG).unwrap();
+    let locks = held_at(&cluster, &client, 0, &options);
+
+    let mut connection = node.connection();
+    let script = thread::spawn(move || {
+        redis::cmd("EVAL").arg("while true do end").arg(0).exec(&mut connection)
+    });
+    assert!(wait_until(LONG, || redis::cmd("PING").exec(&mut node.connection()).is_err()));
+    locks[0].release_wait(LONG).unwrap();
+    node.run::<()>(&["SCRIPT", "KILL"]);
+    script.join().unwrap().unwrap_err();
+    assert!(wait_until(LONG, || cluster.members(0, locks[0].name()) == 0));
+
+    let name = locks[1].name();
+    cluster.begin_move(name, 0, 1);
+    locks[1].release_wait(LONG).unwrap();
+    lone_lock(&cluster.url(), name).acquire(wait(LONG)).unwrap();
+    cluster.end_move(name, 0, 1);
+    locks[1].acquire(wait(LONG)).unwrap();
+    assert!(all_held(&locks[1..]));
+}

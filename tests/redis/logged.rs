@@ -1,11 +1,21 @@
 //! Records the library's log. A process has only one logger, and plain cargo runs all tests in one process.
 
+use std::cell::RefCell;
 use std::sync::{Mutex, Once};
 
 use log::kv::{Error, Key, Value, VisitSource};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
 static LINES: Mutex<Vec<Line>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static HOOK: RefCell<Option<Hook>> = const { RefCell::new(None) };
+}
+
+struct Hook {
+    message: &'static str,
+    run: Box<dyn FnOnce()>,
+}
 
 struct Line {
     level: Level,
@@ -28,6 +38,10 @@ impl Log for Recorder {
     }
 
     fn log(&self, record: &Record) {
+        let is_due = |hook: &mut Hook| record.args().as_str() == Some(hook.message);
+        if let Ok(Some(hook)) = HOOK.try_with(|hook| hook.borrow_mut().take_if(is_due)) {
+            (hook.run)();
+        }
         // Other tests acquire and release without a pause. Their lines would fill the memory.
         if record.level() == Level::Info && record.key_values().get("channel".into()).is_some() {
             return;
@@ -45,6 +59,11 @@ pub fn begin() {
     static BEGUN: Once = Once::new();
     BEGUN.call_once(|| log::set_logger(&Recorder).unwrap());
     log::set_max_level(LevelFilter::Info);
+}
+
+/// Runs a function inside the library's call, when this thread next logs the message.
+pub fn run_in_this_thread_at(message: &'static str, run: impl FnOnce() + 'static) {
+    HOOK.set(Some(Hook { message, run: Box::new(run) }));
 }
 
 /// The level of each line that has this text.

@@ -17,7 +17,7 @@ fn bulky_locks(client: &Client, count: usize) -> Vec<Lock> {
 }
 
 /// Starts an acquire of each lock. Returns their results.
-fn start_all(locks: &[Lock], mode: Mode, wait: Wait) -> Receiver<Status> {
+pub fn start_all(locks: &[Lock], mode: Mode, wait: Wait) -> Receiver<Status> {
     let (sender, results) = channel();
     for lock in locks {
         let sender = sender.clone();
@@ -30,7 +30,7 @@ fn start_all(locks: &[Lock], mode: Mode, wait: Wait) -> Receiver<Status> {
     results
 }
 
-fn expect_all(results: &Receiver<Status>, count: usize, status: Status) {
+pub fn expect_all(results: &Receiver<Status>, count: usize, status: Status) {
     (0..count).for_each(|_| assert_eq!(results.recv_timeout(LONG), Ok(status)));
 }
 
