@@ -47,8 +47,8 @@ mod transport;
 pub use api::*;
 pub use doctor::{Finding, Severity};
 pub use observe::{
-    Candidate, Evicted, Holder, LeaderWatch, LockInUse, Member, Pause, Period, Permits, Reaped,
-    Silence, UnknownSubscribers, View,
+    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Pause, Period, Permits,
+    Reaped, Silence, UnknownSubscribers, View,
 };
 #[doc(inline)]
 pub use protocol::shape::MAX_PERMITS;

@@ -20,6 +20,8 @@ pub struct HoldStatus {
     confirmed: RwLock<Option<(Arc<AtomicUptime>, Terms)>>,
     /// By how much its session has become shorter since then.
     shortened_by: AtomicUptime,
+    /// When the hold reaches its time limit. Zero if it has none.
+    ends: AtomicUptime,
 }
 
 impl HoldStatus {
@@ -33,6 +35,7 @@ impl HoldStatus {
             Usage::Returning => return,
         };
         self.shortened_by.reset();
+        self.ends.reset();
         *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) = Some((confirmed, terms));
     }
 
@@ -50,6 +53,7 @@ impl HoldStatus {
                         .advance(terms.certain_for().saturating_sub(shorter.certain_for()));
                 }
             }
+            Notice::Limited(ends) => self.ends.advance(*ends),
             Notice::Unheld => self.is_held.store(false, Ordering::Release),
             _ => {}
         }
@@ -69,6 +73,8 @@ impl HoldStatus {
         let terms = terms.shorter_by(self.shortened_by.get());
         // The clock comes last: a thread that stands still in between must not go by an old time.
         let (deadline, granted) = (Deadline::after(confirmed.get(), terms), self.granted.get());
-        Some(deadline.certainty(granted, now()))
+        let (ends, now) = (self.ends.get(), now());
+        let certainty = deadline.certainty(granted, now);
+        Some(if ends.is_zero() { certainty } else { certainty.within(ends.saturating_sub(now)) })
     }
 }

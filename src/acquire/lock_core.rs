@@ -271,6 +271,8 @@ impl LockCore {
                 handle.count(Tally::holds_no_more);
                 // Threads that wait for a verification can return now.
                 self.wake_sleepers(inner);
+                // Otherwise the timer of a time limit would keep the lock object until it fires.
+                self.alarm.wake();
             }
             Notice::Period(Storage::Invisible) => warn_of_invisible_period(),
             Notice::Lost(loss) => {
@@ -286,6 +288,7 @@ impl LockCore {
             | Notice::Period(_)
             | Notice::Renewed(_)
             | Notice::Shortened(_)
+            | Notice::Limited(_)
             | Notice::Deferred(_)
             | Notice::Verified
             | Notice::Suspended(_)
@@ -469,6 +472,7 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
         ),
         Notice::Reaped(_)
         | Notice::Renewed(_)
+        | Notice::Limited(_)
         | Notice::Unheld
         | Notice::Period(_)
         | Notice::Orphaned(..) => {}

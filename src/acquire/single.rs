@@ -13,7 +13,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::keepalive::uptime;
-use crate::machine::{HoldId, Job, Release, cancelled_error, not_held_error};
+use crate::machine::{HoldId, Job, Machine, Release, cancelled_error, not_held_error};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
 use crate::session::AttemptId;
@@ -100,6 +100,10 @@ impl LockCore {
     pub(super) fn finish_check(&self, check: Check) -> Result<()> {
         let mut inner = self.inner();
         loop {
+            // The keep-alive thread may be late.
+            if inner.machine.has_reached_limit(now()) {
+                self.change(&mut inner, Machine::expire);
+            }
             match inner.machine.held()? {
                 (attempt, _) if attempt != check.attempt => return Err(not_held_error()),
                 (_, verified) if verified >= check.asked => return Ok(()),

@@ -19,6 +19,19 @@ pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     }
 }
 
+/// The one text that fits a pattern without wildcards.
+pub(crate) fn only_match(pattern: &str) -> Option<String> {
+    let (mut text, mut rest) = (String::new(), pattern.chars());
+    while let Some(next) = rest.next() {
+        text.push(match next {
+            '*' | '?' | '[' => return None,
+            '\\' => rest.next().unwrap_or(next),
+            _ => next,
+        });
+    }
+    Some(text)
+}
+
 /// The rest of the pattern, if its beginning fits this byte.
 fn take(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
@@ -56,5 +69,6 @@ fn patterns_mean_what_they_mean_to_redis() {
         (r"a\*", "a*", "ab"),
     ] {
         assert!(fits(pattern, yes) && !fits(pattern, no), "{pattern}");
+        assert_eq!(only_match(pattern).as_deref(), pattern.contains('\\').then_some(yes));
     }
 }

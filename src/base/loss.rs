@@ -21,7 +21,8 @@ pub enum LossReason {
     /// The server is no longer the master: it has become a replica, the sentinels name another server or none,
     /// or the cluster has moved the lock's slot.
     Demoted = 6,
-    /// An operator has evicted the holder. No other client gets the lock before the grace is over.
+    /// An operator has evicted the holder, or it has reached `hold_at_most`.
+    /// No other client gets the lock before the grace is over.
     Evicted = 7,
     /// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
     Unreserved = 8,

@@ -231,6 +231,7 @@ pub struct LockOptions {
     least_session_timeout: Duration,
     grace: Option<Duration>,
     pub(crate) hold_at_least: Duration,
+    pub(crate) hold_at_most: Duration,
     pub(crate) linger: bool,
     /// Whether its holds get periods by other means than `hold_at_least`.
     pub(crate) expects_periods: bool,
@@ -261,6 +262,7 @@ impl Default for LockOptions {
             least_session_timeout: SESSION_TIMEOUT,
             grace: None,
             hold_at_least: Duration::ZERO,
+            hold_at_most: Duration::ZERO,
             linger: true,
             expects_periods: false,
             is_gate: false,
@@ -461,6 +463,14 @@ impl LockOptions {
     /// process, and an eviction ends it.
     pub fn hold_at_least(&mut self, span: Duration) -> Result<&mut Self> {
         self.hold_at_least = bounded("hold_at_least", span)?;
+        Ok(self)
+    }
+
+    /// Sets how long after its grant a hold ends: up to a year, or zero for no limit, which is the default. The holder is
+    /// then told of a loss with the reason `Evicted`, and keeps others out for its grace. A longer
+    /// [`hold_at_least`](Self::hold_at_least) goes on. The library cannot stop a thread that is still at work.
+    pub fn hold_at_most(&mut self, span: Duration) -> Result<&mut Self> {
+        self.hold_at_most = bounded("hold_at_most", span)?;
         Ok(self)
     }
 

@@ -39,7 +39,10 @@ pub struct pl_lock_in_use {
 }
 
 /// A list, each entry with what it points to.
-pub struct LockList(Vec<(pl_lock_in_use, Targets)>);
+pub struct LockList {
+    entries: Vec<(pl_lock_in_use, Targets)>,
+    is_truncated: bool,
+}
 
 /// The name, the name of the semaphore, and the first holder.
 type Targets = (CString, Option<CString>, HolderList);
@@ -72,7 +75,7 @@ fn entry(lock: LockInUse) -> (pl_lock_in_use, Targets) {
 /// @param timeout_ms  the limit for each wait for a server, in milliseconds: 0 to 31622400000 (a year)
 /// @param locks       receives the list; free it with `pl_locks_free`
 /// @param error       receives the error; may be `NULL`
-/// @retval PL_OK       the list is complete
+/// @retval PL_OK       there is a list; `pl_locks_truncated` says whether it was cut short
 /// @retval PL_DENIED   the user has no permission to list channels
 /// @retval PL_INVALID  an argument is not valid
 /// @retval PL_FORKED   a parent of this process made the client
@@ -88,22 +91,30 @@ pub extern "C" fn pl_list_locks(
     guard(error, || {
         check_place("locks", locks)?;
         let pattern = if pattern.is_null() { "*" } else { text("the pattern", pattern)? };
-        let found = get(client)?.list(pattern, span("the timeout", timeout_ms)?)?;
-        put("locks", locks, make(LockList(found.into_iter().map(entry).collect())))
+        let found = get(client)?.listing(pattern, span("the timeout", timeout_ms)?)?;
+        let entries = found.locks.into_iter().map(entry).collect();
+        put("locks", locks, make(LockList { entries, is_truncated: found.is_truncated }))
     })
 }
 
 /// Returns the length of a list; 0 for `NULL`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_locks_count(locks: *const pl_locks) -> usize {
-    shield(0, || with(locks, |list| list.0.len()).unwrap_or(0))
+    shield(0, || with(locks, |list| list.entries.len()).unwrap_or(0))
+}
+
+/// Returns whether a list was cut short, because a database has too many keys to search, about 100,000. Locks that only a
+/// period or a reservation keeps can then be missing. A pattern without wildcards needs no search. `false` for `NULL`.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_locks_truncated(locks: *const pl_locks) -> bool {
+    shield(false, || with(locks, |list| list.is_truncated).unwrap_or(false))
 }
 
 /// Returns an entry of a list; `NULL` if `index` is not less than the length. The entry lives until the list is
 /// freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_locks_at(locks: *const pl_locks, index: usize) -> *const pl_lock_in_use {
-    let found = || with(locks, |list| list.0.get(index).map(|entry| &raw const entry.0));
+    let found = || with(locks, |list| list.entries.get(index).map(|entry| &raw const entry.0));
     shield(None, || found().ok().flatten()).unwrap_or(ptr::null())
 }
 

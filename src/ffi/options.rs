@@ -423,6 +423,22 @@ pub extern "C" fn pl_lock_options_set_hold_at_least(
     set_lock(options, error, |options| options.hold_at_least(span("hold_at_least", ms)?).map(drop))
 }
 
+/// Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps others
+/// out for its grace. A longer `hold_at_least` goes on. The library cannot stop a thread that is still at work.
+///
+/// @param options  the options
+/// @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
+/// @param error    receives the error; may be `NULL`
+/// @return `PL_OK` or `PL_INVALID`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_options_set_hold_at_most(
+    options: *mut pl_lock_options,
+    ms: i64,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    set_lock(options, error, |options| options.hold_at_most(span("hold_at_most", ms)?).map(drop))
+}
+
 /// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
 /// portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks
 /// are freed. Without it, a lock stays only if the server does not keep its period.

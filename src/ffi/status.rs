@@ -100,7 +100,8 @@ pub const PL_LOSS_UNRESPONSIVE: pl_loss_reason = 4;
 pub const PL_LOSS_INTERNAL: pl_loss_reason = 5;
 /// The server is no longer the master, says the server itself, a sentinel or the cluster.
 pub const PL_LOSS_DEMOTED: pl_loss_reason = 6;
-/// An operator has evicted the holder. No other client gets the lock before the grace is over.
+/// An operator has evicted the holder, or it has reached `hold_at_most`.
+/// No other client gets the lock before the grace is over.
 pub const PL_LOSS_EVICTED: pl_loss_reason = 7;
 /// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
 pub const PL_LOSS_UNRESERVED: pl_loss_reason = 8;

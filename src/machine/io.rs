@@ -162,6 +162,8 @@ pub enum Notice {
     Renewed(Duration),
     /// The hold goes by these shorter times from now on.
     Shortened(Terms),
+    /// The hold ends at this uptime at the latest.
+    Limited(Duration),
     /// The server has answered the command for a period.
     Period(Storage),
     /// The job has not started, so its period is given back.

@@ -14,6 +14,7 @@ use super::release::{LateLeave, Release, Releasing, Stay};
 use super::retry::RetryPolicy;
 use super::returning::{self, Return};
 use super::settings::Settings;
+use super::time_limit::TimeLimit;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
@@ -37,6 +38,8 @@ pub struct Machine<C> {
     /// The end of the latest turn of a foreign member, and whether the next acquire has yet to wait for it.
     turn: Option<(Instant, bool)>,
     pub(super) period: Option<Period>,
+    /// The time limit of the present hold.
+    pub(super) limit: Option<TimeLimit>,
     pub(super) late_leaves: Vec<LateLeave<C>>,
     pub(super) outbox: Outbox<C>,
 }
@@ -74,6 +77,7 @@ impl<C: Clone> Machine<C> {
             expected: Expected::default(),
             turn: None,
             period: None,
+            limit: None,
             late_leaves: Vec::new(),
             outbox: Outbox { notices: VecDeque::new(), chores: VecDeque::new() },
         }
@@ -99,6 +103,7 @@ impl<C: Clone> Machine<C> {
     /// Whether [`Job::Upkeep`] has work, now or later.
     pub fn needs_upkeep(&self) -> bool {
         matches!(self.state, State::Suspended(..))
+            || self.limit.is_some()
             || !self.late_leaves.is_empty()
             || !self.outbox.chores.is_empty()
     }
@@ -238,6 +243,7 @@ impl<C: Clone> Machine<C> {
         if !self.is_latest(only) {
             return Err(not_held_error());
         }
+        self.expire(now);
         let has_run = matches!(how, Release::Plain | Release::Unconfirmed | Release::Confirmed(_));
         let (how, reason) = match (how, self.lingers_until(now)) {
             (Release::At(_), _) | (_, None) => (how, Stay::Grace),
@@ -258,6 +264,7 @@ impl<C: Clone> Machine<C> {
                 return Err(not_held_error());
             }
         };
+        self.limit = None;
         self.outbox.notices.push_back(Notice::Unheld);
         let (connection, attempt) = (hold.connection, self.member.attempt);
         let Release::At(at) = how else {
@@ -272,28 +279,9 @@ impl<C: Clone> Machine<C> {
             // A reader can acquire again in its own period. One member keeps others out as well as many.
             self.end_lingering(now.instant);
         }
-        self.late_leaves.push(LateLeave { connection, attempt, at, reason });
+        self.late_leaves.push(LateLeave { connection, attempt, at, reason, grace_ends: None });
         self.outbox.notices.push_back(Notice::Released);
         Ok(None)
-    }
-
-    /// Ends the hold of this attempt as lost, and leaves the lock channel after the grace. `false` if it has left.
-    pub fn evict(&mut self, attempt: AttemptId, now: Instant) -> bool {
-        let terms = self.settings.terms;
-        let at = now + terms.reap_after().saturating_sub(terms.certain_for());
-        if let Some(hold) = self.hold().filter(|_| attempt == self.member.attempt) {
-            let connection = hold.connection.clone();
-            self.late_leaves.push(LateLeave { connection, attempt, at, reason: Stay::Grace });
-            let message = "an operator has evicted the holder".to_owned();
-            self.lose(Loss { reason: LossReason::Evicted, message });
-        }
-        let leave = self.late_leaves.iter_mut().find(|leave| leave.attempt == attempt);
-        leave.map(|leave| leave.at = leave.at.min(at)).is_some()
-    }
-
-    /// Lets the holds that have ended for the program leave the lock channel now.
-    pub fn end_grace(&mut self, now: Instant) {
-        self.late_leaves.iter_mut().for_each(|leave| leave.at = now);
     }
 
     /// Ends a job that nobody can drive any more.
@@ -301,7 +289,9 @@ impl<C: Clone> Machine<C> {
         let error = Error::new(Status::Internal, why);
         match (job, &self.state) {
             (Job::Acquire(hold), _) if self.is_acquiring(hold) => self.fail(error, now),
-            (Job::Upkeep, State::Suspended(..)) => {
+            (Job::Upkeep, state)
+                if matches!(state, State::Suspended(..)) || self.limit.is_some() =>
+            {
                 self.lose(Loss::of(LossReason::Internal, &error))
             }
             _ => {}
@@ -539,6 +529,7 @@ impl<C: Clone> Machine<C> {
     }
 
     fn step_upkeep(&mut self, input: Input, now: Now) -> Action<C> {
+        self.expire(now);
         let left = self.time_left(now);
         if let State::Suspended(_, returning) = &mut self.state {
             if let Input::NotJoined(error) = input {
@@ -549,18 +540,19 @@ impl<C: Clone> Machine<C> {
                 self.lose(loss);
             }
         }
-        let due = self.late_leaves.extract_if(.., |leave| leave.at <= now.instant);
+        let due = self.late_leaves.extract_if(.., |leave| leave.due() <= now.instant);
         self.outbox
             .chores
             .extend(due.map(|its| Action::Call(its.connection, its.attempt, Call::Leave)));
         if let Some(chore) = self.outbox.chores.pop_front() {
             return chore;
         }
-        let next_leave = self.late_leaves.iter().map(|leave| leave.at).min();
+        let expiry = self.limit.map(|limit| now.instant + limit.left(now));
+        let next_end = self.late_leaves.iter().map(LateLeave::due).chain(expiry).min();
         match left.and_then(|left| self.step_return(left, now.instant)) {
-            Some(Action::Wait(until)) => Action::Wait(until.into_iter().chain(next_leave).min()),
+            Some(Action::Wait(until)) => Action::Wait(until.into_iter().chain(next_end).min()),
             Some(action) => action,
-            None if next_leave.is_some() => Action::Wait(next_leave),
+            None if next_end.is_some() => Action::Wait(next_end),
             None => Action::End(Ok(()), None),
         }
     }
@@ -623,6 +615,7 @@ impl<C: Clone> Machine<C> {
             is_shortened: false,
         });
         self.member.id = Some(id);
+        self.limit_hold(self.settings.hold_at_most, now.uptime);
         self.outbox.notices.push_back(Notice::Granted { waited, is_hand_over });
         true
     }
@@ -691,7 +684,8 @@ impl<C: Clone> Machine<C> {
         self.lose(loss);
     }
 
-    fn lose(&mut self, loss: Loss) {
+    pub(super) fn lose(&mut self, loss: Loss) {
+        self.limit = None;
         let Outbox { notices, chores } = &mut self.outbox;
         match replace(&mut self.state, State::Lost(loss.clone())) {
             State::Releasing(releasing) => chores.push_back(Action::Discard(releasing.connection)),

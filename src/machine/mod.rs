@@ -6,6 +6,7 @@
 mod acquire;
 mod arrival;
 mod errors;
+mod eviction;
 mod io;
 mod join;
 mod lock;
@@ -17,6 +18,7 @@ mod retry;
 mod returning;
 mod settings;
 mod silence;
+mod time_limit;
 
 pub use arrival::Arrival;
 pub use errors::pause_error;

@@ -46,6 +46,14 @@ pub(super) struct LateLeave<C> {
     pub(super) attempt: AttemptId,
     pub(super) at: Instant,
     pub(super) reason: Stay,
+    /// The program may be at work until then, even if its period ends early.
+    pub(super) grace_ends: Option<Instant>,
+}
+
+impl<C> LateLeave<C> {
+    pub(super) fn due(&self) -> Instant {
+        self.grace_ends.map_or(self.at, |end| end.max(self.at))
+    }
 }
 
 /// Why a membership outlasts its hold.

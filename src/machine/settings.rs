@@ -39,6 +39,7 @@ pub struct Settings {
     pub mutant: Option<Mutant>,
     pub(super) connect_timeout: Duration,
     pub(super) hold_at_least: Duration,
+    pub(super) hold_at_most: Duration,
     /// Whether an acquire needs the server's word that no period runs.
     pub(super) has_periods: bool,
     /// Whether a released hold stays a member until the end of a period that the server keeps.
@@ -69,6 +70,7 @@ impl Settings {
             mutant: None,
             connect_timeout,
             hold_at_least: options.hold_at_least,
+            hold_at_most: options.hold_at_most,
             has_periods: options.has_periods(),
             lingers: options.linger,
             tokens: options

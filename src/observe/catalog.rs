@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::ask::{Observer, accepted};
 use crate::base::error::Result;
-use crate::protocol::{HolderId, Names, client_list};
+use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
+use crate::protocol::{HolderId, Mode, Names, client_list};
 use crate::resp::Said;
 
 /// The channels of the line, the readers and the writers of all locks.
@@ -13,9 +14,20 @@ const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
 /// The search for keys ends after this many steps of 10,000 keys, so that a large database costs little.
 const SCANS: usize = 10;
 
+/// The locks of one server.
+pub(super) struct Catalog {
+    pub(super) channels: BTreeSet<String>,
+    /// Whether locks that have only keys can be missing.
+    pub(super) is_truncated: bool,
+}
+
 /// Members of this library follow a channel beside the lock channel. Those of portalocker have the lock's name in that of their
-/// connection. A holder that is away has only a key.
-pub(super) fn lock_channels(observer: &mut Observer, in_cluster: bool) -> Result<BTreeSet<String>> {
+/// connection. A holder that is away has only a key. `exact` is the only name that the caller wants, if there is one.
+pub(super) fn lock_channels(
+    observer: &mut Observer,
+    in_cluster: bool,
+    exact: Option<Names>,
+) -> Result<Catalog> {
     let (command, rule) = if in_cluster {
         ("SHARDCHANNELS", "+pubsub|shardchannels")
     } else {
@@ -35,9 +47,41 @@ pub(super) fn lock_channels(observer: &mut Observer, in_cluster: bool) -> Result
     let subscribed =
         list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
     let foreign = subscribed.filter_map(|one| channel_of_member(one.name));
-    let mut channels = reserved_channels(observer)?;
-    channels.extend(own.chain(foreign).map(str::to_owned));
-    Ok(channels)
+    let mut catalog = reserved_channels(observer)?;
+    if catalog.is_truncated
+        && let Some(plain) = exact
+    {
+        look_up(observer, &plain, &mut catalog)?;
+    }
+    catalog.channels.extend(own.chain(foreign).map(str::to_owned));
+    Ok(catalog)
+}
+
+/// Asks for the keys of a name and of all inner locks that it can have.
+fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Result<()> {
+    let inner = (0..MAX_PERMITS).map(Role::Slot).chain(Shape::all_with_size().map(Role::Size));
+    let locks =
+        Vec::from_iter(inner.chain([Role::Plain]).filter_map(|role| role.under(plain).ok()));
+    // At a URL for one node of a cluster, the keys of a lock are in different slots. So each has its own command.
+    let keys = locks.iter().flat_map(|names| {
+        let [writer, readers] =
+            [Mode::Exclusive, Mode::Shared].map(|mode| names.reservation_key(mode));
+        [writer, readers, names.pause_key()].map(|key| (names.channel(), key))
+    });
+    for (_, key) in keys.clone() {
+        observer.ask(&["EXISTS", &key.to_string()]);
+    }
+    catalog.is_truncated = false;
+    for (channel, _) in keys {
+        match observer.said()? {
+            Said::Number(0) => {}
+            Said::Number(_) => _ = catalog.channels.insert(channel.to_owned()),
+            // Another master has the name, and is asked too.
+            Said::Refused { code, .. } if code == "MOVED" => {}
+            _ => catalog.is_truncated = true,
+        }
+    }
+    Ok(())
 }
 
 /// The lock channel in the name of a member's connection.
@@ -47,7 +91,7 @@ fn channel_of_member(name: &str) -> Option<&str> {
 }
 
 /// The channels of the locks that have a reservation or a pause. Empty for a user who may not run `SCAN`.
-fn reserved_channels(observer: &mut Observer) -> Result<BTreeSet<String>> {
+fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
     let channel_of = |key: &str| {
         let stem = key.strip_suffix("-shared").unwrap_or(key).strip_suffix("lock-hold")?;
         String::from_utf8(Names::channel_of(format!("{stem}{:032x}", 0).as_bytes())?.to_vec()).ok()
@@ -62,12 +106,12 @@ fn reserved_channels(observer: &mut Observer) -> Result<BTreeSet<String>> {
         let (_, records) = page(observer, &scans[1], records)?.unwrap_or_default();
         let paused = records.iter().filter_map(|key| key.strip_suffix("-pause"));
         channels.extend(holds.iter().map(String::as_str).chain(paused).filter_map(channel_of));
-        if next == "0" {
+        cursor = next;
+        if cursor == "0" {
             break;
         }
-        cursor = next;
     }
-    Ok(channels)
+    Ok(Catalog { channels, is_truncated: cursor != "0" })
 }
 
 /// The next cursor and the keys, from the answer to `scan`. `None` if the server does not allow it.

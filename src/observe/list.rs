@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::answers::Answers;
 use super::ask::{AT_ONCE, Observer};
-use super::catalog::lock_channels;
+use super::catalog::{Catalog, lock_channels};
 use super::holders::ASK_AGAIN;
 use super::member::{Holder, Member};
 use super::pause::Pause;
@@ -136,8 +136,19 @@ impl Inner {
     }
 }
 
-/// The locks in use, and the pauses by name.
-type Listing = (Vec<LockInUse>, BTreeMap<String, Pause>);
+/// The locks in use.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Listing {
+    /// In the order of their names.
+    pub locks: Vec<LockInUse>,
+    /// Whether a database has too many keys to search, about 100,000. Locks that only a period or a reservation keeps can
+    /// then be missing. A pattern without wildcards needs no search.
+    pub is_truncated: bool,
+    /// For the command: the pauses by name.
+    #[doc(hidden)]
+    pub pauses: BTreeMap<String, Pause>,
+}
 
 impl Client {
     /// Returns the locks in use whose names fit the pattern, in the order of their names. In a cluster it asks all
@@ -153,17 +164,21 @@ impl Client {
     /// * `Server`: a server cannot show periods and reservations now, as while it loads its data.
     /// * Any other status says why a server cannot be used.
     pub fn list(&self, pattern: &str, timeout: Duration) -> Result<Vec<LockInUse>> {
-        Ok(self.list_all(pattern, timeout, false)?.0)
+        Ok(self.listing(pattern, timeout)?.locks)
+    }
+
+    /// Does the same as [`list`](Self::list), and also says whether the list was cut short.
+    ///
+    /// # Errors
+    /// Those of `list`.
+    pub fn listing(&self, pattern: &str, timeout: Duration) -> Result<Listing> {
+        self.list_all(pattern, timeout, false)
     }
 
     /// For the command: the same, and the pauses by name, also of locks that are not in use. A semaphore has those of its
     /// inner locks.
     #[doc(hidden)]
-    pub fn list_with_pauses(
-        &self,
-        pattern: &str,
-        timeout: Duration,
-    ) -> Result<(Vec<LockInUse>, BTreeMap<String, Pause>)> {
+    pub fn list_with_pauses(&self, pattern: &str, timeout: Duration) -> Result<Listing> {
         self.list_all(pattern, timeout, true)
     }
 
@@ -180,17 +195,18 @@ impl Client {
         let Some(cluster) = self.target().cluster() else {
             return self.converse(None, timeout, list);
         };
-        let (mut locks, mut pauses) = Listing::default();
+        let mut all = Listing::default();
         for node in &cluster.layout()?.members {
             if let topology::Role::Master(_) = node.role {
                 let of_node =
                     Dialogue::hold(&node.server, timeout, |mut dialogue| list(&mut dialogue))?;
-                locks.extend(of_node.0);
-                pauses.extend(of_node.1);
+                all.locks.extend(of_node.locks);
+                all.pauses.extend(of_node.pauses);
+                all.is_truncated |= of_node.is_truncated;
             }
         }
-        locks.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok((locks, pauses))
+        all.locks.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(all)
     }
 
     fn list_at(
@@ -205,7 +221,10 @@ impl Client {
             glob::matches(pattern.as_bytes(), self.pool.name_in(channel).as_bytes())
         };
         let (mut wanted, mut wholes) = (Vec::new(), BTreeMap::<String, Inner>::new());
-        for channel in lock_channels(observer, self.target().cluster().is_some())? {
+        let exact = glob::only_match(pattern).and_then(|name| self.names_of(&name).ok());
+        let Catalog { channels, is_truncated } =
+            lock_channels(observer, self.target().cluster().is_some(), exact)?;
+        for channel in channels {
             let Some(Ok(names)) = channel.strip_prefix(prefix).map(|name| self.names_of(name))
             else {
                 continue;
@@ -236,7 +255,7 @@ impl Client {
             }
         }
         asked.extend(observer.ask_all(&wanted, timeout, with_pauses)?);
-        self.join(&asked, &wholes, fits)
+        Ok(Listing { is_truncated, ..self.join(&asked, &wholes, fits)? })
     }
 
     /// Makes an entry for each ordinary lock and each semaphore whose channel fits.
@@ -286,10 +305,11 @@ impl Client {
         let named = |(channel, pause): (&String, Option<Pause>)| {
             Some((self.pool.name_in(channel).to_owned(), pause?))
         };
-        Ok((
-            locks.into_values().filter(LockInUse::is_used).collect(),
-            pauses.into_iter().filter_map(named).collect(),
-        ))
+        Ok(Listing {
+            locks: locks.into_values().filter(LockInUse::is_used).collect(),
+            pauses: pauses.into_iter().filter_map(named).collect(),
+            is_truncated: false,
+        })
     }
 }
 

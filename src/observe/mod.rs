@@ -24,7 +24,7 @@ mod watch;
 
 pub use eviction::Evicted;
 pub use holders::{Permits, View};
-pub use list::LockInUse;
+pub use list::{Listing, LockInUse};
 pub use member::{Holder, Member};
 pub use pause::Pause;
 pub use period::Period;

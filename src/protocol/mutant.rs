@@ -118,6 +118,8 @@ pub enum Mutant {
     RefuseUndecided,
     /// Keeps the session of a hold, although the setting that it follows was lowered.
     KeepLongSession,
+    /// Frees the lock as soon as its hold has reached `hold_at_most`.
+    ExpireWithoutGrace,
     /// Ends the pause of a lock at the release of a reader that has returned.
     ReaderEndsPause,
     /// Lets another connection remove the entry of a writer that has ended the pause, at whichever master.

@@ -317,6 +317,7 @@ static pl_lock *new_lock(uint64_t *dice)
         ANSWERS(PL_OK, pl_lock_options_set_reconnect(options, below(dice, 4) == 0, &error));
     }
     ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, below(dice, 8) ? 0 : 20, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_hold_at_most(options, below(dice, 4) ? 0 : 3600000, &error));
     ANSWERS(PL_OK, pl_lock_options_set_linger(options, below(dice, 2), &error));
     ANSWERS(PL_OK, pl_lock_options_set_resizable(options, below(dice, 2), &error));
     const unsigned kind = below(dice, 7);
@@ -392,6 +393,7 @@ static void list(uint64_t *dice)
     ONE_OF(ALWAYS | NETWORK, pl_list_locks(any_client(dice), NULL, soon(dice), &found, &error));
     for (size_t i = 0; i < pl_locks_count(found); i++)
         CHECK((pl_locks_at(found, i)->holder == NULL) == (pl_locks_at(found, i)->holders == 0));
+    CHECK(!pl_locks_truncated(found));
     pl_locks_free(found);
 }
 

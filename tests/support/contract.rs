@@ -33,10 +33,12 @@ struct Subject<'a> {
 
 /// Checks all kinds at the servers of this URL, which have these ports.
 pub fn check_all_kinds(url: &str, ports: &[u16]) {
-    let clauses: [fn(&Subject); 6] = [
+    let clauses: [fn(&Subject); 8] = [
         a_holder_excludes_others,
         waiters_are_served_unless_they_give_up,
         a_loss_is_reported_once,
+        a_hold_ends_at_its_limit_and_keeps_others_out_for_the_grace,
+        a_limit_leaves_a_longer_period_alone,
         a_period_outlasts_the_release_unless_it_is_unused,
         |subject| a_silent_server_confirms_nothing(subject, options()),
         |subject| a_silent_server_confirms_nothing(subject, with_period()),
@@ -177,4 +179,38 @@ fn a_silent_server_confirms_nothing(subject: &Subject, options: LockOptions) {
         [Some(Status::Timeout); 2]
     );
     assert!(!holder.is_held() && begun.elapsed() < LONG / 2);
+}
+
+fn a_hold_ends_at_its_limit_and_keeps_others_out_for_the_grace(subject: &Subject) {
+    let first = subject.held(subject.url, options());
+    let hung = subject.object(subject.url, options().hold_at_most(SHORT).unwrap().clone());
+    let losses = watch(&hung);
+    let released = std::thread::scope(|scope| {
+        scope.spawn(|| hung.acquire(Wait::For(LONG)).unwrap());
+        // The time in the queue does not count.
+        assert!(losses.recv_timeout(2 * SHORT).is_err());
+        let released = Instant::now();
+        first.release().unwrap();
+        released
+    });
+    assert!(hung.certain_for() <= Some(SHORT));
+    first.acquire(Wait::For(LONG)).unwrap();
+    assert!(!hung.is_held() && released.elapsed() >= 2 * SHORT);
+    let (_, loss) = losses.recv_timeout(LONG).unwrap();
+    assert!(
+        loss.reason == LossReason::Evicted && loss.message.contains("200 ms (hold_at_most)"),
+        "{loss:?}"
+    );
+    assert_eq!(status(hung.release()), Some(Status::Lost));
+    first.verify(LONG).unwrap();
+}
+
+fn a_limit_leaves_a_longer_period_alone(subject: &Subject) {
+    let hung = subject.object(subject.url, with_period().hold_at_most(SHORT).unwrap().clone());
+    let losses = watch(&hung);
+    hung.acquire(Wait::For(LONG)).unwrap();
+    losses.recv_timeout(LONG).unwrap();
+    assert_eq!(status(hung.release()), Some(Status::Lost));
+    let next = subject.object(subject.url, options());
+    assert_eq!(status(next.acquire(Wait::For(3 * SHORT))), Some(Status::Timeout));
 }

@@ -10,7 +10,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::{Loss, LossReason};
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
-use crate::keepalive::Task;
+use crate::keepalive::{Task, uptime};
 use crate::machine::{HoldId, Release, in_use_error};
 use crate::protocol::Mode;
 
@@ -67,6 +67,12 @@ impl Composite {
         let period = self.handle.options.hold_at_least;
         if !period.is_zero() {
             cores.iter().for_each(|core| _ = core.begin_period(period, true));
+        }
+        let (limit, granted_at) = (self.handle.options.hold_at_most, uptime());
+        if !limit.is_zero() {
+            for core in &cores {
+                core.change(&mut core.inner(), |machine, _| machine.limit_hold(limit, granted_at));
+            }
         }
         inner.granted =
             cores.iter().map(|core| (core.clone(), core.handle.latest_hold())).collect();

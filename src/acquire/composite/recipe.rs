@@ -65,6 +65,8 @@ impl Plan {
             // Only a hold of the whole is kept, and not the parts of an acquire that fails.
             (options.expects_periods, options.hold_at_least) =
                 (options.has_periods(), Duration::ZERO);
+            // The limit counts from the grant of the whole, too.
+            options.hold_at_most = Duration::ZERO;
             Ok((names, options))
         };
         Self { recipe: Box::new(recipe), blueprint: Box::new(blueprint) }

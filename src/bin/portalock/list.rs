@@ -3,20 +3,21 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use portalock::{Client, LockInUse, Pause};
+use portalock::{Client, Listing, LockInUse, Pause};
 use serde_json::{Value, json};
 
 use crate::arguments::List;
 use crate::failure::Outcome;
 use crate::member::{self, now_ms};
-use crate::output::{plain, print, span};
+use crate::output::{plain, print, say, span};
 use crate::{exit, pause, table};
 
 const HEADINGS: [&str; 5] = ["NAME", "MODE", "FOR", "WAITERS", "HOLDER"];
 
 /// Prints the locks whose names fit the pattern.
 pub fn list(client: &Client, arguments: &List) -> Outcome {
-    let (locks, pauses) = client.list_with_pauses(&arguments.pattern, arguments.timeout)?;
+    let Listing { locks, pauses, is_truncated, .. } =
+        client.list_with_pauses(&arguments.pattern, arguments.timeout)?;
     let now_ms = now_ms();
     let json = |lock: &LockInUse| {
         let pause = pauses.get(lock.part_of.as_ref().unwrap_or(&lock.name));
@@ -26,6 +27,11 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
         true => format!("{}\n", Value::from_iter(locks.iter().map(json))),
         false => table::aligned("", HEADINGS, rows(&locks, pauses, now_ms).into_iter()),
     })?;
+    if is_truncated {
+        say(
+            "the list is incomplete: the database has too many keys to find every period and reservation; list a lock by its exact name",
+        );
+    }
     Ok(exit::OK)
 }
 

@@ -22,6 +22,14 @@ pub struct Certainty {
     pub left: Option<Time>,
 }
 
+impl Certainty {
+    /// Returns the certainty of a hold that reaches its time limit after this time.
+    pub fn within(self, limit: Time) -> Self {
+        let left = if limit.is_zero() { None } else { self.left.map(|left| left.min(limit)) };
+        Self { left, ..self }
+    }
+}
+
 impl Deadline {
     /// Returns the deadline that follows a confirmed time: that of the reservation if there is one, or else that of the
     /// connection.

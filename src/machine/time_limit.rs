@@ -1,0 +1,27 @@
+//! The limit of `hold_at_most`.
+
+use std::time::Duration;
+
+use super::io::Now;
+use crate::base::loss::{Loss, LossReason};
+
+#[derive(Clone, Copy)]
+pub(super) struct TimeLimit {
+    pub(super) span: Duration,
+    /// An uptime, so that a suspended machine does not stretch the hold.
+    pub(super) ends: Duration,
+}
+
+impl TimeLimit {
+    pub(super) fn left(self, now: Now) -> Duration {
+        self.ends.saturating_sub(now.uptime)
+    }
+
+    pub(super) fn loss(self) -> Loss {
+        let message = format!(
+            "the hold has reached its limit of {} ms (hold_at_most)",
+            self.span.as_millis()
+        );
+        Loss { reason: LossReason::Evicted, message }
+    }
+}
