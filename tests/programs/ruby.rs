@@ -54,6 +54,11 @@ fn a_period_is_shown_and_stays_only_if_its_job_may_have_started() {
 }
 
 #[test]
+fn a_hung_thread_loses_its_hold_at_the_time_limit() {
+    passes("test_time_limit.rb");
+}
+
+#[test]
 fn a_hold_outlives_its_connection() {
     passes("test_reconnect.rb");
 }

@@ -26,6 +26,25 @@ class JobParkingTest < JobsCase
     assert_no_job_has_failed
   end
 
+  def test_parked_jobs_get_past_a_hung_one_which_is_retried_when_it_ends
+    worker("a")
+    holders = KINDS.map { |kind| client.lock("Bounded#{kind}(#{name})").acquire }
+    touch("1-hangs")
+    open_all
+    [1, 2].each do |id|
+      enqueue("Bounded", "a", id)
+      await_parked(id)
+    end
+    holders.each(&:release)
+    await("begins", 2)
+    KINDS.each { |kind| assert_equal [1, 2], ids("begins", kind) }
+    FileUtils.rm(Dir[path("*-hangs")])
+    await("loses", 1)
+    eventually("two losses") { server.run("ZRANGE", "retry", 0, -1).grep(/Job-1".*hold_at_most/).size == 2 }
+    retry_all(server.run("ZCARD", "retry"))
+    await("begins", 1, times: 2)
+  end
+
   def test_parked_readers_run_together
     worker("a", THREADS: 8)
     writers = KINDS.map { |kind| client.lock("Reading#{kind}(#{name})").acquire }

@@ -6,6 +6,19 @@ require_relative "helper"
 class PeriodTest < PortalockTest
   Interrupted = Class.new(StandardError)
 
+  def test_a_listing_says_when_the_search_for_periods_was_cut_short
+    large = RedisServer.new
+    own = client(large.url)
+    own.lock(lock_name, hold_at_least: 3600, linger: false).acquire.release(confirm: LONG)
+    refute_predicate own.listing, :truncated?
+    large.run("EVAL", "for i = 1, 200000 do redis.call('set', i, '') end", 0)
+    assert_predicate own.listing(timeout: LONG), :truncated?
+    exact = own.listing(lock_name)
+    assert_equal [[lock_name], false], [exact.locks.map(&:name), exact.truncated?]
+  ensure
+    large&.stop
+  end
+
   def test_observers_see_a_period_and_its_end
     lock = hourly.acquire.tap(&:verify)
     working, = lock.holders

@@ -14,7 +14,7 @@ module Portalock
     # The settings with a time.
     SPANS = %i[
       connect_timeout keepalive session_timeout grace check_interval unavailable_timeout health_check_interval
-      idle_timeout hold_at_least fencing_expiry
+      idle_timeout hold_at_least hold_at_most fencing_expiry
     ].freeze
 
     class << self
@@ -97,7 +97,7 @@ module Portalock
       end
 
       def set(kind, pointer, name, value)
-        value = milliseconds(value) if SPANS.include?(name)
+        value = span(name, value) if SPANS.include?(name)
         value = value ? true : false if FLAGS.include?(name)
         values = Array(value)
         values = values.map { |word| text(word, "the #{name.to_s.tr("_", " ")}") } if TEXTS.include?(name)
@@ -105,6 +105,18 @@ module Portalock
         check_number(value, "take", 1, 256) if name == :take
 
         Native.call(:"pl_#{kind}_options_set_#{name}", pointer, *values)
+      end
+
+      def span(name, seconds)
+        raise TypeError, "seconds expected, got #{seconds.inspect}" if seconds.is_a?(Complex)
+
+        value = milliseconds(seconds)
+        # Rounded up to 0, a time that has just run out would mean no limit.
+        raise Invalid, "a time must not be negative: #{seconds}" if name == :hold_at_most && seconds.negative?
+
+        value
+      rescue TypeError, Invalid => e
+        raise e.exception("#{name}: #{e.message}"), cause: nil
       end
 
       def check_number(value, what, least, most)

@@ -65,6 +65,9 @@ module Portalock
     #   The default is 0
     # @param linger [Boolean] whether a lock that is released within that time stays subscribed until its end. That
     #   keeps out portalocker and portalock 0.1, which know no periods. The default is true
+    # @param hold_at_most [Numeric] how long after its grant a hold ends: up to a year, or 0 for no limit, which is the
+    #   default. It is then lost as +:evicted+, and keeps others out for its grace, also threads that wait for the same
+    #   object. A longer hold_at_least goes on. The library cannot stop a thread that is still at work
     # @param resizable [Boolean] let a {Semaphore} accept holders with another number of permits. Each client takes
     #   only slots below its own number, so the holders never exceed the greatest one in use
     # @param take [Integer] how many permits of a {Semaphore} each acquire takes, all or none. The default is 1
@@ -96,12 +99,12 @@ module Portalock
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
              session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
-             fencing_expiry: nil, linger: nil, resizable: nil, take: nil, &block)
+             fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, &block)
       made = Lock.new(
         self, name,
         mode: (Arguments.mode(shared) unless shared.nil?),
         timeout: (Arguments.timeout(timeout) unless timeout == :default),
-        hold_at_least: hold_at_least, linger: linger, resizable: resizable, take: take,
+        hold_at_least: hold_at_least, hold_at_most: hold_at_most, linger: linger, resizable: resizable, take: take,
         fail_when_locked: fail_when_locked, fencing: fencing, label: label, disclose: disclose,
         check_interval: check_interval, unavailable_timeout: unavailable_timeout,
         health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace,

@@ -12,8 +12,10 @@ module Portalock
     RECHECK = 0.1
     private_constant :RECHECK
 
-    def initialize(inbox)
+    # @param limit [TimeLimit, nil]
+    def initialize(inbox, limit)
       @inbox = inbox
+      @limit = limit
       # Held for a release and for a change of turn, so that a release cannot hit the next turn.
       @mutex = Mutex.new
       @turn = nil
@@ -91,6 +93,15 @@ module Portalock
       lost_error if @former[owner] == :lost
     end
 
+    # @return [Boolean] whether a block of another thread runs, which a time limit may have let in
+    def overtaken_by_block? = !@limit.nil? && foreign_block?
+
+    # Lets the grace of the present turn begin, if it has a time limit and its hold is over.
+    def note_end
+      turn = @turn
+      turn.ended! if @limit && turn&.unreleased? && !@inbox.holding?
+    end
+
     # Ends all waits with {Cancelled}.
     def cancel
       @queue.dup.each(&:cancel)
@@ -124,8 +135,12 @@ module Portalock
     end
 
     def nested?(owner)
+      using?(owner) || @queue.any? { |waiter| waiter.of?(owner) } || (@limit&.in_block?(owner) && loss_of(owner))
+    end
+
+    def using?(owner)
       turn = @turn
-      (turn&.of?(owner) && busy? && turn.equal?(@turn)) || @queue.any? { |waiter| waiter.of?(owner) }
+      turn&.of?(owner) && busy? && turn.equal?(@turn)
     end
 
     # In the order in which an acquire goes through these states, because it may move on meanwhile.
@@ -133,9 +148,27 @@ module Portalock
       @inbox.expecting? || @turn&.running? || @inbox.holding?
     end
 
+    def open_to?(following)
+      return !busy? unless @limit && @turn
+
+      note_end
+      return @turn.used? && @limit.over?(@turn) if busy?
+
+      !overtakes?(following) || following.of?(@turn.owner) || @limit.over?(@turn)
+    end
+
+    # Whether the owner of the present turn may still believe in its hold when this one begins.
+    def overtakes?(following)
+      return false unless @turn&.unreleased?
+      return @turn.running? if @turn.block?
+
+      # An acquire in on_lost restores the hold for its owner.
+      following.block? || !reporting_loss?
+    end
+
     def admit?(turn)
       # A release can have the mutex for longer than the caller wants to wait.
-      return false if !@queue.first.equal?(turn) || busy? || @mutex.locked?
+      return false if !@queue.first.equal?(turn) || !open_to?(turn) || @mutex.locked?
 
       @mutex.synchronize { begin_turn(turn) }
       @queue.delete(turn)
@@ -143,18 +176,21 @@ module Portalock
     end
 
     def begin_turn(turn)
-      # An acquire in on_lost restores the hold for its owner.
-      restores = reporting_loss? && !turn.block?
-      note_loss(@turn, turn) if @turn&.unreleased? && !@turn.block? && !restores
+      note_loss(@turn, turn) if overtakes?(turn)
+      @limit&.readmit(turn.owner)
       @former[turn.owner] &&= nil
       @turn = turn
       @inbox.expect(turn.attempt)
     end
 
     def note_loss(lost, following)
+      @limit&.overtake(lost)
       @former[lost.owner] = :lost
+      # The question also makes a permit or a set notice the loss of a part. Until then it would refuse an acquire.
+      return unless @inbox.loss_unreleased?
+
       # A thread that acquires again at once replaces its hold, and one release ends both.
-      @owed << lost if !lost.exact? && !following.of?(lost.owner) && @inbox.loss_unreleased?
+      @owed << lost unless lost.block? || lost.exact? || following.of?(lost.owner)
     end
 
     def refusal(owner, own)
@@ -163,7 +199,7 @@ module Portalock
         @former[owner] = :passed
         loss
       elsif !@turn&.of?(owner)
-        foreign_refusal(own)
+        foreign_refusal(own || @limit&.overtaken?(owner))
       end
     end
 

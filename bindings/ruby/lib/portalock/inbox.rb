@@ -29,7 +29,7 @@ module Portalock
       @has_periods = !settings[:hold_at_least].nil?
       @mutex = Mutex.new
       @attempt = @term = nil
-      @gate = Gate.new(self)
+      @gate = Gate.new(self, TimeLimit.of(settings))
     end
 
     # Records the start of an attempt.
@@ -122,6 +122,7 @@ module Portalock
     # @return [Proc, nil] the callback to call now
     def lost(loss)
       @loss = loss
+      @gate.note_end
       @gate.wake
       @term&.wake
       @on_lost
@@ -157,7 +158,7 @@ module Portalock
     # Ends a turn, and a close that has left the lock to its block. May be called again.
     def leave(turn)
       @gate.leave(turn)
-      @handle.close if @handle.closed? && turn.used?
+      @handle.close if @handle.closed? && turn.used? && !@gate.overtaken_by_block?
     end
 
     # Releases the lock, and cancels an acquire that is running. A block of another thread keeps the lock until its

@@ -116,6 +116,8 @@ module Portalock
     # a block. While a lost hold has had no release, a release by a thread that has not acquired the lock counts
     # for that hold. {#hold} leaves no such doubt.
     #
+    # With +hold_at_most+, a thread that has lost the object to another one releases nothing until it acquires again.
+    #
     # A signal handler may call this, and counts as the main thread.
     #
     # Normally this does not wait. It waits for the confirmation of the server if the last one is older than half of
@@ -197,10 +199,7 @@ module Portalock
     #   is not set
     # @raise [Invalid]
     def fencing_token
-      token = Native.fetch(:pl_lock_fencing_token, :uint64, holder_pointer)
-      raise NotHeld, "this thread has lost the lock" if @inbox.gate.loss_of(Turn.owner)
-
-      token
+      own_token { Native.fetch(:pl_lock_fencing_token, :uint64, holder_pointer) }
     end
 
     # Like {#fencing_token}, for one name of a lock set. A set has no token as a whole.
@@ -208,9 +207,7 @@ module Portalock
     # @param name [String, Symbol]
     # @return [Integer]
     def fencing_token_of(name)
-      raise NotHeld, "this thread has lost the lock" if @inbox.gate.loss_of(Turn.owner)
-
-      Native.fetch(:pl_lock_fencing_token_of, :uint64, holder_pointer, Arguments.text(name, "the name"))
+      own_token { Native.fetch(:pl_lock_fencing_token_of, :uint64, holder_pointer, Arguments.text(name, "the name")) }
     end
 
     # @return [Integer, nil] the slot, if this is a permit of a {Semaphore} that is held: 0 to one less than the
@@ -347,6 +344,14 @@ module Portalock
       raise NotHeld, "this process has not acquired the lock since it was forked" if @handle.inherited?
 
       @handle.pointer
+    end
+
+    # Asks the gate last, because another thread can take the object over at any moment.
+    def own_token
+      token = yield
+      raise NotHeld, "this thread has lost the lock" if @inbox.gate.loss_of(Turn.owner)
+
+      token
     end
 
     def new_turn(block:)

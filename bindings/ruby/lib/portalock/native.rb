@@ -129,6 +129,7 @@ module Portalock
     fallible :pl_lock_options_set_reconnect, %i[pointer bool]
     fallible :pl_lock_options_set_fail_when_locked, %i[pointer bool]
     fallible :pl_lock_options_set_hold_at_least, %i[pointer int64]
+    fallible :pl_lock_options_set_hold_at_most, %i[pointer int64]
     fallible :pl_lock_options_set_linger, %i[pointer bool]
     fallible :pl_lock_options_set_resizable, %i[pointer bool]
     fallible :pl_lock_options_set_take, %i[pointer uint32]
@@ -153,6 +154,7 @@ module Portalock
     attach_function :pl_leader_watch_free, [:pointer], :void
     fallible :pl_list_locks, %i[pointer string int64 pointer], blocking: true
     attach_function :pl_locks_count, [:pointer], :size_t
+    attach_function :pl_locks_truncated, [:pointer], :bool
     attach_function :pl_locks_at, %i[pointer size_t], LockRecord.by_ref
     attach_function :pl_locks_free, [:pointer], :void
     fallible :pl_evict, %i[pointer string int64 pointer], blocking: true

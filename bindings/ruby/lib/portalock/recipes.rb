@@ -8,6 +8,13 @@ module Portalock
   # +part_of+ is its name. Both are nil otherwise.
   LockInUse = Struct.new(:name, :holder, :holders, :waiters, :silent, :permits, :part_of, keyword_init: true)
 
+  # The result of {Recipes#listing}. +locks+ is an array of {LockInUse}.
+  Listing = Struct.new(:locks, :truncated, keyword_init: true) do
+    # @return [Boolean] whether a database has too many keys to search, about 100,000. Locks that only a period or a
+    #   reservation keeps can then be missing. A pattern without wildcards needs no search
+    def truncated? = truncated
+  end
+
   # Who uses a semaphore. +total+ is the number of permits that the holders have set, or the greatest of them. It is
   # nil if there is no holder. +holders+ are in the order of their slots, and +waiters+ in the order of the queue.
   # Both are arrays of {Holder}.
@@ -89,11 +96,17 @@ module Portalock
     # @param timeout [Numeric] the limit for each wait for the server, in seconds
     # @return [Array<LockInUse>]
     # @raise [Denied] the user may not list channels
-    def list(pattern = "*", timeout: 10)
+    def list(pattern = "*", timeout: 10) = listing(pattern, timeout:).locks
+
+    # Like {#list}, and also says whether the list was cut short.
+    #
+    # @return [Listing]
+    def listing(pattern = "*", timeout: 10)
       arguments = [pointer, Arguments.text(pattern, "the pattern"), Arguments.milliseconds(timeout)]
       Native.aside do
         found = Native.fetch(:pl_list_locks, :pointer, *arguments)
-        Array.new(Native.pl_locks_count(found)) { |i| lock_in_use(Native.pl_locks_at(found, i)) }
+        locks = Array.new(Native.pl_locks_count(found)) { |i| lock_in_use(Native.pl_locks_at(found, i)) }
+        Listing.new(locks:, truncated: Native.pl_locks_truncated(found)).freeze
       ensure
         Native.pl_locks_free(found)
       end

@@ -13,14 +13,16 @@ module Portalock
     attr_reader :attempt, :owner
     # @return [Tally, nil] nil if the gate was open
     attr_accessor :tally
+    # @return [Float, nil] the monotonic times when its block began, and when its hold was first seen to be over
+    attr_reader :used_at, :ended_at
 
     # @param block [Boolean] whether the end of a block releases the lock
     def initialize(attempt, block:)
       @attempt = attempt
       @block = block
       @owner = Turn.owner
-      @released = @exact = @cancelled = @used = false
-      @woken = @tally = nil
+      @released = @exact = @cancelled = false
+      @woken = @tally = @used_at = @ended_at = nil
     end
 
     def of?(owner) = @owner.equal?(owner)
@@ -42,10 +44,14 @@ module Portalock
     end
 
     # @return [Boolean] whether its block has begun
-    def used? = @used
+    def used? = !@used_at.nil?
 
     def used!
-      @used = true
+      @used_at = now
+    end
+
+    def ended!
+      @ended_at = now if @ended_at.nil?
     end
 
     def released!

@@ -27,7 +27,7 @@ ActiveSupport::Notifications.subscribe(/\.portalock\z/) do |event|
   note(event.name, event.payload[:name], event.payload[:acquired], event.duration.round)
 end
 
-# The one error for which Sidekiq retries these jobs.
+# An error for which Sidekiq retries these jobs.
 class Failure < StandardError; end
 
 # What all jobs do: they work until their file exists, or until they lose their lock.
@@ -35,6 +35,7 @@ module Work
   def perform(_key, id)
     note("begins", id, token, tries)
     fail_once(id) if File.exist?("#{id}-fails")
+    hang(id)
     sleep 0.01 while held? && !File.exist?(id) && !File.exist?("open")
     note(held? ? "ends" : "loses", id)
   ensure
@@ -44,6 +45,10 @@ module Work
   def token = (portalock&.fencing_token unless self.class.name.start_with?("Reading"))
 
   def held? = ENV["DEPLOY"] == "remove" || portalock.held?
+
+  def hang(id)
+    sleep 0.01 while File.exist?("#{id}-hangs")
+  end
 
   def fail_once(id)
     note("fails", id)
@@ -83,12 +88,13 @@ LIMITS = {
   Pair: { to: 2 }, Single: {}, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 },
   Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
   Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false },
-  Hourly: { hold_at_least: 3600 }
+  Hourly: { hold_at_least: 3600 }, Bounded: { hold_at_most: 3 }
 }.freeze
 
 [RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
   job = Object.const_set("#{name}#{base}", Class.new(base))
-  job.sidekiq_options(retry: 1) if %i[Periodic Retried].include?(name)
+  job.sidekiq_options(retry: 1) if %i[Periodic Retried Bounded].include?(name)
+  job.rescue_from(Portalock::Lost) { |error| raise error } if name == :Bounded && base == RailsJob
   job.portalock_limit(to: 2, group: ->(*) { "all of #{self.class}" }) if name == :Twice
   job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
 end
