@@ -51,6 +51,34 @@ fn cron_jobs_do_not_overlap() {
     assert_eq!(std::fs::read_to_string(&report).unwrap(), "begun\ndone\nbegun\ndone\n");
 }
 
+#[test]
+fn the_recommended_nightly_lines_run_the_job_once_after_an_outage() {
+    let mut server = Server::start();
+    let files = ["docs/choosing.md", "docs/containers.md", "examples/container/cronjob.yaml"];
+    let pairs = files.map(|file| {
+        let text = std::fs::read_to_string(root().join(file)).unwrap().replace("\", \"", " ");
+        let options = text.lines().find_map(|line| {
+            Some(line.split_once("portalock run ")?.1.split_once(" nightly-report")?.0)
+        });
+        let options = Vec::from_iter(options.unwrap().split(' '));
+        [(); 2].map(|()| {
+            crate::portalock(&server).arg("run").args(&options).args(&[file, "echo", "ran"])
+        })
+    });
+    server.kill();
+    let pairs = pairs.map(|hosts| hosts.map(Program::start));
+    for host in pairs.iter().flatten() {
+        host.await_err("keeps trying");
+    }
+    server.restart();
+    for hosts in pairs {
+        let out = || hosts.iter().map(Running::out).collect::<String>();
+        assert!(crate::support::wait_until(crate::process::LONG, || !out().is_empty()));
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        assert_eq!(out(), "ran\n");
+    }
+}
+
 const UNIT: &str = "systemd/portalock-worker.service";
 
 /// The words of the unit's command, split as systemd splits them.

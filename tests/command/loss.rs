@@ -155,7 +155,8 @@ fn an_unconfirmed_release_is_reported_as_a_loss() {
     let server = Server::start();
     for (words, code) in [(&["x"][..], 75), (&["--on-lost=ignore", "x"][..], 5)] {
         let script = "echo in; read word; exit 5";
-        let mut running = portalock(&server).arg("run").args(words).args(&["-c", script]);
+        let run = portalock(&server).args(&["run", "--session-timeout=5"]);
+        let mut running = run.args(words).args(&["-c", script]);
         running.command().stdin(std::process::Stdio::piped());
         let mut running = running.start();
         running.await_out("in");
@@ -164,7 +165,9 @@ fn an_unconfirmed_release_is_reported_as_a_loss() {
         let ended = running.wait();
         server.cont();
         assert_eq!(ended.code(), code, "{}", ended.err);
-        assert!(ended.err.contains("\"x\": the server has not confirmed"), "{}", ended.err);
+        // The wait and the session end at the same time.
+        let reasons = ["\"x\": the server has not confirmed", "\"x\": the lock was lost"];
+        assert!(reasons.iter().any(|why| ended.err.contains(why)), "{}", ended.err);
         assert!(wait_until(LONG, || server.members("x") == 0));
     }
 }

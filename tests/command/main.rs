@@ -10,6 +10,7 @@ mod support;
 mod attempts;
 mod blocked;
 mod campaign;
+mod command_only;
 mod compatibility;
 mod crowd;
 mod doctor;
@@ -32,13 +33,17 @@ mod period_views;
 mod process;
 mod pty;
 mod recipes;
+mod release;
 mod run;
+#[cfg(target_os = "linux")]
+mod sandbox;
 mod secrets;
 mod setup;
 mod signals;
 #[cfg(target_os = "linux")]
 mod systemd;
 mod terminal;
+mod time_limit;
 #[cfg(feature = "tls")]
 mod tls;
 mod trouble;

@@ -107,3 +107,18 @@ fn a_run_names_the_period_that_keeps_it_out() {
         assert!(!terminal.shown.contains("held"), "{:?}", terminal.shown);
     }
 }
+
+#[test]
+fn in_a_large_database_the_list_warns_and_an_exact_name_is_found() {
+    let server = Server::with_debug();
+    leave_period(&server, "job");
+    leave_period(&server, "--permits 2 gpu");
+    server.run::<()>(&["DEBUG", "POPULATE", "300000"]);
+    let all = portalock(&server).arg("list").run();
+    assert!(all.code() == 0 && all.err.contains("the list is incomplete"), "{all:?}");
+    for name in ["job", "gpu"] {
+        let one = portalock(&server).args(&["list", name]).run();
+        assert_eq!((one.code(), &*one.err), (0, ""));
+        assert!(one.out.contains(name) && one.out.contains("period"), "{one:?}");
+    }
+}

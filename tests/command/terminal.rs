@@ -199,9 +199,11 @@ pub fn shell(server: &Server) -> Pty {
 fn ctrl_c_reaches_the_command_once() {
     let server = Server::start();
     let mut shell = shell(&server);
-    shell.type_in("$portalock run x -c 'echo i\"\"n; exec sleep 60'; echo status $?.\n");
+    shell.type_in("$portalock run x -c 'echo i\"\"n; exec sleep 60'\n");
     shell.await_shown("in\r\n");
     shell.type_in("\x03");
+    shell.await_shown("> ");
+    shell.type_in("echo status $?.\n");
     shell.await_shown("status 130.");
     shell.await_shown("> ");
     assert!(wait_until(LONG, || server.members("x") == 0));
@@ -225,12 +227,54 @@ fn ctrl_c_ends_the_wait() {
     let server = Server::start();
     let _holder = holder(&server, &[]);
     let mut shell = shell(&server);
-    shell.type_in("$portalock run x true; echo status $?.\n");
+    shell.type_in("$portalock run x true\n");
     shell.await_shown("1 of 1 in the queue");
     shell.type_in("\x03");
-    let shown = shell.await_shown("status 130.");
+    let shown = shell.await_shown("> ");
+    shell.type_in("echo status $?.\n");
+    shell.await_shown("status 130.");
     assert!(shown.contains(ERASED), "{shown:?}");
     assert!(wait_until(LONG, || server.members("x") == 1));
+}
+
+#[test]
+fn ctrl_c_stops_a_script_unless_the_command_handles_it() {
+    let server = Server::start();
+    let _holder = holder(&server, &[]);
+    for (words, sign, goes_on) in [
+        ("x true", "in the queue", false),
+        ("y -c 'echo begun; exec sleep 60'", "begun", false),
+        ("--campaign y -c 'echo begun; exec sleep 60'", "begun", false),
+        ("y \"$0\" run z -c 'echo begun; exec sleep 60'", "begun", false),
+        ("y -c 'trap \"exit 130\" INT; echo begun; while :; do sleep 0.01; done'", "begun", true),
+    ] {
+        let mut script = Command::new("bash");
+        script.args([
+            "-c",
+            &format!("\"$0\" run {words}; echo next step"),
+            env!("CARGO_BIN_EXE_portalock"),
+        ]);
+        script.env("PORTALOCK_URL", server.url_without_fallback());
+        script.env("TERM", "xterm").env("SHELL", "/bin/bash");
+        let mut terminal = Pty::start(script, 120);
+        terminal.await_shown(sign);
+        terminal.type_in("\x03");
+        assert_eq!(terminal.finish(), goes_on.then_some(0), "{words}: {:?}", terminal.shown);
+        assert_eq!(server.members("y"), 0, "{words}");
+    }
+}
+
+#[test]
+fn on_a_terminal_the_sigint_of_a_process_gives_an_exit_status() {
+    let server = Server::start();
+    let _holder = holder(&server, &[]);
+    for (name, sign) in [("x", "in the queue"), ("y", "begun")] {
+        let mut terminal =
+            on_terminal(&server, 120, &["run", name, "bash", "-c", "echo begun; exec sleep 60"]);
+        terminal.await_shown(sign);
+        signal(terminal.child.id().cast_signed(), libc::SIGINT);
+        assert_eq!(terminal.finish(), Some(130));
+    }
 }
 
 #[test]

@@ -182,6 +182,12 @@ pub struct Run {
     /// With --hold-at-least: exit with the command, and let the server keep the lock for the rest of the period
     #[arg(long, requires = "hold_at_least", help_heading = "Lock")]
     pub no_linger: bool,
+    /// Count the lock as lost this long after the grant, so that a command that hangs does not keep it; 0 is no limit
+    ///
+    /// --on-lost, --grace and --campaign apply as after any loss. A longer --hold-at-least still keeps the lock.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
+    pub hold_at_most: Option<Duration>,
     /// After a loss, wait for the lock again and restart the command; stop when the command exits on its own
     #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
     pub campaign: bool,
@@ -242,6 +248,12 @@ pub struct Run {
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Command")]
     pub grace: Duration,
+    /// Forward signals only to the command, and not to the processes that it has started
+    ///
+    /// This is for a command that stops its own workers. Processes that outlast it still get SIGTERM, and a loss still
+    /// ends all of them.
+    #[arg(long, help_heading = "Command")]
+    pub signal_command_only: bool,
     /// Leave the password in the command's PORTALOCK_URL; it is removed otherwise
     #[arg(long, help_heading = "Command")]
     pub keep_url: bool,
@@ -420,7 +432,7 @@ pub struct Doctor {
 }
 
 /// The longest time that the library accepts: a year.
-const MAX_SECONDS: f64 = 366.0 * 24.0 * 3600.0;
+pub const MAX_SECONDS: f64 = 366.0 * 24.0 * 3600.0;
 
 fn seconds(text: &str) -> Result<Duration, String> {
     time_from(text, 0.0, "0 seconds")

@@ -10,6 +10,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, Error, EventKind, Loss, Status};
+use rustix::process::Signal;
 
 use crate::exit;
 use crate::failure::Failure;
@@ -48,6 +49,7 @@ pub struct Inbox {
     arrived: VecDeque<News>,
     ends: Ends,
     asked_to_end_by: Option<Notice>,
+    has_ctrl_c: bool,
 }
 
 /// Sends events from another thread.
@@ -89,6 +91,7 @@ impl Inbox {
             arrived: VecDeque::new(),
             ends: Ends::new(),
             asked_to_end_by: None,
+            has_ctrl_c: false,
         })
     }
 
@@ -110,6 +113,16 @@ impl Inbox {
     /// The first such signal.
     pub fn asked_to_end_by(&self) -> Option<Notice> {
         self.asked_to_end_by
+    }
+
+    /// Whether the terminal has sent a SIGINT that the command has not handled.
+    pub fn has_ctrl_c(&self) -> bool {
+        self.has_ctrl_c
+    }
+
+    /// Notes that the command has handled each Ctrl-C so far.
+    pub fn forget_ctrl_c(&mut self) {
+        self.has_ctrl_c = false;
     }
 
     /// Asks a slow server until it answers, the hold is lost, or a signal ends the run.
@@ -139,6 +152,7 @@ impl Inbox {
                     && let Some(end) = self.ends.hear(notice)
                 {
                     self.asked_to_end_by.get_or_insert(end);
+                    self.has_ctrl_c |= end.signal == Signal::INT && end.is_known;
                 }
                 return Some(news);
             }

@@ -24,12 +24,15 @@ pub struct Deadline<'a> {
     seen: Instant,
     /// The deadline by the shortest session, if the session can become shorter.
     earliest: Option<Instant>,
+    /// The end of the job's time, if the hold outlasts it.
+    latest: Option<Instant>,
 }
 
 impl<'a> Deadline<'a> {
-    pub fn of(lock: &'a Lock, grace: Duration, may_shorten: bool) -> Self {
+    pub fn of(lock: &'a Lock, grace: Duration, may_shorten: bool, latest: Option<Instant>) -> Self {
         let now = Instant::now();
-        let mut deadline = Self { lock, grace, seen: now, earliest: may_shorten.then_some(now) };
+        let mut deadline =
+            Self { lock, grace, seen: now, earliest: may_shorten.then_some(now), latest };
         deadline.look();
         deadline
     }
@@ -38,7 +41,10 @@ impl<'a> Deadline<'a> {
     pub fn look(&mut self) -> bool {
         // The clock comes first, so that a delay between the two calls makes the result earlier.
         let now = Instant::now();
-        let left = self.lock.certain_for().filter(|left| !left.is_zero());
+        let most =
+            self.latest.map_or(Duration::MAX, |latest| latest.saturating_duration_since(now));
+        let left =
+            self.lock.certain_for().map(|left| left.min(most)).filter(|left| !left.is_zero());
         if let Some((earliest, age)) = self.earliest.as_mut().zip(self.lock.verified_age()) {
             *earliest = (now + SESSION_TIMEOUT).checked_sub(age).unwrap_or(now);
         }

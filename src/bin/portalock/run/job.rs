@@ -33,6 +33,7 @@ pub struct Job<'a> {
     pub processes: Processes,
     /// Whether no process is left below the guard.
     is_empty: bool,
+    signal_command_only: bool,
 }
 
 impl<'a> Job<'a> {
@@ -46,7 +47,8 @@ impl<'a> Job<'a> {
             match guard.socket.next_report() {
                 Ok(Some(Report::Started(pid))) => {
                     let processes = Processes::new(pid, guard.shares_group, Tree::below(guard.pid));
-                    return Ok(Self { guard, processes, is_empty: false });
+                    let signal_command_only = arguments.signal_command_only;
+                    return Ok(Self { guard, processes, is_empty: false, signal_command_only });
                 }
                 Ok(Some(Report::Failed(error))) => {
                     let program = words(arguments).get_program().to_string_lossy().into_owned();
@@ -108,9 +110,15 @@ impl<'a> Job<'a> {
             // Ctrl-C does not reach a process that has made a group of its own, as timeout(1) does.
             if notice.signal == Signal::INT {
                 self.signal_where(Signal::INT, |one, own| {
-                    one.session == own.session && !one.shares_group_with(own)
+                    one.session == own.session
+                        && !one.shares_group_with(own)
+                        && (!self.signal_command_only || Some(one.pid) == self.processes.command)
                 });
             }
+        } else if self.signal_command_only
+            && let Some(command) = self.processes.command
+        {
+            let _ = kill_process(command, notice.signal);
         } else if is_for_all(notice.signal) || self.processes.command.is_none() {
             self.processes.signal_all(notice.signal);
         } else {
@@ -122,9 +130,14 @@ impl<'a> Job<'a> {
     pub fn end_remaining(&self, passed_on: Option<Notice>) {
         match passed_on {
             None => self.processes.signal_all(Signal::TERM),
+            Some(notice) if self.signal_command_only && !self.is_from_terminal(notice) => {
+                self.processes.signal_all(Signal::TERM);
+            }
             Some(notice) => self.signal_where(Signal::TERM, |one, own| {
                 let has_it = match self.is_from_terminal(notice) {
-                    true if notice.signal == Signal::INT => one.session == own.session,
+                    true if notice.signal == Signal::INT && !self.signal_command_only => {
+                        one.session == own.session
+                    }
                     true => one.shares_group_with(own),
                     false => is_for_all(notice.signal) || one.is_in(self.processes.group),
                 };

@@ -13,6 +13,7 @@ mod processes;
 mod release;
 mod silence;
 mod spawn;
+mod time_limit;
 mod tree;
 mod waiting;
 mod watch;
@@ -21,14 +22,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use portalock::{Client, Lock, LockOptions, Mode, Status};
-use rustix::process::Signal;
+use rustix::process::{Signal, getpid, kill_process};
 
 use crate::arguments::{OnLost, Run};
 use crate::exit;
 use crate::failure::{Failure, Outcome};
 use crate::news::{Inbox, News};
 use crate::output::{quote, say, span};
-use crate::signals::Notice;
+use crate::signals::{Notice, without_handler};
 use crate::voice;
 
 pub use guard::Guard;
@@ -36,13 +37,14 @@ use guard::Order;
 use job::stop_here;
 use period::Period;
 use release::{await_removals, release_after_loss, release_lock, release_unused};
+use time_limit::JobLimit;
 use waiting::WaitEnd;
 use watch::Watch;
 
-/// Runs the command under the lock, and returns the exit status. Each further campaign needs a new guard.
+/// Runs the command under the lock, and returns the exit status. After Ctrl-C the process dies of SIGINT instead.
 pub fn run(
     client: &Client,
-    mut guard: Guard,
+    guard: Guard,
     start_guard: impl Fn() -> Result<Guard, Failure>,
     arguments: &Run,
 ) -> Outcome {
@@ -55,9 +57,26 @@ pub fn run(
     }
     let mut inbox = Inbox::open(client)?;
     deferral::report_to(inbox.outbox());
+    let code = run_terms(client, guard, start_guard, &mut inbox, arguments)?;
+    if inbox.has_ctrl_c() {
+        // A shell goes on with its script after any exit status, even 130. Process 1 outlives this signal, and exits.
+        voice::finish();
+        without_handler(Signal::INT, || _ = kill_process(getpid(), Signal::INT));
+    }
+    Ok(code)
+}
+
+/// Runs the command once, or with `--campaign` again after each loss. Each further campaign needs a new guard.
+fn run_terms(
+    client: &Client,
+    mut guard: Guard,
+    start_guard: impl Fn() -> Result<Guard, Failure>,
+    inbox: &mut Inbox,
+    arguments: &Run,
+) -> Outcome {
     let mut lock = Arc::new(lock_of(client, arguments)?);
     loop {
-        match run_once(client, &guard, &lock, &mut inbox, arguments)? {
+        match run_once(client, &guard, &lock, inbox, arguments)? {
             End::Status(code) => return Ok(code),
             End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
             End::Lost => say("the run campaigns again"),
@@ -78,6 +97,13 @@ enum End {
     Lost,
 }
 
+impl End {
+    /// The end of a run whose hold has outlasted the job. The job may still have reached its [`JobLimit`].
+    fn of_job(code: u8, is_lost: bool, arguments: &Run) -> Self {
+        if is_lost && arguments.on_lost != OnLost::Ignore { Self::Lost } else { Self::Status(code) }
+    }
+}
+
 fn run_once(
     client: &Client,
     guard: &Guard,
@@ -94,6 +120,7 @@ fn run_once(
     if let WaitEnd::GivenUp(code) = waited? {
         return Ok(End::Status(code));
     }
+    let limit = JobLimit::begin(arguments);
     drop(standby);
     guard.manager.start_job(arguments);
     let reservations = lock.reservations();
@@ -104,10 +131,11 @@ fn run_once(
     voice::settle();
     let span = arguments.hold_at_least.filter(|span| !span.is_zero());
     let period = span.map(|span| Period::begin(span, lock, inbox));
-    if let Some(code) = is_over(lock, inbox) {
+    if let Some(code) = is_over(lock, limit, inbox) {
         let loss = release_unused(lock, inbox, arguments);
         if code == exit::LOST {
-            let why = loss.unwrap_or_else(|| "the lock was lost".to_owned());
+            let why =
+                loss.or_else(|| limit?.loss()).unwrap_or_else(|| "the lock was lost".to_owned());
             say(&format!("{}: {why}; the command did not start", quote(&arguments.name)));
             release_after_loss(client, lock, &reservations);
             return Ok(End::Lost);
@@ -119,7 +147,8 @@ fn run_once(
     }
     names::warn_if_cut(arguments);
     let has_guard = guard.socket.next_report().is_ok();
-    let outcome = Watch::start(guard, lock, arguments).map(|watch| watch.until_it_ends(inbox));
+    let outcome =
+        Watch::start(guard, lock, limit, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
         // A guard that is killed may have started the job without a report.
         (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
@@ -132,7 +161,7 @@ fn run_once(
             }
             return outcome.map(|(code, _)| End::Status(code));
         }
-        (Some(period), Ok((code, _)))
+        (Some(period), Ok((code, is_told)))
             if !(arguments.no_linger && period.is_stored)
                 && inbox.until_answered(|| lock.check()).is_ok() =>
         {
@@ -143,14 +172,14 @@ fn run_once(
             if release_lock(lock, inbox, arguments).is_some() {
                 release_after_loss(client, lock, &reservations);
             }
-            return Ok(End::Status(*code));
+            return Ok(End::of_job(*code, *is_told, arguments));
         }
         _ => {}
     }
     let loss = release_lock(lock, inbox, arguments);
     let (code, is_told) = outcome?;
     let Some(loss) = loss else {
-        return Ok(End::Status(code));
+        return Ok(End::of_job(code, is_told, arguments));
     };
     if !is_told {
         say(&format!("{}: {loss}", quote(&arguments.name)));
@@ -158,7 +187,7 @@ fn run_once(
     if arguments.on_lost == OnLost::Ignore {
         return Ok(End::Status(code));
     }
-    if orphans::ARE_ADOPTED {
+    if orphans::are_adopted() {
         release_after_loss(client, lock, &reservations);
     }
     Ok(End::Lost)
@@ -166,7 +195,7 @@ fn run_once(
 
 /// Returns the exit status if the run has to end before the command starts: a signal has come since the end of the
 /// wait, or the lock is already lost.
-fn is_over(lock: &Lock, inbox: &mut Inbox) -> Option<u8> {
+fn is_over(lock: &Lock, limit: Option<JobLimit>, inbox: &mut Inbox) -> Option<u8> {
     while let Some(news) = inbox.next(Some(Instant::now())) {
         if let News::Signal(Notice { signal: Signal::TSTP, .. }) = news {
             stop_here();
@@ -181,7 +210,7 @@ fn is_over(lock: &Lock, inbox: &mut Inbox) -> Option<u8> {
         (Status::Timeout, Some(left)) => lock.verify(left.min(deadline::SESSION_TIMEOUT)),
         _ => Err(error),
     });
-    checked.is_err().then_some(exit::LOST)
+    (checked.is_err() || limit.and_then(JobLimit::loss).is_some()).then_some(exit::LOST)
 }
 
 /// The lock object of the run: a semaphore, a lock set, or one lock.
@@ -210,6 +239,7 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
         None => options.least_session_timeout(deadline::SESSION_TIMEOUT),
     };
     options.grace(deadline::announced(arguments.grace))?;
+    options.hold_at_most(time_limit::of_hold(arguments))?;
     if arguments.hold_at_least.is_some_and(|span| !span.is_zero()) {
         options.expect_periods();
     }

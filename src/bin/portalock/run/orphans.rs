@@ -3,15 +3,24 @@
 //! As process 1 of a container, or after [`adopt`], a process becomes the parent of each process below it whose own
 //! parent has ended. They remain as zombies until it collects their exit status.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use rustix::process::{WaitOptions, wait};
 
-/// Whether [`adopt`] works. Only then can a process know that none is left below it.
-pub const ARE_ADOPTED: bool = cfg!(target_os = "linux");
+static ARE_ADOPTED: AtomicBool = AtomicBool::new(false);
 
-/// Makes this process the parent of such processes. Works only on Linux.
+/// Whether [`adopt`] has worked. Only then can a process know that none is left below it.
+pub fn are_adopted() -> bool {
+    ARE_ADOPTED.load(Ordering::Relaxed)
+}
+
+/// Makes this process the parent of such processes. Works only on Linux, and a sandbox can refuse it.
 pub fn adopt() {
     #[cfg(target_os = "linux")]
-    let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+    {
+        let outcome = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+        ARE_ADOPTED.store(outcome.is_ok(), Ordering::Relaxed);
+    }
 }
 
 /// Collects the status of all children that have ended. Returns whether others are left.

@@ -5,23 +5,29 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, Error, Lock, Status, StoredEntry};
 
+use super::deadline::SESSION_TIMEOUT;
 use crate::arguments::Run;
 use crate::news::{self, Inbox, News};
 use crate::output::{quote, say};
 
-/// How long the server has to confirm the release of a lock without a reservation.
+/// How long the server has to confirm a release after a signal, and the removal of a reservation.
 pub const RELEASE: Duration = Duration::from_secs(2);
 
 /// Releases the lock. Returns a message if nobody knows whether the lock was held until then.
 pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
     if !arguments.reconnect {
-        let error = lock.release_wait(RELEASE).err()?;
+        let limit = rest_of_session(lock, arguments);
+        let release = move |lock: &Lock| release_after_stall(lock, limit);
+        let Some(outcome) = release_unless_signalled(lock, inbox, release) else {
+            return Some("the server has not confirmed the release in time".to_owned());
+        };
+        let error = outcome.err()?;
         let is_in_doubt = matches!(error.status(), Status::Lost | Status::Timeout);
         return is_in_doubt.then(|| error.message().to_owned());
     }
     // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
-    let limit = arguments.session_timeout.or(lock.certain_for()).unwrap_or(RELEASE);
-    match release_unless_signalled(lock, inbox, limit) {
+    let limit = arguments.session_timeout.unwrap_or_else(|| rest_of_session(lock, arguments));
+    match release_unless_signalled(lock, inbox, move |lock| lock.release_wait(limit)) {
         Some(Ok(())) => None,
         Some(Err(error)) if error.status() == Status::Lost => Some(error.message().to_owned()),
         Some(Err(_)) | None => {
@@ -32,6 +38,14 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
             None
         }
     }
+}
+
+/// How much longer the hold would outlast a silent server, and at least [`RELEASE`].
+fn rest_of_session(lock: &Lock, arguments: &Run) -> Duration {
+    // `certain_for` knows a session that a failover has made longer. But it ends at `--hold-at-most`, which the job has met.
+    let session = arguments.session_timeout.unwrap_or(SESSION_TIMEOUT);
+    let rest = lock.verified_age().map(|age| session.saturating_sub(age));
+    rest.max(lock.certain_for()).unwrap_or_default().max(RELEASE)
 }
 
 /// Releases a lock whose job has not started, and leaves its period to another run. Returns the same as [`release_lock`].
@@ -61,14 +75,25 @@ pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEn
     let _ = client.remove_entries(reservations, RELEASE);
 }
 
-/// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.
+/// Waits until the server answers, and then releases the lock. A silent connection lasts for its session only while it has
+/// a hold: after the release, the library closes it at the connect timeout.
+fn release_after_stall(lock: &Lock, limit: Duration) -> Result<(), Error> {
+    let begun = Instant::now();
+    // The release has to begin before `--hold-at-most` ends the hold. It also reports what goes wrong here.
+    if let Some(patience) = lock.certain_for().and_then(|left| left.checked_sub(RELEASE)) {
+        let _ = lock.verify(patience);
+    }
+    lock.release_wait(limit.saturating_sub(begun.elapsed()).max(RELEASE))
+}
+
+/// Waits for `release`. After [`RELEASE`], a signal that ends the run also ends this wait.
 fn release_unless_signalled(
     lock: &Arc<Lock>,
     inbox: &mut Inbox,
-    limit: Duration,
+    release: impl FnOnce(&Lock) -> Result<(), Error> + Send + 'static,
 ) -> Option<Result<(), Error>> {
     let (own, outbox) = (lock.clone(), inbox.outbox());
-    if news::start(move || _ = outbox.send(News::Released(own.release_wait(limit)))).is_err() {
+    if news::start(move || _ = outbox.send(News::Released(release(&own)))).is_err() {
         return Some(lock.release_wait(RELEASE));
     }
     let earliest = Instant::now() + RELEASE;

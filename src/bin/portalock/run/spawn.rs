@@ -112,7 +112,8 @@ fn prepare_process(
     };
     let parent = getpid();
     let set = move || {
-        set_parent_process_death_signal(signal)?;
+        // AWS Lambda refuses this. If only one of portalock and the guard is killed, the other still ends the job.
+        let _ = set_parent_process_death_signal(signal);
         // The parent may have been killed before the call above.
         if getppid() != Some(parent) {
             return Err(rustix::io::Errno::CHILD.into());

@@ -5,13 +5,14 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use portalock::{Lock, Loss, LossReason};
+use portalock::{Lock, LossReason};
 use rustix::process::Signal;
 
 use super::deadline::Deadline;
 use super::guard::{Guard, Order};
 use super::job::{Job, StateChange, code_of, stop_here};
 use super::orphans;
+use super::time_limit::JobLimit;
 use super::tree::LOOK_EVERY;
 use crate::arguments::{OnLost, Run};
 use crate::failure::Failure;
@@ -47,6 +48,7 @@ pub struct Watch<'a> {
     job: Job<'a>,
     arguments: &'a Run,
     deadline: Deadline<'a>,
+    limit: Option<JobLimit>,
     phase: Phase,
     kill: Kill,
     lost: bool,
@@ -56,9 +58,15 @@ pub struct Watch<'a> {
 
 impl<'a> Watch<'a> {
     /// Starts the job. Fails as [`Job::start`].
-    pub fn start(guard: &'a Guard, lock: &'a Lock, arguments: &'a Run) -> Result<Self, Failure> {
+    pub fn start(
+        guard: &'a Guard,
+        lock: &'a Lock,
+        limit: Option<JobLimit>,
+        arguments: &'a Run,
+    ) -> Result<Self, Failure> {
         let may_shorten = arguments.reconnect && arguments.session_timeout.is_none();
-        let deadline = Deadline::of(lock, arguments.grace, may_shorten);
+        let deadline =
+            Deadline::of(lock, arguments.grace, may_shorten, limit.map(|limit| limit.ends));
         if arguments.on_lost != OnLost::Ignore {
             guard.socket.order(Order::RunUntil(Some(deadline.limit())));
         }
@@ -68,7 +76,16 @@ impl<'a> Watch<'a> {
         let token = lock.fencing_token().or_else(|| lock.fencing_token_of(&arguments.name));
         let job = Job::start(guard, arguments, token)?;
         let phase = Phase::Running(None);
-        Ok(Self { job, arguments, deadline, phase, kill: Kill::Never, lost: false, resume: None })
+        Ok(Self {
+            job,
+            arguments,
+            deadline,
+            limit,
+            phase,
+            kill: Kill::Never,
+            lost: false,
+            resume: None,
+        })
     }
 
     /// Waits until the lock may be released. Returns the exit status, and whether a loss was reported.
@@ -79,9 +96,17 @@ impl<'a> Watch<'a> {
             while let Some(news) = inbox.next(Some(Instant::now())) {
                 match news {
                     News::Signal(notice) => self.signalled(notice),
-                    News::Lost(loss) => self.lost(&loss),
+                    News::Lost(loss) => self.lost(loss.reason, &loss.message),
                     _ => {}
                 }
+            }
+            if let Some(why) = self.limit.and_then(JobLimit::loss) {
+                self.limit = None;
+                self.lost(LossReason::Evicted, &why);
+            }
+            if matches!(change, Some(StateChange::Ended(status)) if status.signal() != Some(libc::SIGINT))
+            {
+                inbox.forget_ctrl_c();
             }
             match change {
                 Some(StateChange::Ended(status)) if self.is_own_end(status) => {
@@ -99,7 +124,9 @@ impl<'a> Watch<'a> {
                 // Without /proc, nothing reports the end of a process group.
                 Phase::Ending { .. } => Some(Instant::now() + TIME_TO_DIE),
             };
-            let next = [self.kill_if_due(), self.extend(), next_look].into_iter().flatten().min();
+            let limit = self.limit.map(|limit| limit.ends);
+            let next =
+                [self.kill_if_due(), self.extend(), next_look, limit].into_iter().flatten().min();
             inbox.wait(Some(self.job.guard.socket.as_fd()), next);
         }
     }
@@ -155,13 +182,13 @@ impl<'a> Watch<'a> {
         stop_here();
     }
 
-    fn lost(&mut self, loss: &Loss) {
+    fn lost(&mut self, reason: LossReason, why: &str) {
         if std::mem::replace(&mut self.lost, true) {
             return;
         }
         self.deadline.look();
         // Others get the lock, or the rest of a set, when the grace from now on is over.
-        if loss.reason == LossReason::Evicted || !self.arguments.is_plain() {
+        if reason == LossReason::Evicted || !self.arguments.is_plain() {
             self.deadline.has_come();
         }
         let (now, limit) = (Instant::now(), self.deadline.limit());
@@ -177,7 +204,7 @@ impl<'a> Watch<'a> {
         if self.arguments.on_lost == OnLost::Kill {
             self.kill_by(limit.min(now + self.arguments.grace));
         }
-        say(&format!("{} is lost: {}; {then}", quote(&self.arguments.name), loss.message));
+        say(&format!("{} is lost: {why}; {then}", quote(&self.arguments.name)));
     }
 
     fn is_ended_by_loss(&self) -> bool {

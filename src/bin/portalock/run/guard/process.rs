@@ -66,7 +66,7 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
         wakes_portalock: false,
     };
     let is_orphaned = guarding.until_the_end(&mut signals, setup.arguments.on_lost).is_err();
-    let is_dead = guarding.command == Command::AllEnded && orphans::ARE_ADOPTED;
+    let is_dead = guarding.command == Command::AllEnded && orphans::are_adopted();
     Ok(if is_orphaned && is_dead { reservations } else { Vec::new() })
 }
 

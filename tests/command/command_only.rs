@@ -1,0 +1,41 @@
+//! `--signal-command-only`: the command stops its own workers.
+
+use crate::portalock;
+use crate::process::Running;
+use crate::support::Server;
+
+const WORKER: &str = "trap 'echo terminated; exit' TERM; trap 'echo finished; exit' USR1; echo in; while :; do sleep 0.01; done";
+
+/// A run whose command has a worker, and does this on SIGTERM and SIGHUP.
+fn start(server: &Server, handler: &str) -> Running {
+    let command = format!("trap '{handler}' TERM HUP; sh -c \"$0\" & wait");
+    let words = ["run", "--signal-command-only", "--grace=10m", "x", "sh", "-c", &command, WORKER];
+    let run = portalock(server).args(&words).start();
+    run.await_out("in");
+    run
+}
+
+#[test]
+fn a_worker_gets_no_signal_before_the_command_has_ended() {
+    let server = Server::start();
+    for signal in [libc::SIGTERM, libc::SIGHUP] {
+        for (handler, out) in [
+            ("sleep 0.3; kill -USR1 $!; wait; exit 3", "in\nfinished\n"),
+            ("exit 3", "in\nterminated\n"),
+        ] {
+            let run = start(&server, handler);
+            run.signal(signal);
+            let ended = run.wait();
+            assert_eq!((ended.code(), &*ended.out), (3, out));
+        }
+    }
+}
+
+#[test]
+fn a_loss_still_ends_the_whole_job() {
+    let server = Server::start();
+    let run = start(&server, "wait");
+    assert!(server.kill_client(&server.member("x").unwrap()));
+    let ended = run.wait();
+    assert_eq!((ended.code(), &*ended.out), (75, "in\nterminated\n"));
+}
