@@ -13,7 +13,7 @@ use super::dice::Dice;
 use super::features::{Feature, has};
 use super::locks::{census, client, lock, sharing_client, watch};
 use super::network::{BOTH_WAYS, Network, SILENCES};
-use super::timing::at_most;
+use super::timing::{at_most, is_exact};
 use super::wait_until;
 use super::worker::Worker;
 
@@ -277,7 +277,8 @@ impl<'a> Topology<'a> {
             let (_holder, network) = self.holder(kind, name);
             let next = lock(&kind.client(&self.url), name);
             network.silence(BOTH_WAYS);
-            next.acquire(Wait::Default).unwrap();
+            // The default timeout leaves only 0.4 s to spare.
+            next.acquire(if is_exact() { Wait::Default } else { Wait::For(LONG) }).unwrap();
             next.release().unwrap();
             let (_holder, network) = self.holder(kind, name);
             thread::scope(|scope| {
