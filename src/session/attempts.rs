@@ -59,6 +59,9 @@ impl<T: Transport> Session<T> {
         }
         self.checks.set_terms(membership.terms());
         self.usage = membership.usage();
+        if self.is_quiet() {
+            self.release_waits_until = None;
+        }
         if let Ok(stream) = &mut self.stream {
             stream.confirmation.mutate(membership.mutation());
             let reserved_for =
@@ -130,6 +133,9 @@ impl<T: Transport> Session<T> {
             Ask::After(_) => !is_certain,
             Ask::Always => true,
         };
+        if asks && self.checks.guards_hold() {
+            self.release_waits_until = Some(now + self.checks.terms().certain_for());
+        }
         self.is_unreserving = self.usage != Usage::Plain;
         self.leave(names, attempt, (Stop::Release, asks), now, clock)
     }

@@ -43,6 +43,8 @@ pub(crate) struct Session<T> {
     pub(super) usage: Usage,
     /// Whether the server may owe the answer to the removal of a reservation.
     pub(super) is_unreserving: bool,
+    /// Until when a release may wait for the server. A stall that the hold would have survived must not make it a loss.
+    pub(super) release_waits_until: Option<Instant>,
     /// Whether it is shared, and has a channel for its health checks.
     pub(super) has_own_channel: bool,
     /// The lock whose channel carried the latest health check.
@@ -88,6 +90,7 @@ impl<T: Transport> Session<T> {
             ),
             usage: Usage::Plain,
             is_unreserving: false,
+            release_waits_until: None,
             has_own_channel: false,
             checked: None,
             channels: Channels::default(),

@@ -40,7 +40,10 @@ impl<T: Transport> Session<T> {
             let session = self.checks.terms().certain_for().min(self.shortened);
             return Some(since.max(stream.stepped()) + limit.min(session / 4));
         }
-        (!self.checks.guards_hold()).then(|| since + limit)
+        if self.checks.guards_hold() {
+            return None;
+        }
+        Some(since + limit).max(self.release_waits_until)
     }
 
     /// Whether another connection has to take over a reservation if this one is silent.

@@ -329,3 +329,19 @@ fn a_loss_is_found_behind_a_flood_of_messages() {
     assert_eq!(said, ["Lost", "lost"]);
     assert!(next.is_held());
 }
+
+#[test]
+fn a_release_outlasts_a_stall_beyond_the_connect_timeout() {
+    let server = Server::start();
+    let mut options = portalock::ClientOptions::new();
+    options.connect_timeout(UNAVAILABLE).unwrap();
+    let path = Proxy::before(server.port());
+    let lock = seldom_checked_lock(&portalock::Client::new(&path.url(), options).unwrap(), "jobs");
+    lock.acquire(Wait::For(LONG)).unwrap();
+    path.hold();
+    std::thread::scope(|scope| {
+        scope.spawn(|| lock.release_wait(LONG).unwrap());
+        std::thread::sleep(2 * UNAVAILABLE);
+        path.resume();
+    });
+}

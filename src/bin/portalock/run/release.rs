@@ -17,8 +17,7 @@ pub const RELEASE: Duration = Duration::from_secs(2);
 pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
     if !arguments.reconnect {
         let limit = rest_of_session(lock, arguments);
-        let release = move |lock: &Lock| release_after_stall(lock, limit);
-        let Some(outcome) = release_unless_signalled(lock, inbox, release) else {
+        let Some(outcome) = release_unless_signalled(lock, inbox, limit) else {
             return Some("the server has not confirmed the release in time".to_owned());
         };
         let error = outcome.err()?;
@@ -27,7 +26,7 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
     }
     // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
     let limit = arguments.session_timeout.unwrap_or_else(|| rest_of_session(lock, arguments));
-    match release_unless_signalled(lock, inbox, move |lock| lock.release_wait(limit)) {
+    match release_unless_signalled(lock, inbox, limit) {
         Some(Ok(())) => None,
         Some(Err(error)) if error.status() == Status::Lost => Some(error.message().to_owned()),
         Some(Err(_)) | None => {
@@ -75,25 +74,14 @@ pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEn
     let _ = client.remove_entries(reservations, RELEASE);
 }
 
-/// Waits until the server answers, and then releases the lock. A silent connection lasts for its session only while it has
-/// a hold: after the release, the library closes it at the connect timeout.
-fn release_after_stall(lock: &Lock, limit: Duration) -> Result<(), Error> {
-    let begun = Instant::now();
-    // The release has to begin before `--hold-at-most` ends the hold. It also reports what goes wrong here.
-    if let Some(patience) = lock.certain_for().and_then(|left| left.checked_sub(RELEASE)) {
-        let _ = lock.verify(patience);
-    }
-    lock.release_wait(limit.saturating_sub(begun.elapsed()).max(RELEASE))
-}
-
-/// Waits for `release`. After [`RELEASE`], a signal that ends the run also ends this wait.
+/// Waits for the release up to `limit`. After [`RELEASE`], a signal that ends the run also ends this wait.
 fn release_unless_signalled(
     lock: &Arc<Lock>,
     inbox: &mut Inbox,
-    release: impl FnOnce(&Lock) -> Result<(), Error> + Send + 'static,
+    limit: Duration,
 ) -> Option<Result<(), Error>> {
     let (own, outbox) = (lock.clone(), inbox.outbox());
-    if news::start(move || _ = outbox.send(News::Released(release(&own)))).is_err() {
+    if news::start(move || _ = outbox.send(News::Released(own.release_wait(limit)))).is_err() {
         return Some(lock.release_wait(RELEASE));
     }
     let earliest = Instant::now() + RELEASE;
