@@ -66,6 +66,7 @@ impl Thread {
         let mut options = LockOptions::new();
         options.fencing(setting.fences).reconnect(setting.reconnects).linger(setting.lingers);
         options.unavailable_timeout(span(TIMEOUT / 2)).unwrap();
+        options.hold_at_most(span(plan.hold_limit)).unwrap();
         match setting.is_command {
             true => options.expect_periods(),
             false => options.hold_at_least(span(setting.period)).unwrap(),

@@ -18,6 +18,7 @@ const AFTER_PAUSE: Moment = 1_300 * MS;
 /// A hold that its program has not released.
 struct Belief {
     mode: Mode,
+    since: Moment,
     /// `is_held` is true before this time.
     until: Moment,
 }
@@ -25,6 +26,7 @@ struct Belief {
 pub struct Judge {
     weather: Weather,
     may_lose: bool,
+    hold_limit: Moment,
     pub violation: Option<String>,
     /// By the number of the attempt.
     beliefs: BTreeMap<u64, Belief>,
@@ -49,6 +51,7 @@ impl Judge {
         Self {
             weather,
             may_lose,
+            hold_limit: plan.hold_limit,
             violation: None,
             beliefs,
             tokens,
@@ -79,7 +82,7 @@ impl Judge {
         if self.weather == Weather::Calm && self.kept.iter().any(|(old, _)| !old.admits(mode)) {
             self.violates(format!("{attempt} gets the lock at {now}, before a timed release"));
         }
-        self.beliefs.insert(attempt, Belief { mode, until: now });
+        self.beliefs.insert(attempt, Belief { mode, since: now, until: now });
         self.expects_nothing();
     }
 
@@ -102,7 +105,12 @@ impl Judge {
 
     /// `is_held` is true for this hold now.
     pub fn believes(&mut self, attempt: u64, now: Moment) {
-        self.beliefs.entry(attempt).and_modify(|belief| belief.until = now);
+        let Some(belief) = self.beliefs.get_mut(&attempt) else { return };
+        belief.until = now;
+        // The limit is measured by a clock that may be 1 % slow.
+        if self.hold_limit > 0 && now > belief.since + self.hold_limit * 102 / 100 {
+            self.violates(format!("{attempt} is still held at {now}, after its time limit"));
+        }
     }
 
     pub fn lost(&mut self, attempt: u64, reason: LossReason, now: Moment) {
@@ -129,7 +137,8 @@ impl Judge {
         {
             self.violates(format!("the lock still pauses, although that has ended at {at}"));
         }
-        if !is_wanted || is_kept || !self.beliefs.is_empty() {
+        let is_at_work = self.beliefs.values().any(|belief| now <= belief.until + GRACE);
+        if !is_wanted || is_kept || is_at_work {
             self.busy_at = now;
         } else if self.weather == Weather::Calm && now > self.busy_at + HAND_OVER {
             self.violates(format!("the lock lies free since {}", self.busy_at));

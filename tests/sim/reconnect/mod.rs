@@ -70,6 +70,16 @@ fn periods_keep_their_promises() {
 }
 
 #[test]
+fn a_hold_ends_at_its_time_limit_and_has_its_grace() {
+    let [returns, losses, jobs, _] = must_hold(Plan::limited, 1, |seed| seed <= SEEDS / 2);
+    assert!(
+        returns > 10 && losses > SEEDS && jobs > SEEDS,
+        "{returns} returns, {losses} losses, {jobs} jobs"
+    );
+    are_found(Plan::limited, &[(Slip::Client(Mutant::ExpireWithoutGrace), &[])]);
+}
+
+#[test]
 fn a_try_to_return_does_not_confirm_a_release() {
     must_hold(Plan::varied, 279, |seed| seed == 279);
 }

@@ -101,6 +101,8 @@ pub struct Plan {
     pub engine: Engine,
     /// Whether programs also close their locks, leave jobs unstarted, and release in all ways.
     pub is_varied: bool,
+    /// `hold_at_most` of all programs. Zero for none.
+    pub hold_limit: Moment,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -220,6 +222,7 @@ impl Plan {
             },
             dice,
             is_varied: false,
+            hold_limit: 0,
         };
         if plan.faults.contains(&FalselyFixed) {
             (plan.is_fixed, plan.hides_replication_id) = (true, false);
@@ -250,6 +253,17 @@ impl Plan {
             (host.lingers, host.fences) = (dice.one_in(2), dice.one_in(2));
         }
         plan.longest_section = plan.longest_section.min(SECOND);
+        plan
+    }
+
+    /// Does the same for programs whose holds have a time limit, which many of their jobs exceed.
+    pub fn limited(seed: u64, only: Option<&[Fault]>, slip: Option<Slip>) -> Self {
+        let draw = if seed.is_multiple_of(2) { Self::draw } else { Self::varied };
+        let mut plan = draw(seed, only, slip);
+        // A scene needs its holder.
+        if !matches!(plan.faults[..], [Fault::Scene(_)]) {
+            plan.hold_limit = plan.longest_section / plan.dice.pick(&[2, 8]);
+        }
         plan
     }
 
