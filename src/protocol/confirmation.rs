@@ -27,6 +27,7 @@ pub struct Confirmation {
     checks: VecDeque<(u32, Time)>,
     latest_check: u32,
     is_reapable: bool,
+    has_dropped_pong: bool,
     mutation: Mutation,
 }
 
@@ -52,6 +53,11 @@ impl Confirmation {
     /// at any later time, so this never becomes false again.
     pub fn is_reapable(&self) -> bool {
         self.is_reapable && !self.mutation.is(Mutant::KeepReapableConnection)
+    }
+
+    /// Tells whether the server has refused a pong, which is one reason for that.
+    pub fn has_dropped_pong(&self) -> bool {
+        self.has_dropped_pong
     }
 
     /// Treats the connection as reapable, because even a new answer was too old to tell.
@@ -92,6 +98,7 @@ impl Confirmation {
     pub fn pong_ended(&mut self, number: u64, is_dropped: bool, now: Time) {
         let at = self.pongs.binary_search_by_key(&number, |pong| pong.number);
         let Some(pong) = at.ok().and_then(|at| self.pongs.remove(at)) else { return };
+        self.has_dropped_pong |= is_dropped;
         self.is_reapable |= is_dropped || pong.due <= now;
         self.unjudged = Some(self.unjudged.map_or(pong.due, |due| due.min(pong.due)));
     }

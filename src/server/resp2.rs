@@ -71,7 +71,7 @@ impl<T: Transport> CommandSocket<T> {
     }
 
     fn last_wave_of(&self, lane: &Lane) -> Option<usize> {
-        self.waves.iter().rposition(|wave| wave.lanes.get(lane).is_some_and(|steps| *steps > 0))
+        self.waves.iter().rposition(|wave| wave.lanes.contains_key(lane))
     }
 
     /// Removes and returns the next step whose turn it is. `is_answered` says that no command is in flight.
@@ -104,6 +104,9 @@ impl<T: Transport> CommandSocket<T> {
                 }
                 !is_meant(&batch.label)
             });
+            if lanes.get(lane) == Some(&0) {
+                lanes.remove(lane);
+            }
         }
         window
     }

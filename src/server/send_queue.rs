@@ -13,7 +13,7 @@ pub(super) const WINDOW: usize = 128 * 1024;
 /// One turn in so many goes to the lane that has waited longest, so that no priority starves.
 const OLDEST_EVERY: u64 = 4;
 
-/// The highest priority in a lane, and a rising number. No lane passes an earlier one with the same or a higher priority.
+/// The highest priority in a lane, and the number of its arrival. No lane passes an earlier one with the same or a higher priority.
 type Place = (Priority, u64);
 
 /// The commands that wait for room in the window.
@@ -47,14 +47,13 @@ impl SendQueue {
 
     pub(super) fn push(&mut self, lane: Lane, batch: Unsent) {
         self.arrivals += 1;
-        let own = (batch.label.priority, self.arrivals);
-        let (place, batches) =
-            self.lanes.entry(lane.clone()).or_insert_with(|| (own, Vec::with_capacity(1)));
+        let priority = batch.label.priority;
+        let new = || ((priority, self.arrivals), Vec::with_capacity(1));
+        let (place, batches) = self.lanes.entry(lane.clone()).or_insert_with(new);
         batches.push(batch);
-        if own <= *place {
-            self.order.remove(&std::mem::replace(place, own));
-            self.order.insert(own, lane);
-        }
+        self.order.remove(place);
+        place.0 = priority.min(place.0);
+        self.order.insert(*place, lane);
     }
 
     /// Returns the lane whose turn it is, if the window has room. The caller has to [`remove`](Self::remove) it.

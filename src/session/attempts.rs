@@ -9,7 +9,7 @@ use super::session::Session;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Names, Phase, Stake, Stop, Terms, hold};
+use crate::protocol::{Names, Phase, Stop, Terms, hold};
 use crate::server::RespStream;
 use crate::transport::Transport;
 
@@ -29,7 +29,8 @@ pub enum Ask {
 
 impl<T: Transport> Session<T> {
     /// Adds a membership and lets it join. Fails without an effect if the connection has ended, if the server is
-    /// slow to confirm the last leave, or if a waiter for the last lock may still reap the connection.
+    /// slow to confirm the last leave, if it has refused a leave of this lock, or if a waiter for the last lock may still reap
+    /// the connection.
     pub(crate) fn add(
         &mut self,
         mut membership: Box<Membership>,
@@ -49,12 +50,8 @@ impl<T: Transport> Session<T> {
             return Err(self.unresponsive());
         }
         if let Some(why) = self.leftovers.refusal_of(membership.names()).cloned() {
-            if self.channels.stake() == Stake::Hold || self.usage == Usage::Returning {
-                self.channels.refuse(membership.into_request(), &why);
-                return Ok(());
-            }
-            // A new connection can join at once, and costs no lock its hold.
-            self.abort(LossReason::Protocol, &why);
+            // The lock moves to a new connection, and the holds stay on this one.
+            self.is_superseded = true;
             return Err(why);
         }
         self.checks.set_terms(membership.terms());

@@ -11,10 +11,9 @@ use std::time::Instant;
 use super::channel::ChannelState;
 use super::fault::Fault;
 use super::membership::Membership;
-use super::request::{Ended, Request};
+use super::request::Ended;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
-use crate::protocol::hold::End;
 use crate::protocol::{Names, Stake};
 
 /// The key of a lock: its channel.
@@ -87,10 +86,9 @@ impl Channels {
         self.states.entry(Key(names.clone())).or_insert_with(new);
     }
 
-    /// Ends a request that has sent nothing.
-    pub(super) fn refuse(&mut self, mut request: Request, why: &Error) {
-        request.end(End::Disconnected, LossReason::Protocol, why);
-        self.ended.push(request);
+    /// The names of all locks.
+    pub(super) fn names(&self) -> impl Iterator<Item = &Names> {
+        self.states.keys().map(|key| &*key.0)
     }
 
     /// Changes the state of a lock, and updates its timer and its entry. Returns `None` if the lock does not use this

@@ -34,6 +34,15 @@ impl<T: Transport> Session<T> {
     fn abort_unconfirmed(&mut self) {
         let server = &self.server;
         let text = match self.checks.terms() {
+            _ if self
+                .stream
+                .as_ref()
+                .is_ok_and(|stream| stream.confirmation.has_dropped_pong()) =>
+            {
+                format!(
+                    "{server} has refused the reply to a waiter, which may now disconnect this client"
+                )
+            }
             Terms::Session { timeout, .. } => {
                 let ms = timeout.as_millis();
                 format!("{server} has not confirmed the lock within the session timeout of {ms} ms")

@@ -1,7 +1,7 @@
 //! Subscriptions of a shared connection that the server has refused to end: during a long script, or while it moves their slot.
 //!
 //! To close the connection would cost its other locks their holds. So the leave is repeated until it succeeds. Meanwhile the
-//! member answers as `leaving`, and no attempt joins that lock: it would inherit the old subscriptions, and lose its own.
+//! member answers as `leaving`, and no attempt joins that lock here: it would inherit the old subscriptions, and lose its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;

@@ -49,6 +49,8 @@ pub(crate) struct Session<T> {
     pub(super) checked: Option<Arc<Names>>,
     pub(super) channels: Channels,
     pub(super) leftovers: Leftovers,
+    /// Whether new attempts use another connection, because of the leftovers.
+    pub(super) is_superseded: bool,
     /// The number of messages so far. Pongs of foreign members have no id, and this number tells them apart.
     pub(super) messages: u32,
     /// When reading stopped before the socket was empty.
@@ -92,6 +94,7 @@ impl<T: Transport> Session<T> {
             checked: None,
             channels: Channels::default(),
             leftovers: Leftovers::default(),
+            is_superseded: false,
             messages: 0,
             unread: None,
             is_corked: false,

@@ -340,6 +340,11 @@ fn a_refused_leave_costs_no_lock_of_another_slot() {
     cluster.begin_move(name, 0, 1);
     locks[1].release_wait(LONG).unwrap();
     lone_lock(&cluster.url(), name).acquire(wait(LONG)).unwrap();
+    for _ in 0..5 {
+        locks[1].acquire(wait(LONG)).unwrap();
+        locks[1].release_wait(LONG).unwrap();
+    }
+    assert!(wait_until(LONG, || node.shared_connections().len() <= 2));
     cluster.end_move(name, 0, 1);
     locks[1].acquire(wait(LONG)).unwrap();
     assert!(all_held(&locks[1..]));

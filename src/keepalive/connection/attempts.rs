@@ -47,8 +47,8 @@ impl Connection {
         !passes
     }
 
-    /// Adds a membership and lets it join. Fails without an effect if the connection has ended, or if the server is slow
-    /// to confirm the last leave.
+    /// Adds a membership and lets it join. Fails without an effect if the connection has ended, or if the server has not
+    /// confirmed an earlier leave. The connection then retires.
     pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<Reader> {
         let mut core = self.lock_to_write();
         let now = core.now();
@@ -58,6 +58,8 @@ impl Connection {
         let added = core.session.add(membership, now, Instant::now);
         self.write_or_pass(&mut core, now);
         if added.is_err() || !core.session.is_open() {
+            core.retired = true;
+            self.takes_locks.store(false, Ordering::Release);
             self.update(&mut core);
             return added.map(|()| Reader::Other);
         }

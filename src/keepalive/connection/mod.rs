@@ -44,7 +44,8 @@ pub(crate) struct Connection {
     idle_timeout: Duration,
     /// How many threads wait for the mutex in order to join or to release.
     writers: AtomicUsize,
-    /// `false` after its end, or if a socket has an old login that it cannot renew. Each acquire asks, so this needs no mutex.
+    /// `false` after its end, if it has refused a lock, or if a socket has an old login that it cannot renew.
+    /// Each acquire asks, so this needs no mutex.
     takes_locks: AtomicBool,
     /// Whether the keep-alive thread has waited in vain for the present owner of the mutex.
     was_blocked: AtomicBool,

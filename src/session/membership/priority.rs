@@ -19,7 +19,10 @@ pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
     match (output, trigger) {
         (Output::Pong { .. } | Output::Verify { .. }, _) => Priority::Vital,
         (_, Trigger::Start) => Priority::Join,
-        (Output::ListMembers | Output::LeaveLine { .. }, _) => Priority::Urgent,
+        (
+            Output::ListMembers | Output::Join { .. } | Output::Leave | Output::LeaveLine { .. },
+            _,
+        ) => Priority::Urgent,
         // A scan repeats its notes and pings. Its second list must not go out of date behind those of other scans.
         (Output::Note { .. } | Output::FindMembers, _) | (_, Trigger::Timer) => Priority::Poll,
         _ => Priority::Urgent,
