@@ -17,7 +17,13 @@ static void await(int wanted)
 
 static void *count(void *client)
 {
-    pl_lock *lock = check_lock(client, "counter");
+    /* Under valgrind, a busy machine can use up the default session timeout. */
+    pl_lock_options *options;
+    pl_lock *lock;
+    ANSWERS(PL_OK, pl_lock_options_new(&options, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_session_timeout(options, 120000, &error));
+    ANSWERS(PL_OK, pl_lock_new(client, "counter", options, &lock, &error));
+    pl_lock_options_free(options);
     for (int round = 0; round < 10; round++) {
         ANSWERS(PL_OK, pl_lock_acquire(lock, PL_WAIT_FOREVER, &error));
         guarded++;

@@ -2,12 +2,13 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use portalock::{LockOptions, Mode, Wait};
+use portalock::{LockOptions, Mode, Wait, WaitReason};
 
 use crate::support::cluster::{Cluster, SLOTS, is_up, slot_of};
-use crate::support::reconnect::{GRACE, options, settle, uptime};
+use crate::support::reconnect::{options, settle, uptime};
 use crate::support::{Server, free_port, wait_until};
 use crate::{LONG, client};
 
@@ -157,11 +158,17 @@ fn a_master_that_has_loaded_a_file_counts_from_its_start_unless_its_statistics_w
     assert!(wait_until(LONG, || is_up(&node) && uptime(&node) > Duration::from_secs(3)));
     let mut brief = options();
     brief.session_timeout(Duration::from_secs(1)).unwrap();
-    let attempt = || client(&url).lock("job", brief.clone()).unwrap().acquire(Wait::For(GRACE));
-    attempt().unwrap();
+    static PAUSED: AtomicBool = AtomicBool::new(false);
+    let has_paused = || {
+        let lock = client(&url).lock("job", brief.clone()).unwrap();
+        lock.on_wait(|reason| _ = PAUSED.fetch_or(matches!(reason, WaitReason::Pause(_)), SeqCst));
+        lock.acquire(Wait::For(LONG)).unwrap();
+        PAUSED.load(SeqCst)
+    };
+    assert!(!has_paused());
     node.run::<()>(&["FLUSHALL"]);
     node.run::<()>(&["CONFIG", "RESETSTAT"]);
-    assert!(attempt().unwrap_err().message().contains("become master"));
+    assert!(has_paused());
 }
 
 #[test]

@@ -100,18 +100,20 @@ fn guarded_jobs_wait_for_each_other() {
     let server = Server::start();
     let program = Program::compile("examples/c/guarded_job.c", &["-lportalock"]);
     let journal = server.dir().join("journal");
-    // Long enough for the others to join, also when many tests run at once.
-    let args = |label| [server.url(), "job".into(), "1000".into(), label, path(&journal)];
+    // All queue behind this holder, however long they take to start.
+    let holder = crate::support::locks::lone_lock(&server.url(), "job");
+    holder.acquire(portalock::Wait::Forever).unwrap();
+    let args = |label| [server.url(), "job".into(), "200".into(), label, path(&journal)];
     let mut arrived = 0;
     let start = |label: &str| {
         let args = args(label.to_owned());
         let child = program.start(&args.each_ref().map(String::as_str));
         arrived += 1;
-        assert!(wait_until(at_most(Duration::from_secs(5)), || server.members("job") == arrived));
-        std::thread::sleep(Duration::from_millis(50));
+        server.await_waiters("job", arrived);
         child
     };
     let jobs = ["one", "two", "three"].map(start);
+    holder.release().unwrap();
     let said = jobs.map(|job| job.wait_with_output().unwrap());
     for outcome in &said {
         assert!(outcome.status.success());

@@ -7,7 +7,7 @@ use super::program::ruby;
 use super::skip;
 
 /// Longer than any file takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(280);
+const LIMIT: Duration = Duration::from_secs(840);
 
 /// Runs one test file.
 pub fn passes(file: &str) {

@@ -42,11 +42,14 @@ class ExamplesTest < PortalockTest
   end
 
   def test_guarded_jobs_take_turns
-    # Long enough for Ruby to start on a busy machine.
-    first = start("guarded_job", lock_name, 4000, "one")
-    await_line(first, /holds/)
+    # Both queue behind this holder, however long Ruby takes to start.
+    held = held_elsewhere
+    first = start("guarded_job", lock_name, 100, "one")
+    await_members(2)
     second = start("guarded_job", lock_name, 10, "two")
     await_line(second, /sees one/)
+    await_members(3)
+    held.release
     said, status = finish(first)
     assert_predicate status, :success?
     assert_match(/done/, said)
