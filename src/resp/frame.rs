@@ -72,6 +72,8 @@ pub(crate) struct RefusedLeave {
 pub(crate) enum Purpose {
     /// To draw a fencing token. Another request may hold the lock by now.
     Token,
+    /// To count the members for a waiter, which may hold the lock by now.
+    Count,
     /// Anything else that the membership needs.
     Membership,
 }

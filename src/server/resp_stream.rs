@@ -31,7 +31,7 @@ use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
 use crate::resp::hello::{self, Product};
 use crate::resp::reply::{self, Refusal, Setting};
 use crate::resp::{
-    Answer, ClaimPart, Commands, Expect, Frame, Login, Match, Outcome, Owner, Purpose,
+    Answer, ClaimPart, Commands, Expect, Frame, Login, Match, Members, Outcome, Owner, Purpose,
     RefusedLeave, RoleQuestion, Side,
 };
 use crate::transport::Transport;
@@ -690,6 +690,7 @@ fn purpose_of(expect: Expect, refusal: &Value) -> Option<Purpose> {
     match (expect, refusal) {
         (_, Value::ServerError(error)) if error.code() == "READONLY" => None,
         (Expect::Token | Expect::TimedToken, _) => Some(Purpose::Token),
+        (Expect::Members(Members::Now) | Expect::Writers(Members::Now), _) => Some(Purpose::Count),
         _ if expect == Expect::Alive || expect.is_leave() => None,
         (_, Value::ServerError(_)) => Some(Purpose::Membership),
         _ => None,

@@ -623,7 +623,12 @@ impl ChannelState {
     ) {
         let mut memberships = self.memberships.iter();
         let Some(membership) = memberships.find(|own| own.serial() == serial) else { return };
-        if purpose == Purpose::Token && !membership.request.hold.awaits_token() {
+        let is_needed = match purpose {
+            Purpose::Token => membership.request.hold.awaits_token(),
+            Purpose::Count => self.stake() != Stake::Hold,
+            Purpose::Membership => true,
+        };
+        if !is_needed {
             return;
         }
         let (waiting, released) = (take(&mut self.waiting), take(&mut self.released));

@@ -119,7 +119,7 @@ impl<T: Transport> Session<T> {
             }
             Frame::NotCounted(owners, why) => {
                 for owner in owners {
-                    self.refused(&owner, Purpose::Membership, why.clone(), now);
+                    self.refused(&owner, Purpose::Count, why.clone(), now);
                 }
             }
             Frame::Message { channel, payload } => self.received(&channel, &payload, now),
