@@ -814,7 +814,8 @@ typedef int32_t pl_stat;
 #define PL_LOSS_DEMOTED 6
 
 /**
- * An operator has evicted the holder. No other client gets the lock before the grace is over.
+ * An operator has evicted the holder, or it has reached `hold_at_most`.
+ * No other client gets the lock before the grace is over.
  */
 #define PL_LOSS_EVICTED 7
 
@@ -1813,7 +1814,7 @@ bool pl_event_log_field(const struct pl_event *event, size_t index, struct pl_lo
  * @param timeout_ms  the limit for each wait for a server, in milliseconds: 0 to 31622400000 (a year)
  * @param locks       receives the list; free it with `pl_locks_free`
  * @param error       receives the error; may be `NULL`
- * @retval PL_OK       the list is complete
+ * @retval PL_OK       there is a list; `pl_locks_truncated` says whether it was cut short
  * @retval PL_DENIED   the user has no permission to list channels
  * @retval PL_INVALID  an argument is not valid
  * @retval PL_FORKED   a parent of this process made the client
@@ -1829,6 +1830,12 @@ pl_status pl_list_locks(const struct pl_client *client,
  * Returns the length of a list; 0 for `NULL`.
  */
 size_t pl_locks_count(const struct pl_locks *locks);
+
+/**
+ * Returns whether a list was cut short, because a database has too many keys to search, about 100,000. Locks that only a
+ * period or a reservation keeps can then be missing. A pattern without wildcards needs no search. `false` for `NULL`.
+ */
+bool pl_locks_truncated(const struct pl_locks *locks);
 
 /**
  * Returns an entry of a list; `NULL` if `index` is not less than the length. The entry lives until the list is
@@ -2128,6 +2135,19 @@ pl_status pl_lock_options_set_grace(struct pl_lock_options *options,
 pl_status pl_lock_options_set_hold_at_least(struct pl_lock_options *options,
                                             int64_t ms,
                                             struct pl_error **error);
+
+/**
+ * Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps others
+ * out for its grace. A longer `hold_at_least` goes on. The library cannot stop a thread that is still at work.
+ *
+ * @param options  the options
+ * @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
+ * @param error    receives the error; may be `NULL`
+ * @return `PL_OK` or `PL_INVALID`
+ */
+pl_status pl_lock_options_set_hold_at_most(struct pl_lock_options *options,
+                                           int64_t ms,
+                                           struct pl_error **error);
 
 /**
  * Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
