@@ -29,6 +29,8 @@
 
 #include <unistd.h>
 
+#include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <cstddef>
@@ -262,11 +264,20 @@ public:
     {
     }
 
+    /// Returns the loss of a hold that the library has forgotten, because another thread has had its turn since.
+    static outcome overtaken() noexcept
+    {
+        outcome lost(PL_LOST);
+        lost.text_ = "the lock was lost: the hold has reached its limit (hold_at_most)";
+        return lost;
+    }
+
     /// Returns the same result. It must not outlive this one.
     outcome borrow() const noexcept
     {
         outcome same(status_);
         same.error_ = error_;
+        same.text_ = text_;
         return same;
     }
 
@@ -289,7 +300,7 @@ public:
     {
         if (ok())
             return;
-        const char *message = error_ ? pl_error_message(error_) : error_category::text(status_);
+        const char *message = error_ ? pl_error_message(error_) : text_ ? text_ : error_category::text(status_);
 #ifdef PORTALOCK_HAS_EXCEPTIONS
         throw error(code_of(status_), message, retryable());
 #else
@@ -307,6 +318,7 @@ private:
 
     pl_status status_ = PL_OK;
     const pl_error *error_ = nullptr;
+    const char *text_ = nullptr;
     owner<pl_error, pl_error_free> owned_;
 };
 
@@ -424,7 +436,8 @@ enum class loss_reason : pl_loss_reason {
     internal = PL_LOSS_INTERNAL,
     /// The server is no longer the master, says the server itself, a sentinel or the cluster.
     demoted = PL_LOSS_DEMOTED,
-    /// An operator has evicted the holder. No other client gets the lock before the grace is over.
+    /// An operator has evicted the holder, or it has reached `hold_at_most`. No other client gets the lock before
+    /// the grace is over.
     evicted = PL_LOSS_EVICTED,
     /// The reservation of a lock with `reconnect` is gone, or another client has taken the lock.
     unreserved = PL_LOSS_UNRESERVED,
@@ -665,6 +678,7 @@ public:
     template <class Rep, class Period>
     lock_options &grace(std::chrono::duration<Rep, Period> span) noexcept
     {
+        grace_ = std::chrono::milliseconds(detail::to_ms(span));
         set_span(pl_lock_options_set_grace, span);
         return *this;
     }
@@ -701,6 +715,25 @@ public:
     lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_hold_at_least, span);
+        return *this;
+    }
+
+    /// Sets how long after its grant a hold ends: up to a year, or 0 for no limit, which is the default. The holder is
+    /// told of a loss with loss_reason::evicted, and keeps others out for its grace. A longer hold_at_least() goes on.
+    /// Readers that hold one object together share one limit. The library cannot stop a thread that is still at work.
+    ///
+    /// After the grace, the next thread gets the same object even without a release. The thread that had locked still
+    /// has to release, which reports errc::lost and leaves the next hold alone. Until then, mutex::is_held() and the
+    /// like answer that thread for its own hold.
+    ///
+    /// So release in the thread that has locked, or use mutex::release_hold(). While a late release is missing, one
+    /// by a thread that has not locked could be that one. It reports errc::lost, and the present hold may last until
+    /// its limit.
+    template <class Rep, class Period>
+    lock_options &hold_at_most(std::chrono::duration<Rep, Period> span) noexcept
+    {
+        hold_at_most_ = std::chrono::milliseconds(detail::to_ms(span));
+        set_span(pl_lock_options_set_hold_at_most, span);
         return *this;
     }
 
@@ -791,6 +824,8 @@ private:
     pl_mode mode_ = PL_MODE_EXCLUSIVE;
     std::int64_t timeout_ms_ = 5000;
     bool fail_when_locked_ = false;
+    std::chrono::milliseconds hold_at_most_{0};
+    std::chrono::milliseconds grace_{500};
 };
 
 // --- The threads of this process -----------------------------------------------------------------------
@@ -815,11 +850,90 @@ struct want {
 /// The kinds of release that take no time limit.
 enum class leaving { plain, unused, nowait };
 
+/// Names a thread. The id alone would not do, because a new thread can get that of one that has ended.
+using thread_mark = std::pair<std::thread::id, steady::time_point>;
+
+/// Returns the mark of the calling thread. Shared libraries have to agree on it.
+[[gnu::visibility("default")]] inline thread_mark this_thread_mark() noexcept
+{
+    static thread_local const steady::time_point first_call = steady::now();
+    return {std::this_thread::get_id(), first_call};
+}
+
+/// The releases that threads owe to an object with `hold_at_most`. unlock() names no hold, so only its thread tells
+/// a late release from that of the next holder.
+class owed_releases {
+public:
+    bool empty() const noexcept { return owed_.empty(); }
+
+    bool has(pl_hold hold) const noexcept
+    {
+        return std::any_of(owed_.begin(), owed_.end(), [hold](const entry &one) { return one.hold == hold; });
+    }
+
+    /// Notes that the calling thread has got this hold.
+    void add(pl_hold hold) { owed_.push_back({hold, this_thread_mark()}); }
+
+    /// Returns the latest hold that the calling thread has not released.
+    std::optional<pl_hold> latest_of_caller() const noexcept
+    {
+        const auto own = std::find_if(owed_.rbegin(), owed_.rend(), is_of_caller);
+        return own == owed_.rend() ? std::nullopt : std::optional(own->hold);
+    }
+
+    /// Notes a release of this hold. Returns whether one was owed.
+    bool remove(pl_hold hold) noexcept
+    {
+        const auto is_same = [hold](const entry &one) { return one.hold == hold; };
+        const auto is_own = [&](const entry &one) { return is_same(one) && is_of_caller(one); };
+        auto found = std::find_if(owed_.begin(), owed_.end(), is_own);
+        if (found == owed_.end())
+            found = std::find_if(owed_.begin(), owed_.end(), is_same);
+        if (found == owed_.end())
+            return false;
+        owed_.erase(found);
+        if (unmatched_ >= owed_.size())
+            *this = {};
+        return true;
+    }
+
+    /// Notes a release that names no hold, while some are owed. Returns the hold that it may end, if that is certain.
+    std::optional<pl_hold> remove_unnamed() noexcept
+    {
+        // The oldest comes first: a thread that has locked again may still be at work under the newer hold.
+        const auto own = std::find_if(owed_.begin(), owed_.end(), is_of_caller);
+        const pl_hold hold = own == owed_.end() ? owed_.back().hold : own->hold;
+        const bool is_last = unmatched_ + 1 == owed_.size();
+        if (own == owed_.end() && owed_.front().hold != hold && !is_last) {
+            unmatched_++;
+            return std::nullopt;
+        }
+        remove(hold);
+        return hold;
+    }
+
+private:
+    struct entry {
+        pl_hold hold;
+        thread_mark thread;
+    };
+
+    static bool is_of_caller(const entry &one) noexcept { return one.thread == this_thread_mark(); }
+
+    /// In the order of the grants.
+    std::vector<entry> owed_;
+    /// How many of them have come from threads that had not locked. It is not known which.
+    std::size_t unmatched_ = 0;
+};
+
 /// Lets the threads of this process share a lock of the C interface, which runs only one acquire at a time.
 /// The threads take turns in the order of their calls. Readers share one grant.
 class turnstile {
 public:
-    turnstile(pl_lock *handle, bool impatient) noexcept : handle_(handle), impatient_(impatient) {}
+    turnstile(pl_lock *handle, bool impatient, steady::duration limit, steady::duration grace) noexcept
+        : handle_(handle), impatient_(impatient), limit_(limit), grace_(grace)
+    {
+    }
     turnstile(const turnstile &) = delete;
     turnstile &operator=(const turnstile &) = delete;
     /// Waits first for a callback that is running, because it may still use this object.
@@ -836,6 +950,7 @@ public:
         if (is_inherited())
             return ask(pl_lock_acquire_mode, handle(), mine.mode, mine.timeout_ms);
         std::unique_lock<std::mutex> guard(mutex_);
+        overtake_if_due();
         if (phase_ == phase::exclusive && owner_ == std::this_thread::get_id())
             return outcome(PL_ACTIVE);
         mine.epoch = epoch_;
@@ -851,6 +966,8 @@ public:
         if (turn.ok()) {
             readers_++;
             mine.hold = hold_;
+            if (has_limit())
+                owed_.add(hold_);
         }
         return turn;
     }
@@ -860,6 +977,8 @@ public:
         if (is_inherited())
             return ask(pl_lock_release, handle());
         std::unique_lock<std::mutex> guard(mutex_);
+        if (!owed_.empty() && is_late(only))
+            return outcome::overtaken();
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
         if (is_counted(hold) && has_other_readers()) {
             guard.unlock();
@@ -885,6 +1004,16 @@ public:
         if (counted)
             become(phase::idle);
         return left;
+    }
+
+    /// Returns whether this hold, or else that of the calling thread, has lost its turn and is not released yet.
+    bool is_overtaken(std::optional<pl_hold> only = {}) const noexcept
+    {
+        if (overtaken_ == 0 || is_inherited())
+            return false;
+        const std::lock_guard<std::mutex> guard(mutex_);
+        const std::optional<pl_hold> own = only ? only : owed_.latest_of_caller();
+        return own && owed_.has(*own) && !is_counted(*own);
     }
 
     /// Cancels every acquire that is running.
@@ -913,6 +1042,48 @@ public:
     }
 
 private:
+    bool has_limit() const noexcept { return limit_ != steady::duration::zero(); }
+
+    /// Ends the turn of a hold whose limit and grace are over. The library's grace is not enough: it would grant a
+    /// reader, or another permit, at once.
+    void overtake_if_due() noexcept
+    {
+        if (has_limit() && is_counted(hold_) && steady::now() >= grace_ends_) {
+            overtaken_ = hold_;
+            become(phase::idle);
+        }
+    }
+
+    /// Notes a release, and fills in its hold. Returns whether it must leave the present hold alone.
+    bool is_late(std::optional<pl_hold> &hold) noexcept
+    {
+        if (hold)
+            return owed_.remove(*hold) && !is_counted(*hold);
+        hold = owed_.remove_unnamed();
+        return !hold || !is_counted(*hold);
+    }
+
+    /// Waits for a change, or until this time. A hung holder wakes nobody, so this also ends at its limit and grace.
+    void await_change(std::unique_lock<std::mutex> &guard, std::optional<steady::time_point> until) noexcept
+    {
+        const pl_hold hold = hold_;
+        const bool is_limited = has_limit() && is_counted(hold);
+        const steady::time_point limit_ends = since_ + limit_;
+        const bool awaits_limit = is_limited && steady::now() < limit_ends;
+        if (is_limited) {
+            const steady::time_point next = awaits_limit ? limit_ends : grace_ends_;
+            until = std::min(until.value_or(next), next);
+        }
+        if (until)
+            changed_.wait_until(guard, *until);
+        else
+            changed_.wait(guard);
+        // If the process has stalled past the limit, the holder learns of its loss only now.
+        if (awaits_limit && is_counted(hold))
+            grace_ends_ = std::max(grace_ends_, steady::now() + grace_);
+        overtake_if_due();
+    }
+
     bool has_other_readers() const noexcept { return phase_ == phase::shared && readers_ > 1; }
 
     bool is_counted(pl_hold hold) const noexcept
@@ -952,11 +1123,12 @@ private:
             return is_cancelled(mine) || (first_ == &mine && may_enter(mine, false));
         };
         queue(mine);
-        bool in_time = true;
-        if (mine.timeout_ms < 0)
-            changed_.wait(guard, over);
-        else
-            in_time = changed_.wait_until(guard, deadline, over);
+        const bool is_endless = mine.timeout_ms < 0;
+        bool in_time = over();
+        while (!in_time && (is_endless || steady::now() < deadline)) {
+            await_change(guard, is_endless ? std::nullopt : std::optional(deadline));
+            in_time = over();
+        }
         leave_queue(mine);
         mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
         // A timeout of 0 would mean one attempt, which fails with another error.
@@ -979,6 +1151,9 @@ private:
         phase_ = phase::changing;
         current_ = &mine;
         guard.unlock();
+        // If the keep-alive thread is late, the library has not ended that hold yet, and would refuse the acquire.
+        if (const pl_hold overtaken = overtaken_; overtaken != 0)
+            pl_hold_release_nowait(handle(), overtaken, nullptr);
         outcome granted = ask(pl_hold_acquire, handle(), mine.mode, mine.timeout_ms, &mine.hold);
         guard.lock();
         current_ = nullptr;
@@ -989,6 +1164,10 @@ private:
         hold_ = mine.hold;
         readers_ = 1;
         since_ = steady::now();
+        if (has_limit()) {
+            grace_ends_ = since_ + limit_ + grace_;
+            owed_.add(hold_);
+        }
         owner_ = std::this_thread::get_id();
         become(mine.mode == PL_MODE_SHARED ? phase::shared : phase::exclusive);
         return granted;
@@ -1039,6 +1218,9 @@ private:
 
     owner<pl_lock, pl_lock_free> handle_;
     const bool impatient_;
+    /// `hold_at_most`, or zero.
+    const steady::duration limit_;
+    const steady::duration grace_;
     const pid_t process_ = getpid();
     mutable std::mutex mutex_;
     std::condition_variable changed_;
@@ -1047,6 +1229,10 @@ private:
     pl_hold hold_ = 0;
     std::size_t readers_ = 0;
     steady::time_point since_;
+    steady::time_point grace_ends_;
+    owed_releases owed_;
+    /// The latest hold that has lost its turn without a release, or 0.
+    std::atomic<pl_hold> overtaken_{0};
     std::thread::id owner_;
     std::uint64_t epoch_ = 0;
     want *first_ = nullptr;
@@ -1115,7 +1301,7 @@ enum class hold : pl_hold {};
 ///   only if another holder or waiter comes first.
 /// - A held lock can be lost. on_lost(), is_held(), verify() and release() report this, and unlock() does
 ///   not.
-/// - The destructor releases the lock. Any thread can unlock it.
+/// - The destructor releases the lock. Any thread can unlock it, but see lock_options::hold_at_most().
 /// - For several locks use a lock_set. std::scoped_lock and std::lock give each lock up while another one is in
 ///   use, and with it their place in its queue. So they can starve.
 class mutex {
@@ -1308,11 +1494,11 @@ public:
     }
 
     /// Like check(), for this hold only.
-    void check_hold(hold own) { detail::ask(pl_hold_check, native_handle(), static_cast<pl_hold>(own)).check(); }
+    void check_hold(hold own) { checked_hold(static_cast<pl_hold>(own)).check(); }
     /// The same, with an error code.
     bool check_hold(hold own, std::error_code &ec) noexcept
     {
-        detail::ask(pl_hold_check, native_handle(), static_cast<pl_hold>(own)).store(ec);
+        checked_hold(static_cast<pl_hold>(own)).store(ec);
         return !ec;
     }
 
@@ -1432,17 +1618,17 @@ public:
     ///
     /// A lock without a session timeout, or one whose connection has just ended, may be lost while this is
     /// true. check() does not have this gap.
-    bool is_held() const noexcept { return pl_lock_is_held(native_handle()); }
+    bool is_held() const noexcept { return pl_lock_is_held(native_handle()) && !is_overtaken(); }
 
     /// Checks that the lock is still held. Asks the server only if release() would wait for it. Throws
     /// errc::lost and errc::not_held.
     /// Throws errc::timeout if the server does not answer. The lock may then be lost, but the library does
     /// not give it up.
-    void check() { detail::ask(pl_lock_check, native_handle()).check(); }
+    void check() { for_caller(detail::ask(pl_lock_check, native_handle())).check(); }
     /// Returns whether the lock is held. If not, or after a timeout, `ec` has the reason.
     bool check(std::error_code &ec) noexcept
     {
-        detail::outcome done = detail::ask(pl_lock_check, native_handle());
+        detail::outcome done = for_caller(detail::ask(pl_lock_check, native_handle()));
         done.store(ec);
         return done.ok();
     }
@@ -1450,11 +1636,11 @@ public:
     /// Asks the server whether the lock is still held. Sends a message that has to come back within `limit`.
     /// Throws errc::lost and errc::not_held. Throws errc::timeout if the message does not come back. The lock
     /// may then be lost, but the library does not give it up.
-    void verify(timeout limit) { detail::ask(pl_lock_verify, native_handle(), limit.to_c()).check(); }
+    void verify(timeout limit) { for_caller(detail::ask(pl_lock_verify, native_handle(), limit.to_c())).check(); }
     /// Returns whether the lock is held. If not, or after a timeout, `ec` has the reason.
     bool verify(timeout limit, std::error_code &ec) noexcept
     {
-        detail::outcome done = detail::ask(pl_lock_verify, native_handle(), limit.to_c());
+        detail::outcome done = for_caller(detail::ask(pl_lock_verify, native_handle(), limit.to_c()));
         done.store(ec);
         return done.ok();
     }
@@ -1463,7 +1649,7 @@ public:
     /// not block.
     std::optional<std::chrono::milliseconds> verified_age() const noexcept
     {
-        return detail::span_if_any(pl_lock_verified_age(native_handle()));
+        return for_caller(detail::span_if_any(pl_lock_verified_age(native_handle())));
     }
 
     /// Returns how long the hold is still certain if the server falls silent now, rounded down; nothing if the
@@ -1471,7 +1657,7 @@ public:
     /// restarts, ends the hold earlier. Does not block.
     std::optional<std::chrono::milliseconds> certain_for() const noexcept
     {
-        return detail::span_if_any(pl_lock_certain_for(native_handle()));
+        return for_caller(detail::span_if_any(pl_lock_certain_for(native_handle())));
     }
 
     /// Returns the fencing token of the exclusive grant that is held. It is higher than the token of every
@@ -1479,14 +1665,14 @@ public:
     std::uint64_t fencing_token() const
     {
         std::uint64_t token = 0;
-        detail::ask(pl_lock_fencing_token, native_handle(), &token).check();
+        read_token(token).check();
         return token;
     }
     /// Returns 0 if there is no token, and sets `ec`.
     std::uint64_t fencing_token(std::error_code &ec) const noexcept
     {
         std::uint64_t token = 0;
-        detail::ask(pl_lock_fencing_token, native_handle(), &token).store(ec);
+        read_token(token).store(ec);
         return token;
     }
 
@@ -1534,13 +1720,42 @@ protected:
         detail::outcome done = detail::ask(function, owner, arguments..., options.native_handle(), &made);
         if (!done.ok())
             return done;
-        turns_.reset(new detail::turnstile(made, options.fail_when_locked_));
+        turns_.reset(new detail::turnstile(made, options.fail_when_locked_, options.hold_at_most_, options.grace_));
         mode_ = options.mode_;
         timeout_ms_ = options.timeout_ms_;
         return done;
     }
 
+    /// Returns a fact about the present hold, or nothing to a thread whose own hold has lost its turn to that one.
+    template <class Value> std::optional<Value> for_caller(std::optional<Value> fact) const noexcept
+    {
+        return is_overtaken() ? std::nullopt : fact;
+    }
+
 private:
+    /// Ask the library first: the next hold can begin between the two calls.
+    bool is_overtaken() const noexcept { return turns_ && turns_->is_overtaken(); }
+
+    detail::outcome for_caller(detail::outcome answer) const noexcept
+    {
+        return is_overtaken() ? detail::outcome::overtaken() : std::move(answer);
+    }
+
+    detail::outcome checked_hold(pl_hold own) const noexcept
+    {
+        detail::outcome answer = detail::ask(pl_hold_check, native_handle(), own);
+        return turns_ && turns_->is_overtaken(own) ? detail::outcome::overtaken() : std::move(answer);
+    }
+
+    detail::outcome read_token(std::uint64_t &token) const noexcept
+    {
+        detail::outcome answer = detail::ask(pl_lock_fencing_token, native_handle(), &token);
+        if (!is_overtaken())
+            return answer;
+        token = 0;
+        return detail::outcome(PL_NOT_HELD);
+    }
+
     static pl_acquired_callback nobody() noexcept { return {nullptr, nullptr, nullptr}; }
 
     inline detail::outcome make(
@@ -1837,6 +2052,9 @@ public:
     std::size_t size() const noexcept { return entries_.size(); }
     /// Returns whether no lock is in use.
     bool empty() const noexcept { return entries_.empty(); }
+    /// Returns whether the list was cut short, because a database has too many keys to search, about 100,000. Locks
+    /// that only a period or a reservation keeps can then be missing. A pattern without wildcards needs no search.
+    bool truncated() const noexcept { return pl_locks_truncated(list_.get()); }
     /// Returns an entry. `index` must be less than size().
     lock_in_use operator[](std::size_t index) const noexcept { return entries_[index]; }
     /// Returns an iterator to the first entry.
@@ -2298,7 +2516,7 @@ public:
     std::optional<int> slot() const noexcept
     {
         const int own = pl_lock_slot(native_handle());
-        return own < 0 ? std::nullopt : std::optional(own);
+        return own < 0 ? std::nullopt : for_caller(std::optional(own));
     }
 
     /// Returns all slots in their order. Empty if it is not held.
@@ -2352,7 +2570,7 @@ public:
     {
         std::uint64_t token = 0;
         const pl_status status = pl_lock_fencing_token_of(native_handle(), detail::whole(lock_name), &token, nullptr);
-        return status == PL_OK ? std::optional(token) : std::nullopt;
+        return status == PL_OK ? for_caller(std::optional(token)) : std::nullopt;
     }
 
 private:

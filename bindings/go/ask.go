@@ -97,6 +97,9 @@ func (c *mutexCore) verify(ctx context.Context) error {
 		return err
 	}
 	hold := C.pl_lock_latest_hold(handle)
+	if err := c.lossOfCaller(); err != nil {
+		return err
+	}
 	closed := func() error { _, err := c.use(); return err }
 	call := func(patience time.Duration) (struct{}, error) {
 		var e *C.pl_error

@@ -37,7 +37,8 @@ type mutexCore struct {
 	timeout time.Duration
 	tally   tally
 	rules   releaseRules
-	// Full from the start of an attempt until the attempt has failed or its lock is released.
+	limit   holdLimit
+	// Full from the start of an attempt until the attempt has failed, its lock is released, or limit and grace are over.
 	gate chan struct{}
 	// shut is closed by Close, and freed when the handle is gone.
 	shut, freed chan struct{}
@@ -49,6 +50,7 @@ type mutexCore struct {
 	handle  *C.pl_lock
 	attempt *attempt
 	held    *holding
+	late    lateReleases
 	// The holding that unlock releases at present. It opens the gate next.
 	releasing *holding
 	// The handle of a Mutex that was closed during the function of WithLock, or during a release. The end of that
@@ -66,6 +68,7 @@ type attempt struct {
 	abandoned bool
 	trouble   *Error
 	scoped    bool
+	owner     goroutine
 }
 
 // holding lasts from a grant to its release.
@@ -81,6 +84,10 @@ type holding struct {
 	denied bool
 	// True if UnlockUnused came after Close. The end of WithLock then gives the period back.
 	unused atomic.Bool
+	// With a limit: who has locked, the timer of the limit or the grace, and whether both are over.
+	owner      goroutine
+	timer      *time.Timer
+	openedGate bool
 }
 
 func newMutexCore(
@@ -88,7 +95,7 @@ func newMutexCore(
 ) *mutexCore {
 	return &mutexCore{
 		client: client, handle: handle, tag: tag, name: name, timeout: s.timeout, rules: s.rules, tally: tally{handle},
-		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}),
+		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}), limit: s.limit,
 	}
 }
 
@@ -101,6 +108,9 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 		<-c.gate
 		return nil, nil, c.closedError()
 	}
+	if c.held != nil {
+		c.overtake()
+	}
 	if why == forNextTerm {
 		C.pl_lock_note_lost_term(c.handle)
 	}
@@ -111,9 +121,9 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 		return nil, nil, err
 	}
 	if held {
-		return c.hold(scoped), nil, nil
+		return c.hold(scoped, c.caller()), nil, nil
 	}
-	c.attempt = &attempt{done: make(chan struct{}), scoped: scoped}
+	c.attempt = &attempt{done: make(chan struct{}), scoped: scoped, owner: c.caller()}
 	return nil, c.attempt, nil
 }
 
@@ -192,14 +202,19 @@ func (c *mutexCore) grant(a *attempt) {
 		go c.giveBack(a, c.handle, C.pl_lock_latest_hold(c.handle))
 		return
 	}
-	c.attempt, a.holding = nil, c.hold(a.scoped)
+	c.attempt, a.holding = nil, c.hold(a.scoped, a.owner)
 	close(a.done)
 }
 
 // hold records that the lock is held from now on.
-func (c *mutexCore) hold(scoped bool) *holding {
-	c.held = &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped}
-	return c.held
+func (c *mutexCore) hold(scoped bool, owner goroutine) *holding {
+	held := &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped, owner: owner}
+	if c.limit.span > 0 {
+		c.late.settle()
+		held.timer = time.AfterFunc(c.limit.span, func() { c.onLimit(held) })
+	}
+	c.held = held
+	return held
 }
 
 // giveBack releases the grant of an abandoned attempt, together with its period, and then ends the attempt.
@@ -302,13 +317,18 @@ func (c *mutexCore) letGo(own *holding, unused bool) (*C.pl_lock, *holding, erro
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
-		if unused && c.keptFor != nil {
+		if unused && c.keptFor != nil && (len(c.late.holdings) == 0 || c.keptFor.belongsTo(c.caller())) {
 			c.keptFor.unused.Store(true)
 		}
 		if own != nil && own == c.keptFor {
 			return c.kept, nil, c.closedError()
 		}
 		return nil, nil, c.closedError()
+	}
+	if c.limit.span > 0 {
+		if err := c.admitRelease(own); err != nil {
+			return nil, nil, err
+		}
 	}
 	// The function of WithLock may itself unlock and lock again. But after a loss, or in another WithLock, the
 	// next holding is not its own.
@@ -317,9 +337,10 @@ func (c *mutexCore) letGo(own *holding, unused bool) (*C.pl_lock, *holding, erro
 		return nil, nil, own.err
 	}
 	if c.held == nil || replaced && c.held.scoped {
-		return nil, nil, newError(StatusNotHeld, c.name+" is not held")
+		return nil, nil, c.notHeldError()
 	}
 	held := c.held
+	held.stopTimer()
 	c.held, c.releasing = nil, held
 	return c.handle, held, nil
 }
@@ -349,6 +370,7 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 		return func() {}, false
 	}
 	if held != nil {
+		held.stopTimer()
 		held.end(c.closedError())
 		if held.scoped {
 			// The next holder must not start while the function cleans up.
@@ -410,5 +432,7 @@ func awaitFreed(patience time.Duration, mutexes ...*mutexCore) {
 		}
 	}
 }
+
+func (c *mutexCore) notHeldError() *Error { return newError(StatusNotHeld, c.name+" is not held") }
 
 func (c *mutexCore) closedError() *Error { return closedError("the Mutex " + c.name) }

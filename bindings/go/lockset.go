@@ -61,5 +61,8 @@ func (m *Mutex) FencingTokenOf(name string) (uint64, error) {
 	var token C.uint64_t
 	var e *C.pl_error
 	err = failure(C.pl_lock_fencing_token_of(handle, text, &token, &e), e)
+	if m.core.lossOfCaller() != nil {
+		return 0, m.core.notHeldError()
+	}
 	return uint64(token), err
 }

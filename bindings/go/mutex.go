@@ -11,7 +11,7 @@ import (
 )
 
 // Mutex is a lock on a server. All goroutines can use the same Mutex. As with sync.Mutex, one goroutine may
-// unlock what another has locked. It is not reentrant.
+// unlock what another has locked, but see [WithHoldAtMost]. It is not reentrant.
 //
 // Only one goroutine at a time holds a Mutex, even for reading. The others wait in this process. Goroutines
 // that want to read together need a Mutex each, with the same name.
@@ -97,6 +97,9 @@ func (m *Mutex) Lost() <-chan struct{} {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
 	defer m.core.mu.Unlock()
+	if late := m.core.overtakenCaller(); late != nil {
+		return late.ended()
+	}
 	if m.core.held == nil {
 		return nil
 	}
@@ -113,6 +116,9 @@ func (m *Mutex) Held() bool {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
 	defer m.core.mu.Unlock()
+	if m.core.overtakenCaller() != nil {
+		return false
+	}
 	return m.core.held != nil && m.core.tell(bool(C.pl_lock_is_held(m.core.handle)))
 }
 
@@ -130,6 +136,9 @@ func (m *Mutex) FencingToken() (uint64, error) {
 	if m.core.handle == nil {
 		return 0, m.core.closedError()
 	}
+	if m.core.overtakenCaller() != nil {
+		return 0, m.core.notHeldError()
+	}
 	var token C.uint64_t
 	var e *C.pl_error
 	err := failure(C.pl_lock_fencing_token(m.core.handle, &token, &e), e)
@@ -143,6 +152,9 @@ func (m *Mutex) VerifiedAge() (time.Duration, bool) {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
 	defer m.core.mu.Unlock()
+	if m.core.overtakenCaller() != nil {
+		return 0, false
+	}
 	return duration(C.pl_lock_verified_age(m.core.handle))
 }
 
@@ -153,7 +165,7 @@ func (m *Mutex) CertainFor() (time.Duration, bool) {
 	defer runtime.KeepAlive(m)
 	m.core.mu.Lock()
 	defer m.core.mu.Unlock()
-	if m.core.held == nil {
+	if m.core.held == nil || m.core.overtakenCaller() != nil {
 		return 0, false
 	}
 	left, held := duration(C.pl_lock_certain_for(m.core.handle))

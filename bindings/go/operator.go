@@ -23,16 +23,31 @@ type LockInUse struct {
 	PartOf string
 }
 
+// Listing is the result of [Client.Listing]. Later versions may add fields.
+type Listing struct {
+	// Locks are in the order of their names.
+	Locks []LockInUse
+	// Truncated is true if a database has too many keys to search, about 100,000. Locks that only a period or a
+	// reservation keeps can then be missing. A pattern without wildcards needs no search.
+	Truncated bool
+}
+
 // List returns the locks in use whose names fit a pattern of Redis, such as "*", in the order of their names. In a
 // cluster it asks all masters. It fails with [ErrDenied] if the user may not list channels. If ctx has no deadline,
-// List gives up when the server is silent for about 10 s.
+// List gives up when the server is silent for about 10 s. [Client.Listing] also says whether the list was cut short.
 func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) {
+	listing, err := c.Listing(ctx, pattern)
+	return listing.Locks, err
+}
+
+// Listing is like [Client.List], and also says whether the list was cut short.
+func (c *Client) Listing(ctx context.Context, pattern string) (Listing, error) {
 	defer runtime.KeepAlive(c)
-	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) ([]LockInUse, error) {
+	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (Listing, error) {
 		var list *C.pl_locks
 		var e *C.pl_error
 		if err := failure(C.pl_list_locks(handle, text, limit, &list, &e), e); err != nil {
-			return nil, err
+			return Listing{}, err
 		}
 		defer C.pl_locks_free(list)
 		locks := make([]LockInUse, C.pl_locks_count(list))
@@ -47,7 +62,7 @@ func (c *Client) List(ctx context.Context, pattern string) ([]LockInUse, error) 
 				locks[i].Holder = &holder
 			}
 		}
-		return locks, nil
+		return Listing{Locks: locks, Truncated: bool(C.pl_locks_truncated(list))}, nil
 	}
 	return askAbout(ctx, c.core, pattern, 10*time.Second, call)
 }

@@ -25,6 +25,7 @@ type mutexSettings struct {
 	// The limit of an acquire; 0 for none.
 	timeout time.Duration
 	rules   releaseRules
+	limit   holdLimit
 }
 
 // WithConnectTimeout sets the limit for one attempt to connect with the login, and for each answer of the
@@ -171,6 +172,7 @@ func WithSessionTimeout(d time.Duration) MutexOption {
 // get the lock: 0 to a year, 500 ms by default.
 func WithGrace(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		s.limit.grace = d
 		return C.pl_lock_options_set_grace(s.raw, milliseconds(d), e)
 	}}
 }
@@ -207,6 +209,23 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.rules.hasPeriod = d > 0
 		return C.pl_lock_options_set_hold_at_least(s.raw, milliseconds(d), e)
+	}}
+}
+
+// WithHoldAtMost ends each hold this long after its grant: up to a year, or 0 for no limit, which is the default. The
+// holder is told of a loss, and keeps others out for its grace. A longer period of [WithHoldAtLeast] goes on. The
+// library cannot stop a goroutine that is still at work.
+//
+// After the grace, the next goroutine gets the same Mutex even without an Unlock. The goroutine that had locked still
+// has to call Unlock, which returns [ErrLost] and leaves the next hold alone. Until then, Held, Lost, Verify and
+// FencingToken answer that goroutine for its own hold.
+//
+// So unlock in the goroutine that has locked, or use [Mutex.WithLock]. While a late Unlock is missing, a call by a
+// goroutine that has not locked could be that one. It returns ErrLost, and the present hold may last until its limit.
+func WithHoldAtMost(d time.Duration) MutexOption {
+	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		s.limit.span = d
+		return C.pl_lock_options_set_hold_at_most(s.raw, milliseconds(d), e)
 	}}
 }
 
@@ -337,7 +356,7 @@ func clientOptions(options []ClientOption) (*C.pl_client_options, error) {
 
 // settings makes the options for pl_lock_new. The caller frees them.
 func settings(options []MutexOption) (*mutexSettings, error) {
-	s := &mutexSettings{rules: defaultReleaseRules}
+	s := &mutexSettings{rules: defaultReleaseRules, limit: holdLimit{grace: defaultGrace}}
 	var e *C.pl_error
 	if err := failure(C.pl_lock_options_new(&s.raw, &e), e); err != nil {
 		return nil, err

@@ -84,6 +84,14 @@ fn semaphores_sets_and_elections_keep_exclusion() {
 }
 
 #[test]
+fn threads_get_past_a_hung_holder_and_a_short_list_says_so() {
+    let program = build(GCC, "c++17", STRICT, &["tests/cpp/limits.cpp"]);
+    let (server, crowded) = (Server::start(), Server::start());
+    crowded.run::<()>(&["EVAL", "for i = 1, 150000 do redis.call('SET', i, '') end", "0"]);
+    program.run(&server, &[&server.url(), &crowded.url()]);
+}
+
+#[test]
 fn a_child_cannot_use_inherited_objects() {
     run_program(GCC, "c++20", &[], "tests/cpp/fork.cpp");
 }
