@@ -18,7 +18,7 @@ pub const KEEPALIVES: (Duration, Duration) =
     (Duration::from_secs(4), Duration::from_secs(12 * 3600));
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
-const GRACE: Duration = Duration::from_millis(500);
+pub(crate) const GRACE: Duration = Duration::from_millis(500);
 
 /// Refuses a huge text before anything copies or reads it. The error does not show it, because it can be secret.
 pub(crate) fn check_length(what: &str, text: &str) -> Result<()> {

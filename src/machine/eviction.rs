@@ -7,7 +7,8 @@ use super::lock::Machine;
 use super::release::{LateLeave, Stay};
 use super::time_limit::TimeLimit;
 use crate::base::loss::{Loss, LossReason};
-use crate::protocol::Mutant;
+use crate::base::options::GRACE;
+use crate::protocol::{Mutant, Terms};
 use crate::session::AttemptId;
 
 impl<C: Clone> Machine<C> {
@@ -38,8 +39,12 @@ impl<C: Clone> Machine<C> {
     /// Ends the hold if it has reached its limit. Its period goes on as after a release.
     pub fn expire(&mut self, now: Now) {
         let Some(limit) = self.limit.filter(|limit| limit.left(now).is_zero()) else { return };
-        let has_grace = self.settings.mutant != Some(Mutant::ExpireWithoutGrace);
-        let grace_ends = if has_grace { self.end_of_grace(now.instant) } else { now.instant };
+        let grace_ends = match self.settings.terms {
+            _ if self.settings.mutant == Some(Mutant::ExpireWithoutGrace) => now.instant,
+            Terms::Session { .. } => self.end_of_grace(now.instant),
+            // Such a lock has no grace after other losses, because nobody could ensure it.
+            Terms::Checks { .. } => now.instant + GRACE,
+        };
         self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
     }
 

@@ -184,3 +184,15 @@ fn a_removed_loss_callback_is_not_called() {
     assert!(losses.recv_timeout(ms(100)).is_err());
     assert_eq!(status(lock.release()), Status::Lost);
 }
+
+#[test]
+fn a_time_limit_has_a_grace_also_without_a_session_timeout() {
+    let server = Server::start();
+    let mut options = portalock::LockOptions::new();
+    options.unavailable_timeout(LONG).unwrap().hold_at_most(ms(100)).unwrap();
+    let (hung, begun) = (client(&server.url()).lock("jobs", options).unwrap(), Instant::now());
+    hung.acquire(wait(20_000)).unwrap();
+    lone_lock(&server.url(), "jobs").acquire(wait(20_000)).unwrap();
+    assert!(begun.elapsed() >= ms(100 + 500), "{:?}", begun.elapsed());
+    assert_eq!(status(hung.release()), Status::Lost);
+}
