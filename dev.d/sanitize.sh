@@ -37,6 +37,7 @@ sanitizer() {
 
 # watched NAME: runs the tests with RUN.
 watched() {
+    # shellcheck disable=SC2034 # for `failed`: no command runs a single test under a sanitizer
     local REPEAT="$COMMAND_LINE #"
     tests "$1: unit tests" "${RUN[@]}" --lib
     tests "$1: the C programs" "${RUN[@]}" --test programs -- c_api:: "${SKIP[@]}"

@@ -34,17 +34,14 @@ cmd_soak() {
 
 # soak_tests ROUNDS
 soak_tests() {
-    local core round before red=0
+    local round before red=0
     [[ $1 =~ ^[1-9][0-9]*$ ]] || die "the number of rounds must be 1 or more: $1"
     count_steps
     build_tests
-    for ((core = 0; core < $(nproc); core++)); do
-        # The loop ends by itself if this script is killed.
-        while kill -0 $$; do :; done >/dev/null 2>&1 &
-        RUNNING["busy loop $core"]=$!
-    done
+    begin_busy_loops
     for ((round = 1; round <= $1; round++)); do
         say "round $round of $1"
+        # shellcheck disable=SC2034 # sum_up lists the skips, which are the same in each round
         before=$FAILED SKIPPED=()
         tests_in_real_time
         [ "$FAILED" = "$before" ] || red=$((red + 1))

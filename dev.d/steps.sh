@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Runs steps, counts which pass and which fail, and prints the last line: "N passed, M failed".
 
+COMMAND_LINE="./dev $*"
 PASSED=0
 FAILED=0
 RAN=0                # how many of them are tests
@@ -95,6 +96,15 @@ finish() {
     [ "$bad" = 0 ] || { cat "$log" && failed "$bad" "$2" "${names[@]}"; }
     echo "$good passed, $bad failed${skips[0]:+, ${#skips[@]} skipped} ($((SECONDS - begun)) s)"
     [ "$bad" = 0 ]
+}
+
+# Keeps each core busy until the script ends, also if it is killed.
+begin_busy_loops() {
+    local number
+    for ((number = 0; number < $(nproc); number++)); do
+        while kill -0 $$; do :; done >/dev/null 2>&1 &
+        RUNNING["busy loop $number"]=$!
+    done
 }
 
 check() { begin "$@" && finish check "$1"; }

@@ -6,6 +6,7 @@ FEATURES=(--locked --features "command simulation")
 # They save a sixth of the explorer's time.
 HUGE_PAGES=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 # .cargo/config.toml defines `core`.
+# shellcheck disable=SC2034 # for quick.sh and soak.sh
 CORE=("${HUGE_PAGES[@]}" cargo core)
 # The suites of behaviour that need no optimised build. tests/repository belongs to `./dev check`.
 SUITES=(chaos cluster command fuzz interop layout load mixed programs redis sentinel)

@@ -21,7 +21,7 @@ func TestAnEndedContextEndsTheAcquire(t *testing.T) {
 	cancel()
 	begun := time.Now()
 	err := <-waited
-	if took := time.Since(begun); took > time.Second {
+	if took := time.Since(begun); took > atMost(time.Second) {
 		t.Fatal(took)
 	}
 	var e *Error
@@ -99,7 +99,7 @@ func TestQueriesEndWithTheirContext(t *testing.T) {
 		if err := query(ctx); !errors.Is(err, context.Canceled) {
 			t.Fatal(name, err)
 		}
-		if took := time.Since(begun); took > time.Second {
+		if took := time.Since(begun); took > atMost(time.Second) {
 			t.Fatal(name, took)
 		}
 	}

@@ -119,7 +119,7 @@ func TestUnlockReportsALossIfTheServerDoesNotConfirm(t *testing.T) {
 	if err := mutex.Unlock(); !errors.Is(err, ErrNotHeld) {
 		t.Error(err)
 	}
-	if took := time.Since(begun); took > 500*time.Millisecond {
+	if took := time.Since(begun); took > atMost(500*time.Millisecond) {
 		t.Error(took)
 	}
 	if err := <-unlocked; !errors.Is(err, ErrLost) {
@@ -152,7 +152,7 @@ func TestCloseDoesNotWaitForTheServer(t *testing.T) {
 	mutex := doubtful(t, start(t))
 	begun := time.Now()
 	must(t, mutex.Close())
-	if took := time.Since(begun); took > 500*time.Millisecond {
+	if took := time.Since(begun); took > atMost(500*time.Millisecond) {
 		t.Fatal(took)
 	}
 }

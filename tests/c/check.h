@@ -45,6 +45,12 @@ static inline long long check_ms(void)
     return time.tv_sec * 1000LL + time.tv_nsec / 1000000;
 }
 
+/* The upper bound for a step that takes less than this on a quiet machine. See tests/support/timing.rs. */
+static inline long long check_at_most(long long ms)
+{
+    return getenv("PORTALOCK_EXACT_TIMES") != NULL ? ms : ms + 10000;
+}
+
 static inline void check_sleep(long ms)
 {
     struct timespec span = {ms / 1000, ms % 1000 * 1000000};

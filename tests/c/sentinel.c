@@ -39,6 +39,6 @@ int main(int argc, char **argv)
     long long begun = check_ms();
     pl_lock_free(lock);
     pl_client_free(client);
-    CHECK(check_ms() - begun < 500);
+    CHECK(check_ms() - begun < check_at_most(500));
     return 0;
 }
