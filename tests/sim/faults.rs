@@ -5,6 +5,7 @@ use portalock::protocol::ReplyTo;
 use crate::agenda::{Event, MS, Moment};
 use crate::host::Doing;
 use crate::net::{DOWN, End, Packet, UP};
+use crate::refusals::Refused;
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,8 +34,13 @@ pub enum Fault {
     PatternSubscriber,
     /// One socket is silent, in one direction or in both. The machine may have another failure, too.
     Block,
+    /// The server runs a long script: it stalls, and then refuses all commands but the login.
+    Busy,
+    /// The server refuses only `UNSUBSCRIBE`, as it may while a slot moves.
+    RefusedLeaves,
 }
 
+/// The failures that any run may draw. Refusals are not among them: they need a session that outlasts them.
 pub const ALL_FAULTS: [Fault; 12] = [
     Fault::Pause,
     Fault::Crash,
@@ -60,6 +66,11 @@ pub enum Relief {
     Heal(usize),
     Hurry(usize),
     Unstall,
+    /// A busy server ends its stall, and begins to refuse.
+    AnswerBusy,
+    /// The server refuses only a few more commands.
+    LastRefusals,
+    EndRefusals,
     Boot,
     PatternSubscriberLeaves,
 }
@@ -79,8 +90,10 @@ impl World {
     }
 
     pub fn inflict(&mut self, fault: Fault, host: usize, span: Moment) {
-        if self.bring(fault, host, span) {
-            self.stats.faults[fault as usize] += 1;
+        if self.bring(fault, host, span)
+            && let Some(count) = self.stats.faults.get_mut(fault as usize)
+        {
+            *count += 1;
         }
     }
 
@@ -98,6 +111,8 @@ impl World {
             Fault::Reset | Fault::Kick => self.disconnect(fault),
             Fault::Stall | Fault::Restart => self.stop_server(fault, span),
             Fault::Block => self.block_any(host, span),
+            Fault::Busy => self.refuse(Refused::AllButLogin, span),
+            Fault::RefusedLeaves => self.refuse(Refused::Leaves, span),
             Fault::Flood => self.flood(),
             Fault::PatternSubscriber => {
                 self.trace(|| "FAULT  another client subscribes with a pattern".to_owned());
@@ -108,7 +123,7 @@ impl World {
         }
     }
 
-    fn relieve_in(&mut self, span: Moment, relief: Relief) {
+    pub fn relieve_in(&mut self, span: Moment, relief: Relief) {
         self.agenda.put(self.now + span, Event::Relief(relief));
     }
 
@@ -309,7 +324,13 @@ impl World {
                 self.hosts[host].crawls = None;
                 self.is_well_again(host);
             }
-            Relief::Unstall => self.unstall(),
+            Relief::Unstall => {
+                self.judge.trouble_ends(None, self.now);
+                self.unstall();
+            }
+            Relief::AnswerBusy => self.unstall(),
+            Relief::LastRefusals => self.node.refusals.left = self.dice.skewed(0, 20),
+            Relief::EndRefusals => self.node.refusals.commands = None,
             Relief::Boot => {
                 self.down = false;
                 self.judge.trouble_ends(None, self.now);
@@ -338,7 +359,6 @@ impl World {
     /// a random order.
     fn unstall(&mut self) {
         let waiting = self.stalled.take().unwrap_or_default();
-        self.judge.trouble_ends(None, self.now);
         let mut conns: Vec<usize> = waiting.iter().map(|(conn, _)| *conn).collect();
         conns.sort_unstable();
         conns.dedup();

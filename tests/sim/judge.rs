@@ -60,6 +60,8 @@ struct Trouble {
     host: Option<usize>,
     from: Moment,
     to: Moment,
+    /// Whether it excuses a lost hold, and not only a long wait.
+    excuses_loss: bool,
 }
 
 pub struct Judge {
@@ -135,7 +137,18 @@ impl Judge {
     }
 
     pub fn trouble(&mut self, host: Option<usize>, from: Moment, to: Moment) {
-        self.troubles.push(Trouble { host, from, to });
+        self.troubles.push(Trouble { host, from, to, excuses_loss: true });
+    }
+
+    /// Records a time in which the server refuses commands. That may delay acquires, but must end no hold.
+    pub fn refusals(&mut self, from: Moment, to: Moment) {
+        self.troubles.push(Trouble { host: None, from, to, excuses_loss: false });
+    }
+
+    /// Tells whether a host, its network and the server have had no failure since this time.
+    pub fn is_healthy_since(&self, host: usize, since: Moment) -> bool {
+        let mut recent = self.troubles.iter().filter(|t| t.excuses_loss && t.to >= since);
+        !recent.any(|trouble| trouble.host.is_none_or(|troubled| troubled == host))
     }
 
     /// Returns the part of this time span in which a failure was there or still had effects.

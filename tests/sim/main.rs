@@ -8,8 +8,8 @@
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
-//! * [`faults`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`echoes`], [`operator`]: many runs.
+//! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
+//! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`echoes`], [`operator`], [`sharing`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 
@@ -34,10 +34,12 @@ mod operator;
 mod promise;
 mod recipes;
 mod reconnect;
+mod refusals;
 mod resp;
 mod scenarios;
 mod scripts;
 mod setup;
+mod sharing;
 mod traffic;
 mod verdicts;
 mod world;

@@ -13,13 +13,27 @@ use crate::agenda::Moment;
 pub const UP: usize = 0;
 pub const DOWN: usize = 1;
 
-/// The most bytes that a client can send before the server has received them.
-pub const SEND_BUFFER: usize = 64 * 1024;
-/// The most bytes that are on their way to a client, or that it has not read. All others wait in
-/// the server.
-pub const WINDOW: usize = 8 * 1024;
-/// The most bytes that may wait in the server. With more the server closes the connection.
-pub const OUTPUT_LIMIT: usize = 96 * 1024;
+/// The most bytes of a packet on a link with limited bandwidth.
+pub const SEGMENT: usize = 1_460;
+
+/// The sizes of the buffers of each connection.
+#[derive(Clone, Copy)]
+pub struct Buffers {
+    /// The most bytes that a client can send before the server has received them.
+    pub send: usize,
+    /// The most bytes that are on their way to a client, or that it has not read. All others wait in
+    /// the server.
+    pub receive: usize,
+    /// The most bytes that may wait in the server. With more the server closes the connection.
+    pub output_limit: usize,
+}
+
+impl Buffers {
+    /// A few locks can fill these.
+    pub const SMALL: Self = Self { send: 64 << 10, receive: 8 << 10, output_limit: 96 << 10 };
+    /// About the defaults of Linux and Redis.
+    pub const REAL: Self = Self { send: 4 << 20, receive: 4 << 20, output_limit: 32 << 20 };
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
@@ -77,7 +91,7 @@ impl Lane {
     }
 }
 
-fn size(packet: &Packet) -> usize {
+pub fn size(packet: &Packet) -> usize {
     match packet {
         Packet::Data(bytes) => bytes.len(),
         _ => 0,
@@ -97,6 +111,8 @@ pub struct Conn {
     pub patience: Moment,
     /// Whether a failure has ended the connection. The server cannot tell that from a crash.
     pub severed: bool,
+    /// Whether another client has ended it with `CLIENT KILL`.
+    pub reaped: bool,
 }
 
 /// The way in which the client learns of the end of a connection.
@@ -198,7 +214,18 @@ impl Conn {
     pub fn new(host: usize, life: u32, line: usize, socket: Rc<RefCell<Socket>>) -> Self {
         let (up, down) = (Lane::default(), Lane::default());
         let patience = Moment::MAX / 4;
-        Self { host, life, line, up, down, socket, finished: false, patience, severed: false }
+        Self {
+            host,
+            life,
+            line,
+            up,
+            down,
+            socket,
+            finished: false,
+            patience,
+            severed: false,
+            reaped: false,
+        }
     }
 
     /// A connection that belongs to no host.

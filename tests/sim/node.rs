@@ -10,6 +10,7 @@ use portalock::simulation::{Reply, Reservations, script_of};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
+use crate::refusals::Refusals;
 use crate::resp::{any, bulk, int, list, push_message, push_subscription, simple};
 use crate::scripts::{Data, Engine, number};
 
@@ -92,6 +93,7 @@ pub struct Node {
     pub shift: Option<Shift>,
     /// Whether it tells only a run id, as some providers do.
     pub hides_replication_id: bool,
+    pub refusals: Refusals,
     pub refuses_claims: bool,
     /// Whether it reads its data from the disk. Channels work meanwhile, but no keys.
     pub is_loading: bool,
@@ -134,6 +136,11 @@ impl Node {
 
     pub fn is_subscribed(&self, conn: usize, channel: &str) -> bool {
         self.channels.get(channel.as_bytes()).is_some_and(|members| members.contains(&conn))
+    }
+
+    /// Returns the channels that have a subscriber.
+    pub fn channels(&self) -> impl Iterator<Item = &[u8]> {
+        self.channels.keys().map(Vec::as_slice)
     }
 
     /// Removes a client and its subscriptions.
@@ -201,6 +208,8 @@ impl Node {
         self.commands += 1;
         if self.refuses(conn, &words) {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
+        } else if self.refusals.refuses(conn, &words) {
+            self.reply(conn, |out| out.extend(b"-BUSY Redis is busy running a script.\r\n"));
         } else if self.is_loading && USE_KEYS.contains(&words[0]) {
             self.reply(conn, |out| {
                 out.extend(b"-LOADING Redis is loading the dataset in memory\r\n")

@@ -7,10 +7,10 @@ use std::time::Instant;
 use portalock::simulation::{Operator, Surroundings};
 use portalock::{Shape, State};
 
-use crate::agenda::{Event, MS, Moment, SECOND, span};
+use crate::agenda::{MS, Moment, SECOND, span};
 use crate::clock::Clock;
 use crate::dice::Dice;
-use crate::net::{Plug, SEND_BUFFER};
+use crate::net::Plug;
 use crate::scenarios::{self, HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
 use crate::world::World;
@@ -33,7 +33,7 @@ impl Surroundings for Visit<'_> {
         let Self { world, conns } = self;
         for conn in conns.clone() {
             world.pump_socket(conn, false);
-            world.conns[conn].socket.borrow_mut().room = SEND_BUFFER;
+            world.conns[conn].socket.borrow_mut().room = world.setup.buffers.send;
         }
         let news = |world: &World| {
             let sockets = world.conns[conns.clone()].iter().map(|conn| conn.socket.borrow());
@@ -62,13 +62,6 @@ impl World {
         let mut world = Self::new(setup, dice);
         world.start();
         world
-    }
-
-    fn run_until(&mut self, until: Moment, has_news: impl Fn(&Self) -> bool) {
-        self.agenda.put(until, Event::Tick);
-        while self.now < until && !has_news(self) {
-            self.step();
-        }
     }
 
     fn operate<T>(&mut self, timeout: Moment, ask: impl FnOnce(Operator<Plug>, u128) -> T) -> T {

@@ -1,5 +1,6 @@
 //! The setup of a run. It is drawn from the seed before the run starts.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use portalock::{LockOptions, Status, Wait};
 use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
+use crate::net::Buffers;
 use crate::node::{Echoes, Lists};
 
 /// The time that the first ping waits for its answers, as in `src/machine/settings.rs`.
@@ -26,6 +28,13 @@ pub struct Setup {
     /// The shortest and the longest time of a packet. With `spike`, a few packets take much longer.
     pub latency: (Moment, Moment),
     pub spike: Option<Moment>,
+    /// The bits a second in each direction, for the hosts that have a limit.
+    pub bandwidth: BTreeMap<usize, u64>,
+    pub buffers: Buffers,
+    /// The bytes that are added to the name of each lock.
+    pub name_padding: usize,
+    /// How long a pipeline may wait for those of other locks on its connection.
+    pub queueing: Moment,
     pub answer_timeout: Moment,
     /// The longest time that a member may be silent, for each lock.
     pub unavailable: Vec<Moment>,
@@ -115,6 +124,10 @@ impl Setup {
             actors,
             latency,
             spike,
+            bandwidth: BTreeMap::new(),
+            buffers: Buffers::SMALL,
+            name_padding: 0,
+            queueing: 0,
             answer_timeout: dice.pick(&[SECOND, 5 * SECOND]),
             unavailable: (0..locks)
                 .map(|_| dice.pick(&[300 * MS, 500 * MS, SECOND]).max(patient))
@@ -219,7 +232,7 @@ impl Setup {
     /// Returns the longest time of a pipeline in one direction. With RESP2 each change of the socket
     /// costs a round trip.
     pub fn slowest_step(&self) -> Moment {
-        if self.is_resp2 { 3 * (self.slowest() + WAKE) } else { self.slowest() }
+        self.queueing + if self.is_resp2 { 3 * (self.slowest() + WAKE) } else { self.slowest() }
     }
 
     /// Returns the longest time of a packet without a failure.

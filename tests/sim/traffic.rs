@@ -6,9 +6,9 @@ use std::rc::Rc;
 use portalock::protocol::{SharedConnectionId, Terms};
 use portalock::simulation::Session;
 
-use crate::agenda::{Event, MS, Moment, span};
+use crate::agenda::{Event, MS, Moment, SECOND, span};
 use crate::host::Line;
-use crate::net::{Conn, DOWN, End, OUTPUT_LIMIT, Packet, Plug, SEND_BUFFER, UP, WINDOW};
+use crate::net::{Conn, DOWN, End, Packet, Plug, SEGMENT, UP, size};
 use crate::node::Echoes;
 use crate::setup::WAKE;
 use crate::world::World;
@@ -86,21 +86,34 @@ impl World {
         plug
     }
 
+    /// Puts a packet on the link of a host, which all its connections share. Returns when it arrives.
+    fn transmit(&mut self, host: usize, way: usize, packet: &Packet) -> Moment {
+        let late = self.latency(host, way);
+        let Some(bits_a_second) = self.setup.bandwidth.get(&host) else { return self.now + late };
+        let free_at = &mut self.hosts[host].link_free_at[way];
+        *free_at = self.now.max(*free_at) + 8 * size(packet) as u64 * SECOND / bits_a_second;
+        *free_at + late
+    }
+
     fn send_up(&mut self, conn: usize, packet: Packet) {
-        let late = self.latency(self.conns[conn].host, UP);
-        let at = self.conns[conn].up.push(self.now + late, packet);
+        let at = self.transmit(self.conns[conn].host, UP, &packet);
+        let at = self.conns[conn].up.push(at, packet);
+        self.stats.most_in_flight = self.stats.most_in_flight.max(self.conns[conn].up.bytes());
         self.agenda.put(at, Event::Up(conn));
     }
 
     pub fn send_down(&mut self, conn: usize, packet: Packet) {
-        let late = self.latency(self.conns[conn].host, DOWN);
-        let at = self.conns[conn].down.push(self.now + late, packet);
+        let at = self.transmit(self.conns[conn].host, DOWN, &packet);
+        let at = self.conns[conn].down.push(at, packet);
         self.agenda.put(at, Event::Down(conn));
     }
 
     /// Splits bytes into packets. Mostly there is one, sometimes there are several with any
     /// boundaries.
     fn pieces(&mut self, host: usize, mut bytes: Vec<u8>) -> Vec<Vec<u8>> {
+        if self.setup.bandwidth.contains_key(&host) {
+            return bytes.chunks(SEGMENT).map(<[u8]>::to_vec).collect();
+        }
         let mut pieces = Vec::new();
         let crawls = self.hosts[host].crawls.is_some();
         while bytes.len() > 1 && (crawls || self.dice.one_in(6)) && pieces.len() < 5 {
@@ -170,6 +183,7 @@ impl World {
     pub fn flush_node(&mut self) {
         for kill in self.node.take_kills() {
             self.stats.kills += 1;
+            self.conns[kill.whom].reaped = true;
             self.was_killed(kill.by, kill.whom);
             self.drop_from_server(kill.whom, Some(Packet::Fin));
         }
@@ -186,9 +200,10 @@ impl World {
         let under_way =
             self.conns[conn].down.bytes() + self.conns[conn].socket.borrow().inbox.len();
         let Some(out) = self.node.output(conn) else { return };
-        let rest = out.split_off(out.len().min(WINDOW.saturating_sub(under_way)));
+        let rest =
+            out.split_off(out.len().min(self.setup.buffers.receive.saturating_sub(under_way)));
         let bytes = std::mem::replace(out, rest);
-        let too_much = out.len() > OUTPUT_LIMIT;
+        let too_much = out.len() > self.setup.buffers.output_limit;
         if !bytes.is_empty() {
             self.trace_bytes(conn, "is sent", &bytes);
             let host = self.conns[conn].host;
@@ -299,7 +314,7 @@ impl World {
         let little = self.dice.one_in(60).then(|| self.dice.index(200));
         let Some(place) = self.hosts[host].lines.get(line).and_then(Option::as_ref) else { return };
         for conn in &self.conns[place.conns.clone()] {
-            let room = SEND_BUFFER.saturating_sub(conn.up.bytes());
+            let room = self.setup.buffers.send.saturating_sub(conn.up.bytes());
             conn.socket.borrow_mut().room = little.unwrap_or(room).min(room);
         }
     }

@@ -128,12 +128,31 @@ impl World {
 
     pub fn has_lost(&mut self, actor: usize) {
         self.stats.losses += 1;
+        self.must_have_cause_for_loss(actor);
         self.judge.left(actor, self.now);
         self.end_belief(actor);
         if self.setup.expected == Expected::NoLoss {
             self.judge.violates(format!("actor {actor} has lost the lock by a harmless failure"));
         }
         self.must_have_had_trouble(actor, "has lost the lock");
+    }
+
+    /// Checks that no hold is lost while its server and its network are healthy. Neither the failure of
+    /// another host nor the traffic or the refused commands of another lock are an excuse.
+    fn must_have_cause_for_loss(&mut self, actor: usize) {
+        let Some(&Hold { conn, lock, .. }) = self.judge.holds.get(&actor) else { return };
+        let host = self.conns[conn].host;
+        // A deadline passes some time after the failure that has caused it.
+        let believed_for = self.setup.terms(actor).believed_for().map_or(0, micros);
+        let aftermath =
+            believed_for + BEYOND_DOUBT + 2 * (self.setup.slowest_crawl + self.setup.slowest());
+        // A `CLIENT KILL` can be held up for any time. `was_killed` has judged it.
+        let since = if self.conns[conn].reaped { 0 } else { self.now.saturating_sub(aftermath) };
+        if self.judge.is_healthy_since(host, since) && !self.has_dropped_pong(conn) {
+            self.judge.violates(format!(
+                "actor {actor} has lost lock {lock} on the healthy connection {conn}"
+            ));
+        }
     }
 
     pub fn has_failed(&mut self, actor: usize) {

@@ -34,6 +34,8 @@ pub struct Stats {
     pub kills: u64,
     pub full_lists: u64,
     pub connections: u64,
+    /// The most bytes that one connection had on their way to the server.
+    pub most_in_flight: usize,
     pub virtual_time: Moment,
     pub faults: [u64; ALL_FAULTS.len()],
 }
@@ -76,8 +78,12 @@ pub struct Outcome {
 
 impl World {
     pub fn new(setup: Setup, mut dice: Dice) -> Self {
-        let names =
-            |n| Arc::new(Names::new(&format!("lock-{n}")).expect("the name of a lock is valid"));
+        let padding = "x".repeat(setup.name_padding);
+        let names = |n| {
+            Arc::new(
+                Names::new(&format!("lock-{n}{padding}")).expect("the name of a lock is valid"),
+            )
+        };
         let host = |n: usize| Host {
             alive: true,
             directory: Directory::with_connections(),
@@ -157,6 +163,13 @@ impl World {
             self.agenda.put(at, Event::Planned(fault, span));
         }
         self.agenda.put(LOOK_EVERY, Event::Look);
+    }
+
+    pub fn run_until(&mut self, until: Moment, has_news: impl Fn(&Self) -> bool) {
+        self.agenda.put(until, Event::Tick);
+        while self.now < until && !has_news(self) {
+            self.step();
+        }
     }
 
     pub fn step(&mut self) {
