@@ -8,7 +8,7 @@
 //! * [`scripts`], [`lua`]: its scripts, in Rust and in Lua.
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
-//! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`]: the checks.
+//! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the checks.
 //! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`echoes`], [`operator`], [`sharing`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
@@ -31,6 +31,7 @@ mod lua;
 mod net;
 mod node;
 mod operator;
+mod order;
 mod promise;
 mod recipes;
 mod reconnect;

@@ -10,6 +10,7 @@ use portalock::simulation::{Reply, Reservations, script_of};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
+use crate::order::CommandOrder;
 use crate::refusals::Refusals;
 use crate::resp::{any, bulk, int, list, push_message, push_subscription, simple};
 use crate::scripts::{Data, Engine, number};
@@ -93,6 +94,7 @@ pub struct Node {
     pub shift: Option<Shift>,
     /// Whether it tells only a run id, as some providers do.
     pub hides_replication_id: bool,
+    pub order: Option<CommandOrder>,
     pub refusals: Refusals,
     pub refuses_claims: bool,
     /// Whether it reads its data from the disk. Channels work meanwhile, but no keys.
@@ -206,6 +208,9 @@ impl Node {
         let words: Vec<Name> = items.into_iter().map(text).collect();
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.commands += 1;
+        if let Some(order) = &mut self.order {
+            order.check(conn, &words);
+        }
         if self.refuses(conn, &words) {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
         } else if self.refusals.refuses(conn, &words) {

@@ -10,6 +10,7 @@ use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
 use crate::net::Buffers;
+use crate::order::CommandOrder;
 use crate::runs::setting;
 use crate::scenarios::session;
 use crate::setup::{Role, Setup};
@@ -41,18 +42,22 @@ impl Trial {
     }
 }
 
-/// The way between the standby's host and the server.
+/// The way between the standby's host and the server, and how long the names on it are.
 #[derive(Clone, Copy)]
 struct Path {
     is_resp2: bool,
     round_trip: Moment,
     bits_a_second: Option<u64>,
+    name_padding: usize,
 }
 
-const RESP3: Path = Path { is_resp2: false, round_trip: 10 * MS, bits_a_second: None };
+const RESP3: Path =
+    Path { is_resp2: false, round_trip: 10 * MS, bits_a_second: None, name_padding: 0 };
 const RESP2: Path = Path { is_resp2: true, ..RESP3 };
 const DISTANT_RESP2: Path = Path { round_trip: 200 * MS, ..RESP2 };
 const NARROW: Path = Path { bits_a_second: Some(2_000_000), ..RESP3 };
+/// Here one poll for each of 300 locks takes longer than a session.
+const OVERLOADED: Path = Path { name_padding: 1_000, ..NARROW };
 
 /// A writer with the default options that never releases.
 fn keeper(host: usize, lock: usize, starts: Moment) -> Role {
@@ -104,6 +109,7 @@ fn standbys(dice: &mut Dice, count: usize, path: Path) -> Setup {
     }
     Setup {
         is_resp2: path.is_resp2,
+        name_padding: path.name_padding,
         latency: (path.round_trip / 2, path.round_trip / 2),
         bandwidth: path.bits_a_second.map(|limit| (STANDBY, limit)).into_iter().collect(),
         ..shared(dice, actors)
@@ -241,7 +247,11 @@ fn long_names(dice: &mut Dice) -> Setup {
 
 fn work_with_full_window(trial: Trial) -> Verdict {
     let mut world = trial.start(long_names);
+    world.node.order = Some(CommandOrder::new(world.setup.is_resp2));
     serve_all(&mut world)?;
+    if let Some(what) = world.node.order.and_then(|order| order.violation) {
+        return Err(what);
+    }
     Ok(format!("{} sections, {} bytes in flight", world.stats.sections, world.stats.most_in_flight))
 }
 
@@ -280,6 +290,11 @@ fn a_hold_is_kept_beside_1000_waits() {
 }
 
 #[test]
+fn a_hold_is_kept_while_polls_overload_the_link() {
+    must_pass(2, |trial| hold_and_wait(trial, 300, OVERLOADED));
+}
+
+#[test]
 fn all_of_100_standbys_take_over_within_20_seconds_with_resp2() {
     must_pass(3, |trial| take_over(trial, 100, RESP2, 20 * SECOND));
 }
@@ -297,4 +312,42 @@ fn refused_commands_cost_no_other_hold_and_leave_no_subscription() {
 #[test]
 fn failures_cause_no_violation_while_the_send_window_is_full() {
     must_pass(8, work_with_full_window);
+}
+
+#[cfg(feature = "mutants")]
+mod known_faults {
+    use super::*;
+
+    fn must_catch(mutant: Mutant, seeds: u64, scene: impl Fn(Trial) -> Verdict) {
+        let fails = |seed| Some((seed, scene(Trial { seed, mutant: Some(mutant) }).err()?));
+        let caught = (1..=seeds).find_map(fails);
+        let (seed, what) = caught.unwrap_or_else(|| panic!("{mutant:?} is not found"));
+        println!("{mutant:?}: seed {seed}: {what}");
+    }
+
+    #[test]
+    fn sending_without_a_window_is_found() {
+        must_catch(Mutant::SendWithoutWindow, 2, |trial| hold_and_wait(trial, 300, OVERLOADED));
+    }
+
+    #[test]
+    fn a_queue_without_priorities_is_found() {
+        must_catch(Mutant::NoPriorities, 2, |trial| hold_and_wait(trial, 300, OVERLOADED));
+    }
+
+    #[test]
+    fn a_pong_that_passes_commands_of_its_own_lock_is_found() {
+        must_catch(Mutant::OvertakeOwnCommands, 10, work_with_full_window);
+    }
+
+    #[test]
+    fn resp2_without_waves_is_found() {
+        must_catch(Mutant::NoWaves, 2, |trial| take_over(trial, 100, RESP2, 20 * SECOND));
+    }
+
+    #[test]
+    fn wrong_reactions_to_a_refused_leave_are_found() {
+        must_catch(Mutant::IgnoreRefusedLeave, 100, work_under_refusals);
+        must_catch(Mutant::CloseAtRefusedLeave, 100, work_under_refusals);
+    }
 }

@@ -76,6 +76,10 @@ impl World {
     /// Checks acquires that the protocol has decided. It may grant the lock some time before the
     /// holder knows, because the holder may first need a fencing token.
     pub fn may_have_decided(&mut self, host: usize, line: usize) {
+        // The order is judged only for waiters with a connection of their own, and this search is slow with many locks.
+        if !self.setup.shares.contains(&false) {
+            return;
+        }
         let lives_here = |actor: &&usize| {
             let me = &self.actors[**actor];
             me.line == line
