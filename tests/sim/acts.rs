@@ -169,7 +169,16 @@ impl World {
         if let Some(&(_, shared)) =
             self.hosts[host].shared.iter().rfind(|(its, _)| *its == join.kind.0)
         {
-            return self.stands(host, shared) && self.move_in(actor, join, shared);
+            if !self.stands(host, shared) {
+                return false;
+            }
+            let has_joined = self.move_in(actor, join, shared);
+            if !has_joined && self.stands(host, shared) {
+                // The server has refused a leave. The connection keeps its holds, but takes no more locks.
+                self.hosts[host].shared.retain(|(_, line)| *line != shared);
+                self.retire(host, shared);
+            }
+            return has_joined;
         }
         while let Some(line) = self.hosts[host].pool.pop() {
             if self.move_in(actor, join, line) {

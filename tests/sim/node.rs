@@ -63,6 +63,7 @@ struct Client {
     is_resp3: bool,
     name: Name,
     channels: BTreeSet<Name>,
+    leaves: u64,
     out: Vec<u8>,
     /// The client's own messages during one of its commands, if the reply comes before them.
     late: Vec<u8>,
@@ -138,6 +139,11 @@ impl Node {
 
     pub fn is_subscribed(&self, conn: usize, channel: &str) -> bool {
         self.channels.get(channel.as_bytes()).is_some_and(|members| members.contains(&conn))
+    }
+
+    /// Returns how many channels a client has left so far. `None` if the client is gone.
+    pub fn leaves_of(&self, conn: usize) -> Option<u64> {
+        self.clients.get(&conn).map(|client| client.leaves)
     }
 
     /// Returns the channels that have a subscriber.
@@ -404,6 +410,7 @@ impl Node {
             self.remove_member(conn, channel);
             let client = self.clients.get_mut(&conn).expect("the client is connected");
             client.channels.remove(*channel);
+            client.leaves += 1;
             push_subscription(
                 &mut client.out,
                 client.is_resp3,

@@ -23,6 +23,9 @@ pub struct Belief {
     until: Moment,
     /// When the loss was reported.
     told: Option<Moment>,
+    /// How many channels its connection had left at the latest check of the membership. To repeat that
+    /// check at every event would be slow with a thousand holds.
+    checked_leaves: Option<u64>,
 }
 
 impl Belief {
@@ -37,7 +40,9 @@ impl World {
         let host = &self.hosts[self.conns[hold.conn].host];
         let line = host.lines[self.conns[hold.conn].line].as_ref().expect("a holder has a line");
         let (conns, grace) = (line.conns.clone(), host.clock.true_span(grace));
-        let belief = Belief { actor, hold, conns, grace, until: self.now, told: None };
+        let checked_leaves = self.node.leaves_of(hold.conn);
+        let belief =
+            Belief { actor, hold, conns, grace, until: self.now, told: None, checked_leaves };
         self.must_be_member(&belief).into_iter().for_each(|what| self.judge.violates(what));
         self.beliefs.push(belief);
     }
@@ -53,16 +58,19 @@ impl World {
     pub fn renew_beliefs(&mut self, host: usize, line: usize) {
         let Some(conn) = self.line(host, line).map(|place| place.conn) else { return };
         let is_here = |belief: &Belief| belief.hold.conn == conn && belief.told.is_none();
+        let leaves = self.node.leaves_of(conn);
         let mut beliefs = std::mem::take(&mut self.beliefs);
         for belief in beliefs.iter_mut().filter(|belief| is_here(belief)) {
             belief.until =
                 self.held_until(belief.actor).map_or(belief.until, |it| it.max(belief.until));
+            if belief.until > self.now
+                && std::mem::replace(&mut belief.checked_leaves, leaves) != leaves
+                && let Some(what) = self.must_be_member(belief)
+            {
+                self.judge.violates(what);
+            }
         }
         self.beliefs = beliefs;
-        let mut alive = self.beliefs.iter().filter(|it| is_here(it) && it.until > self.now);
-        if let Some(what) = alive.find_map(|belief| self.must_be_member(belief)) {
-            self.judge.violates(what);
-        }
     }
 
     pub fn end_belief(&mut self, actor: usize) {

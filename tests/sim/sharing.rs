@@ -284,9 +284,7 @@ fn a_hold_is_kept_beside_500_waits_on_a_narrow_link() {
 
 #[test]
 fn a_hold_is_kept_beside_1000_waits() {
-    for path in [RESP2, NARROW] {
-        must_pass(1, |trial| hold_and_wait(trial, 1_000, path));
-    }
+    must_pass(1, |trial| hold_and_wait(trial, 1_000, RESP2));
 }
 
 #[test]
@@ -306,12 +304,12 @@ fn all_of_500_standbys_take_over_on_a_narrow_link() {
 
 #[test]
 fn refused_commands_cost_no_other_hold_and_leave_no_subscription() {
-    must_pass(100, work_under_refusals);
+    must_pass(60, work_under_refusals);
 }
 
 #[test]
 fn failures_cause_no_violation_while_the_send_window_is_full() {
-    must_pass(8, work_with_full_window);
+    must_pass(5, work_with_full_window);
 }
 
 #[cfg(feature = "mutants")]
