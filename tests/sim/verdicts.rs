@@ -25,7 +25,8 @@ impl World {
         // does not know it yet.
         let soon = self.now + 3 * (2 * self.setup.slowest_step() + WAKE) + WAKE;
         let gone = self.judge.waits.iter().filter(|(other, its)| {
-            let (other, host) = (&self.actors[**other], &self.hosts[self.conns[its.conn].host]);
+            let (other, host) =
+                (&self.actors[**other], &self.hosts[self.setup.actors[**other].host]);
             let is_late = other.deadline.is_some_and(|at| host.clock.moment(at) <= soon);
             is_late || other.cancelled || self.conns[its.conn].severed
         });
