@@ -10,6 +10,8 @@ use portalock::simulation::{Reply, Reservations, script_of};
 use redis::{Parser, Value};
 
 use crate::keys::Keys;
+use crate::order::CommandOrder;
+use crate::refusals::Refusals;
 use crate::resp::{any, bulk, int, list, push_message, push_subscription, simple};
 use crate::scripts::{Data, Engine, number};
 
@@ -61,6 +63,7 @@ struct Client {
     is_resp3: bool,
     name: Name,
     channels: BTreeSet<Name>,
+    leaves: u64,
     out: Vec<u8>,
     /// The client's own messages during one of its commands, if the reply comes before them.
     late: Vec<u8>,
@@ -92,6 +95,8 @@ pub struct Node {
     pub shift: Option<Shift>,
     /// Whether it tells only a run id, as some providers do.
     pub hides_replication_id: bool,
+    pub order: Option<CommandOrder>,
+    pub refusals: Refusals,
     pub refuses_claims: bool,
     /// Whether it reads its data from the disk. Channels work meanwhile, but no keys.
     pub is_loading: bool,
@@ -134,6 +139,16 @@ impl Node {
 
     pub fn is_subscribed(&self, conn: usize, channel: &str) -> bool {
         self.channels.get(channel.as_bytes()).is_some_and(|members| members.contains(&conn))
+    }
+
+    /// Returns how many channels a client has left so far. `None` if the client is gone.
+    pub fn leaves_of(&self, conn: usize) -> Option<u64> {
+        self.clients.get(&conn).map(|client| client.leaves)
+    }
+
+    /// Returns the channels that have a subscriber.
+    pub fn channels(&self) -> impl Iterator<Item = &[u8]> {
+        self.channels.keys().map(Vec::as_slice)
     }
 
     /// Removes a client and its subscriptions.
@@ -199,8 +214,13 @@ impl Node {
         let words: Vec<Name> = items.into_iter().map(text).collect();
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.commands += 1;
+        if let Some(order) = &mut self.order {
+            order.check(conn, &words);
+        }
         if self.refuses(conn, &words) {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
+        } else if self.refusals.refuses(conn, &words) {
+            self.reply(conn, |out| out.extend(b"-BUSY Redis is busy running a script.\r\n"));
         } else if self.is_loading && USE_KEYS.contains(&words[0]) {
             self.reply(conn, |out| {
                 out.extend(b"-LOADING Redis is loading the dataset in memory\r\n")
@@ -390,6 +410,7 @@ impl Node {
             self.remove_member(conn, channel);
             let client = self.clients.get_mut(&conn).expect("the client is connected");
             client.channels.remove(*channel);
+            client.leaves += 1;
             push_subscription(
                 &mut client.out,
                 client.is_resp3,

@@ -25,7 +25,8 @@ impl World {
         // does not know it yet.
         let soon = self.now + 3 * (2 * self.setup.slowest_step() + WAKE) + WAKE;
         let gone = self.judge.waits.iter().filter(|(other, its)| {
-            let (other, host) = (&self.actors[**other], &self.hosts[self.conns[its.conn].host]);
+            let (other, host) =
+                (&self.actors[**other], &self.hosts[self.setup.actors[**other].host]);
             let is_late = other.deadline.is_some_and(|at| host.clock.moment(at) <= soon);
             is_late || other.cancelled || self.conns[its.conn].severed
         });
@@ -76,6 +77,10 @@ impl World {
     /// Checks acquires that the protocol has decided. It may grant the lock some time before the
     /// holder knows, because the holder may first need a fencing token.
     pub fn may_have_decided(&mut self, host: usize, line: usize) {
+        // The order is judged only for waiters with a connection of their own, and this search is slow with many locks.
+        if !self.setup.shares.contains(&false) {
+            return;
+        }
         let lives_here = |actor: &&usize| {
             let me = &self.actors[**actor];
             me.line == line
@@ -128,12 +133,31 @@ impl World {
 
     pub fn has_lost(&mut self, actor: usize) {
         self.stats.losses += 1;
+        self.must_have_cause_for_loss(actor);
         self.judge.left(actor, self.now);
         self.end_belief(actor);
         if self.setup.expected == Expected::NoLoss {
             self.judge.violates(format!("actor {actor} has lost the lock by a harmless failure"));
         }
         self.must_have_had_trouble(actor, "has lost the lock");
+    }
+
+    /// Checks that no hold is lost while its server and its network are healthy. Neither the failure of
+    /// another host nor the traffic or the refused commands of another lock are an excuse.
+    fn must_have_cause_for_loss(&mut self, actor: usize) {
+        let Some(&Hold { conn, lock, .. }) = self.judge.holds.get(&actor) else { return };
+        let host = self.conns[conn].host;
+        // A deadline passes some time after the failure that has caused it.
+        let believed_for = self.setup.terms(actor).believed_for().map_or(0, micros);
+        let aftermath =
+            believed_for + BEYOND_DOUBT + 2 * (self.setup.slowest_crawl + self.setup.slowest());
+        // A `CLIENT KILL` can be held up for any time. `was_killed` has judged it.
+        let since = if self.conns[conn].reaped { 0 } else { self.now.saturating_sub(aftermath) };
+        if self.judge.is_healthy_since(host, since) && !self.has_dropped_pong(conn) {
+            self.judge.violates(format!(
+                "actor {actor} has lost lock {lock} on the healthy connection {conn}"
+            ));
+        }
     }
 
     pub fn has_failed(&mut self, actor: usize) {
