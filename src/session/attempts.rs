@@ -52,6 +52,8 @@ impl<T: Transport> Session<T> {
         if let Some(why) = self.leftovers.refusal_of(membership.names()).cloned() {
             // The lock moves to a new connection, and the holds stay on this one.
             self.is_superseded = true;
+            // A later end could leave the ping of the new attempt unanswered.
+            self.end_if_superseded();
             return Err(why);
         }
         self.checks.set_terms(membership.terms());

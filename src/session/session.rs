@@ -14,7 +14,7 @@ use super::request::Ended;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{HealthChecks, Names, SharedConnectionId, Terms, Time};
+use crate::protocol::{HealthChecks, Names, SharedConnectionId, Stake, Terms, Time};
 use crate::reservations::Quorum;
 use crate::resp::{Commands, Login};
 use crate::server::{ConnectionError, RespStream, Server};
@@ -265,6 +265,18 @@ impl<T: Transport> Session<T> {
             lingering.is_needed = true;
         }
         self.channels.abort(reason, error, was_connected);
+    }
+
+    /// Ends a superseded connection that has only leftovers. During a long slot move, each release would otherwise leave one
+    /// more connection behind.
+    pub(super) fn end_if_superseded(&mut self) {
+        if self.is_superseded
+            && self.is_open()
+            && self.channels.stake() == Stake::Nothing
+            && self.channels.names().all(|names| self.leftovers.refusal_of(names).is_some())
+        {
+            self.abort(LossReason::Disconnected, &self.unresponsive());
+        }
     }
 
     /// Closes the sockets of a connection that has ended, unless one of its holders has lost its reservation.

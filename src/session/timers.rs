@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::session::Session;
 use super::usage::Usage;
 use crate::base::loss::LossReason;
-use crate::protocol::{Mutant, Stake};
+use crate::protocol::Mutant;
 use crate::server::{Priority, RespStream};
 use crate::transport::Transport;
 
@@ -56,11 +56,6 @@ impl<T: Transport> Session<T> {
         is_at_stake && !stream.confirmation.mutation().is(Mutant::NeverReplace)
     }
 
-    fn has_only_leftovers(&self) -> bool {
-        self.channels.stake() == Stake::Nothing
-            && self.channels.names().all(|names| self.leftovers.refusal_of(names).is_some())
-    }
-
     /// Runs the timers that are due. Until everything is read, an answer may be waiting in the socket. But a flood of
     /// messages must not put off a deadline.
     pub(super) fn fire_timers(&mut self, now: Instant, is_all_read: bool) {
@@ -80,10 +75,7 @@ impl<T: Transport> Session<T> {
         while let Some(names) = self.channels.take_due(now) {
             self.change(&names, now, |channel, stream, _| channel.fire_timers(now, stream));
         }
-        if self.is_superseded && self.has_only_leftovers() {
-            // During a long slot move, each release would otherwise leave one more connection behind.
-            return self.abort(LossReason::Disconnected, &self.unresponsive());
-        }
+        self.end_if_superseded();
         let Ok(stream) = &mut self.stream else { return };
         self.leftovers.repeat(now, stream);
         if let Some((lane, mut counts)) = stream.counting.poll(now) {
