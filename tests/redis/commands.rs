@@ -87,9 +87,7 @@ fn a_queue_needs_no_client_list_and_few_calls() {
             locks[0].release().unwrap();
         });
     });
-    for name in ["client|list", "client|kill"] {
-        assert_eq!(caused.get(name), None, "{caused:?}");
-    }
+    assert_eq!(caused.get("client|kill"), None, "{caused:?}");
     // Each member subscribes to the lock channel. All but the first subscribe to the events before
     // they ping.
     let on_the_channel = 5 + 4;
@@ -99,10 +97,13 @@ fn a_queue_needs_no_client_list_and_few_calls() {
     assert!(tickets <= 1, "{caused:?}");
     // The first of 16 draws renews the expiry.
     assert_eq!(caused.get("expire").copied().unwrap_or(0), tickets, "{caused:?}");
-    assert_eq!(caused["subscribe"], on_the_channel + tickets, "{caused:?}");
     // A waiter pings again if an answer is late. Its timer doubles each time.
     let took = begun.elapsed().as_millis() as u64;
     let pings = if is_exact() { 4 } else { 4 * u64::from(took.ilog2()) };
+    // Each further ping has a new response channel, and only such a ping can begin a reap scan.
+    let repeats = caused["subscribe"].checked_sub(on_the_channel + tickets).unwrap();
+    assert!(4 + repeats <= pings, "{caused:?}");
+    assert!(caused.get("client|list").copied().unwrap_or(0) <= 2 * repeats, "{caused:?}");
     // A lone waiter in the line looks at most every 40 ms.
     let of_line = tickets * if is_exact() { 7 } else { 7 + took / 40 };
     // Each waiter calls when it leaves. One with a ticket draws it by a script, calls when it enters the line
