@@ -36,12 +36,12 @@ pub mod protocol;
 mod recipes;
 mod reservations;
 mod resp;
+mod routing;
 mod server;
 mod session;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
-mod topology;
 mod transport;
 
 pub use api::*;
@@ -57,4 +57,4 @@ pub use protocol::shape::Shape;
 pub use recipes::{Election, MAX_SET_NAMES, Term};
 // For the command, which removes the password from a URL.
 #[doc(hidden)]
-pub use topology::normalize_url;
+pub use routing::normalize_url;

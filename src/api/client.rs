@@ -16,8 +16,8 @@ use crate::keepalive::{KeptDialogues, Pool};
 use crate::machine::{pause_hint, worth_another};
 use crate::protocol::Names;
 use crate::resp::Login;
+use crate::routing::Target;
 use crate::server::Dialogue;
-use crate::topology::Target;
 
 /// The settings for one Redis server, and the connections to it.
 ///

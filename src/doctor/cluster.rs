@@ -8,8 +8,8 @@ use super::seen::ServerInfo;
 use super::{ask, certificate, judge, rights};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
+use crate::routing::{Cluster, Dissent, Layout, Role};
 use crate::server::Dialogue;
-use crate::topology::{Cluster, Dissent, Layout, Role};
 
 /// The result for one node.
 struct Examined {

@@ -5,8 +5,8 @@ use super::finding::Finding;
 use super::seen::number;
 use crate::base::error::Result;
 use crate::resp::Said;
+use crate::routing::Target;
 use crate::server::{Dialogue, has_replicas, was_replica};
-use crate::topology::Target;
 
 const NAME: &str = "fixed_server";
 

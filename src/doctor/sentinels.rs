@@ -2,7 +2,7 @@
 
 use super::certificate;
 use super::finding::{Finding, Severity};
-use crate::topology::{SentinelReport, SentinelState};
+use crate::routing::{SentinelReport, SentinelState};
 
 /// With this many sentinels, a majority is left when one of them fails.
 const MIN_SENTINELS: u64 = 3;

@@ -11,7 +11,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::resp::Login;
-use crate::topology::{LoginFile, Target};
+use crate::routing::{LoginFile, Target};
 use crate::transport::Tls;
 
 /// The time between two readings of the files.

@@ -12,8 +12,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::threads::spawn_finder;
+use crate::routing::{LookupFailure, SentinelListener, Sentinels};
 use crate::session::RequestObserver;
-use crate::topology::{LookupFailure, SentinelListener, Sentinels};
 use crate::transport::{Address, OwnSocket};
 
 /// How often connections with reservations are looked for, while the sentinels do not vouch for the master.

@@ -1,6 +1,6 @@
 //! Connections that live as long as locks are held on them, and the threads that serve them.
 //!
-//! This folder may use `session`, `topology`, `server`, `resp`, `transport` and `protocol`. It starts all threads of the library,
+//! This folder may use `session`, `routing`, `server`, `resp`, `transport` and `protocol`. It starts all threads of the library,
 //! and owns the mutex of each connection.
 //!
 //! One keep-alive thread per process sleeps until a socket or a timer is ready ([`thread`]), and then lets the

@@ -10,9 +10,9 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::protocol::Names;
 use crate::resp::{Answer, Commands, Frame};
+use crate::routing::Target;
 use crate::server::Dialogue;
 use crate::session::Orphan;
-use crate::topology::Target;
 
 /// The time between two tries.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -22,8 +22,8 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::Terms;
+use crate::routing::Target;
 use crate::session::{Membership, RequestObserver, Usage};
-use crate::topology::Target;
 use crate::transport::Address;
 
 /// How often an acquire or a query immediately tries another node, if the cluster redirects it.

@@ -20,8 +20,8 @@ use crate::base::random::unique_id;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
 use crate::resp::{Said, rule};
+use crate::routing;
 use crate::server::Dialogue;
-use crate::topology;
 
 /// How long members have to answer the second and last ping.
 const LAST_CHANCE: Duration = Duration::from_secs(1);
@@ -197,7 +197,7 @@ impl Client {
         };
         let mut all = Listing::default();
         for node in &cluster.layout()?.members {
-            if let topology::Role::Master(_) = node.role {
+            if let routing::Role::Master(_) = node.role {
                 let of_node =
                     Dialogue::hold(&node.server, timeout, |mut dialogue| list(&mut dialogue))?;
                 all.locks.extend(of_node.locks);

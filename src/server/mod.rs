@@ -1,7 +1,7 @@
 //! Talks to one server: connects, logs in, matches replies with commands, and checks that the server is fit for locks.
 //!
 //! This folder may use `resp`, `transport`, `reservations` and the types of `protocol`. It receives the server as a value
-//! ([`Server`]); `topology`, above, finds it. The redis crate parses the replies. Its connection is not used: that one delivers
+//! ([`Server`]); `routing`, above, finds it. The redis crate parses the replies. Its connection is not used: that one delivers
 //! replies and pushes through two queues, which loses the order between them, and the queue of section 4 of the protocol
 //! relies on that order.
 //!

@@ -32,10 +32,10 @@ pub use crate::recipes::semaphore::places::plan as plan_places;
 pub use crate::recipes::semaphore::recipe::plan as plan_semaphore;
 pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
 pub use crate::resp::catalog::{SCRIPTS, script_of};
+use crate::routing::Target;
 use crate::server::{Kind, RespVersion};
 use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
 pub use crate::session::{AttemptId, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage};
-use crate::topology::Target;
 pub use crate::transport::Transport;
 
 /// What leads a client to its server.
@@ -172,7 +172,7 @@ impl<P: Transport> Session<P> {
         )
     }
 
-    /// Does the same for a client whose connections share `times`. `topology` has led it to the server.
+    /// Does the same for a client whose connections share `times`. `routing` has led it to the server.
     ///
     /// # Errors
     /// As [`new`](Self::new).

@@ -9,8 +9,8 @@ use crate::observe::{Conversation, Observer, Reaped, View};
 use crate::protocol::Names;
 use crate::protocol::shape::Shape;
 use crate::resp::{Commands, Frame, Owner};
+use crate::routing::Target;
 use crate::server::{RespStream, Server};
-use crate::topology::Target;
 use crate::transport::Transport;
 
 /// The simulated world around an [`Operator`]. It runs while the operator waits.

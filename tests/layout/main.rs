@@ -17,15 +17,15 @@ const LAYERS: [(&str, &str); 16] = [
     ("resp", "reservations protocol base"),
     ("server", "resp reservations transport protocol base"),
     ("memory", "resp reservations transport base"),
-    ("topology", "memory server resp reservations transport protocol base"),
+    ("routing", "memory server resp reservations transport protocol base"),
     ("session", "server resp reservations transport protocol base"),
-    ("keepalive", "session topology server resp transport protocol base"),
+    ("keepalive", "session routing server resp transport protocol base"),
     ("machine", "session protocol base"),
     ("acquire", "machine keepalive session transport protocol base"),
-    ("api", "acquire machine keepalive topology server resp protocol base"),
+    ("api", "acquire machine keepalive routing server resp protocol base"),
     ("recipes", "api acquire machine keepalive session resp protocol base"),
-    ("observe", "api keepalive topology server resp protocol base"),
-    ("doctor", "observe api topology server resp transport protocol base"),
+    ("observe", "api keepalive routing server resp protocol base"),
+    ("doctor", "observe api routing server resp transport protocol base"),
 ];
 
 fn of_src(root: &str) -> Vec<Arrow> {

@@ -24,9 +24,9 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::SharedConnectionId;
+use crate::routing::SharedBallot;
 use crate::server::{Server, dial};
 use crate::session::{AttemptId, Ended, Session, SharedDirectory};
-use crate::topology::SharedBallot;
 use crate::transport::{Address, Sockets, Stream};
 
 /// A connection to the server, with all locks on it.

@@ -223,7 +223,7 @@ mod tests {
     use super::super::tests::{reads, refuses};
     use crate::base::error::Status;
     use crate::base::options::ClientOptions;
-    use crate::topology::target::{Target, Topology};
+    use crate::routing::target::{Target, Topology};
 
     #[test]
     fn urls_of_go_redis_are_read() {

@@ -169,7 +169,7 @@ mod tests {
     use super::super::tests::{reads, refuses};
     use super::*;
     use crate::base::error::Status;
-    use crate::topology::target::Target;
+    use crate::routing::target::Target;
 
     #[test]
     fn the_parameters_of_redis_py_are_read() {

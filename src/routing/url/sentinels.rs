@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
-use crate::topology::sentinels::Sentinels;
-use crate::topology::target::{Target, Topology};
+use crate::routing::sentinels::Sentinels;
+use crate::routing::target::{Target, Topology};
 use crate::transport::StreamOptions;
 
 const PORT: u16 = 26379;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
+use crate::routing::cluster::Cluster;
+use crate::routing::target::{Target, Topology};
 use crate::server::Server;
-use crate::topology::cluster::Cluster;
-use crate::topology::target::{Target, Topology};
 use crate::transport::StreamOptions;
 
 /// Reads a URL. `rest` is the part after the scheme and its colon.
