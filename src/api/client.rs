@@ -1,6 +1,5 @@
 //! The client: it makes locks, and asks the server single questions.
 
-use std::cell::Cell;
 use std::os::fd::RawFd;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -9,10 +8,10 @@ use super::lock::Lock;
 use crate::acquire::{
     Composite, Event, EventQueue, Events, Handle, Lingering, LockCore, Plan, Refusals,
 };
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::{Error, Result};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
-use crate::keepalive::{KeptDialogues, Pool};
+use crate::keepalive::{Pool, Via};
 use crate::machine::{pause_hint, worth_another};
 use crate::protocol::Names;
 use crate::resp::Login;
@@ -228,14 +227,13 @@ impl Client {
         timeout: Duration,
         talk: impl Fn(&mut Dialogue) -> Result<T>,
     ) -> Result<T> {
-        self.converse_keeping(None, slot, timeout, talk)
+        self.converse_via(|until| Via::New { until }, slot, timeout, talk)
     }
 
-    /// Does the same, and leaves the connection in `kept` for the next call. After its success, `talk` must have no
-    /// subscription left, and no answer to wait for.
-    pub(crate) fn converse_keeping<T>(
+    /// Does the same over the connection that `via` names for the deadline.
+    pub(crate) fn converse_via<T>(
         &self,
-        kept: Option<&KeptDialogues>,
+        via: fn(Instant) -> Via<'static>,
         slot: Option<u16>,
         timeout: Duration,
         talk: impl Fn(&mut Dialogue) -> Result<T>,
@@ -245,7 +243,7 @@ impl Client {
         let mut hops = self.pool.hops();
         let mut retry = self.pool.credentials().begin();
         loop {
-            let outcome = self.converse_once(kept, slot, until, &talk);
+            let outcome = self.pool.connector.run(slot, via(until), &talk);
             if let Err(error) = &outcome
                 && let Some(pause) = self.pool.credentials().retry_after(&mut retry, error, false)
                 && Instant::now() + pause * 2 < until
@@ -257,75 +255,10 @@ impl Client {
                 Err(error) if hops > 0 && worth_another(error.status()) => error,
                 outcome => return outcome,
             };
-            self.pool.distrust();
             hops -= 1;
             if hops == 0 || until <= Instant::now() {
                 return Err(error);
             }
         }
-    }
-
-    fn converse_once<T>(
-        &self,
-        kept: Option<&KeptDialogues>,
-        slot: Option<u16>,
-        until: Instant,
-        talk: &impl Fn(&mut Dialogue) -> Result<T>,
-    ) -> Result<T> {
-        let mut failure = None;
-        let left = || until.saturating_duration_since(Instant::now());
-        let mut addresses = self.pool.addresses_within(slot, left())?;
-        self.target().sort(&mut addresses);
-        for (at, address) in addresses.iter().enumerate() {
-            // A silent address must leave time for the others.
-            let share = left() / u32::try_from(addresses.len() - at).unwrap_or(1);
-            let connected_by = Instant::now() + share;
-            let server = self.target().at(address);
-            let is_reached = Cell::new(false);
-            let login = self.target().login().revision();
-            let talk_on = |mut dialogue: Dialogue| {
-                let begun = Instant::now();
-                let outcome = talk(&mut dialogue);
-                is_reached.set(dialogue.is_logged_in());
-                if let (Some(kept), Ok(_)) = (kept, &outcome)
-                    && let Some(idle) = dialogue.into_idle()
-                {
-                    kept.keep(idle, login, begun.elapsed());
-                }
-                outcome
-            };
-            if let Some(kept) = kept
-                && let Some(idle) = kept.take(address, login, share / 2)
-            {
-                let mut dialogue = idle.resume(&server, until);
-                // The network may have dropped it in silence. A new connection then needs time too.
-                dialogue.has_to_connect_by(Instant::now() + share / 2);
-                match talk_on(dialogue) {
-                    // The server may have closed the connection, or may be a master no more.
-                    Err(error) if error.status() != Status::Unclear && !left().is_zero() => {
-                        kept.clear();
-                        is_reached.set(false);
-                    }
-                    outcome => return outcome,
-                }
-            }
-            let attempt = || {
-                let mut dialogue = Dialogue::open(&server, address, until)?;
-                dialogue.has_to_connect_by(connected_by);
-                talk_on(dialogue)
-            };
-            let outcome = server.access.try_in(attempt);
-            match outcome {
-                Err(error) if !is_reached.get() => {
-                    self.pool.missed(address, &error);
-                    failure = Some(error);
-                }
-                outcome => {
-                    self.pool.counters().connected();
-                    return outcome;
-                }
-            }
-        }
-        Err(failure.unwrap_or_else(|| Error::new(Status::Unreachable, "the server has no address")))
     }
 }

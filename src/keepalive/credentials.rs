@@ -6,6 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
+use super::connector::{Connector, Via};
 use super::thread::spawn;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
@@ -50,7 +51,8 @@ pub(crate) struct LoginRetry {
 
 impl Credentials {
     /// Reads the password file, and begins to follow the files, if there are any.
-    pub(super) fn start(target: &Arc<Target>, options: &ClientOptions) -> Result<Arc<Self>> {
+    pub(super) fn start(connector: &Connector, options: &ClientOptions) -> Result<Arc<Self>> {
+        let target = &connector.target;
         let file = LoginFile::open(target, options)?;
         let credentials = Arc::new(Self {
             target: target.clone(),
@@ -62,8 +64,8 @@ impl Credentials {
             woken: Condvar::new(),
         });
         if credentials.has_login_file || credentials.has_tls_files {
-            let own = credentials.clone();
-            spawn("portalock-files", move || own.follow(file)).map_err(|error| {
+            let (own, connector) = (credentials.clone(), connector.clone());
+            spawn("portalock-files", move || own.follow(file, &connector)).map_err(|error| {
                 Error::new(Status::Internal, format!("no thread to read changed files: {error}"))
             })?;
         }
@@ -147,12 +149,12 @@ impl Credentials {
         (!readings.is_over).then_some(readings.asked)
     }
 
-    fn follow(&self, mut file: Option<LoginFile>) {
+    fn follow(&self, mut file: Option<LoginFile>, connector: &Connector) {
         let mut logged = [None, None];
         while let Some(number) = self.next_reading() {
             let errors = [
                 self.target.tls().and_then(|tls| tls.reload().err()),
-                file.as_mut().and_then(|file| self.read_login(file).err()),
+                file.as_mut().and_then(|file| self.read_login(file, connector).err()),
             ];
             for error in errors.iter().filter(|error| !logged.contains(error)).flatten() {
                 log::warn!(target: "portalock::setup", "the old credentials stay in use: {error}");
@@ -162,8 +164,12 @@ impl Credentials {
         }
     }
 
-    fn read_login(&self, file: &mut LoginFile) -> Result<()> {
-        if let Some(login) = file.read_again(&self.target)? {
+    fn read_login(&self, file: &mut LoginFile, connector: &Connector) -> Result<()> {
+        let try_login = |login: &Login| {
+            let via = Via::Background { patience: self.patience, login: Some(login) };
+            connector.run(None, via, &|dialogue| dialogue.round_trip().map(drop))
+        };
+        if let Some(login) = file.read_again(&self.target, try_login)? {
             self.set(login);
             log::info!("the client uses the credentials from the changed file");
         }

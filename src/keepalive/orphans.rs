@@ -1,16 +1,18 @@
 //! Removes reservations whose connection has ended before it could do that, and periods whose job has not started. Otherwise
 //! the next holder would have to wait until they expire.
 
+use std::cell::RefCell;
 use std::fmt::Display;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use super::connector::{Connector, Via};
 use super::late_threads::spawn_when_possible;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::protocol::Names;
 use crate::resp::{Answer, Commands, Frame};
-use crate::routing::Target;
 use crate::server::Dialogue;
 use crate::session::Orphan;
 
@@ -26,11 +28,21 @@ const AT_ONCE: usize = 256;
 /// For how long the thread tries to remove a period.
 const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
 
-/// The entries that a client has to remove. A thread does that as long as there are any.
+/// How many nodes of a cluster are served at a time. Further nodes share the queue that has failed least.
+const THREADS: usize = 4;
+
+/// The entries that a client has to remove. Each server has a queue, so that a stalled one does not hold up the others.
 pub(crate) struct Orphans {
-    target: Arc<Target>,
-    /// `None` while no thread runs or is about to start.
-    waiting: Mutex<Option<Vec<Removal>>>,
+    connector: Connector,
+    /// `None` where no thread runs or is about to start.
+    queues: Mutex<[Option<Queue>; THREADS]>,
+}
+
+struct Queue {
+    /// The slots of the server that its thread has turned to last.
+    slots: Vec<RangeInclusive<u16>>,
+    waiting: Vec<Removal>,
+    patience: Duration,
 }
 
 struct Removal {
@@ -44,8 +56,8 @@ struct Removal {
 type Done = Box<dyn FnOnce(&Orphan, Result<()>) + Send>;
 
 impl Orphans {
-    pub(super) fn new(target: &Arc<Target>) -> Arc<Self> {
-        Arc::new(Self { target: target.clone(), waiting: Mutex::default() })
+    pub(super) fn new(connector: &Connector) -> Arc<Self> {
+        Arc::new(Self { connector: connector.clone(), queues: Mutex::default() })
     }
 
     /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed, or with the reason to give up.
@@ -60,23 +72,31 @@ impl Orphans {
             Orphan::Period { ends, .. } => (Instant::now() + PERIOD_PATIENCE).min(*ends),
         };
         let removal = Removal { names, entry, expires, done: Box::new(done) };
-        let mut waiting = lock(&self.waiting);
-        if waiting.is_none() {
-            let own = self.clone();
-            spawn_when_possible("portalock-free", move || own.run());
-        }
-        waiting.get_or_insert_default().push(removal);
+        let mut queues = lock(&self.queues);
+        let is_own = |queue: &Queue| removal.is_in(&queue.slots);
+        let own = queues.iter().position(|queue| queue.as_ref().is_some_and(is_own));
+        let patience = |at: &usize| queues[*at].as_ref().map(|queue| queue.patience);
+        let at = own.or_else(|| (0..THREADS).min_by_key(patience)).unwrap_or(0);
+        let queue = queues[at].get_or_insert_with(|| {
+            let orphans = self.clone();
+            spawn_when_possible("portalock-free", move || orphans.run(at));
+            Queue { slots: self.slots_beside(&removal), waiting: Vec::new(), patience: PATIENCE.0 }
+        });
+        queue.waiting.push(removal);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        lock(&self.waiting).is_none()
+        lock(&self.queues).iter().all(Option::is_none)
     }
 
-    fn run(&self) {
-        let mut patience = PATIENCE.0;
-        while let Some(batch) = self.next_batch() {
-            let outcomes = self.target.access().try_in(|| self.remove(&batch, patience));
-            let outcomes = outcomes.unwrap_or_else(|error| vec![Err(error); batch.len()]);
+    fn slots_beside(&self, removal: &Removal) -> Vec<RangeInclusive<u16>> {
+        let place = self.connector.target.cluster().zip(removal.names.slot());
+        place.map(|(cluster, slot)| cluster.slots_beside(slot)).unwrap_or_default()
+    }
+
+    fn run(&self, at: usize) {
+        while let Some((batch, patience)) = self.next_batch(at) {
+            let outcomes = self.remove(&batch, patience);
             let mut later = Vec::new();
             for (removal, outcome) in batch.into_iter().zip(outcomes) {
                 match &outcome {
@@ -95,37 +115,29 @@ impl Orphans {
                 (removal.done)(&removal.entry, outcome);
             }
             if !later.is_empty() {
-                self.target.cluster().into_iter().for_each(|cluster| cluster.distrust());
-                patience = (patience * 2).min(PATIENCE.1);
-                lock(&self.waiting).get_or_insert_default().extend(later);
+                if let Some(queue) = &mut lock(&self.queues)[at] {
+                    queue.patience = (patience * 2).min(PATIENCE.1);
+                    queue.waiting.extend(later);
+                }
                 std::thread::sleep(PAUSE);
             }
         }
     }
 
-    /// Takes the first entry, and others that are at the same server.
-    fn next_batch(&self) -> Option<Vec<Removal>> {
-        let mut waiting = lock(&self.waiting);
-        let mut all = waiting.take()?;
-        let slot = all.first()?.names.slot();
-        let slots =
-            self.target.cluster().zip(slot).map(|(cluster, slot)| cluster.slots_beside(slot));
-        let is_there = |slot| slots.iter().flatten().any(|slots| slots.contains(&slot));
-        let batch =
-            all.extract_if(.., |one| one.names.slot().is_none_or(is_there)).take(AT_ONCE).collect();
-        *waiting = Some(all);
-        Some(batch)
+    /// Takes the first entry of a queue, and others that are at the same server. Also returns the time for them.
+    fn next_batch(&self, at: usize) -> Option<(Vec<Removal>, Duration)> {
+        let mut queues = lock(&self.queues);
+        queues[at].take_if(|queue| queue.waiting.is_empty());
+        let Queue { slots, waiting, patience } = queues[at].as_mut()?;
+        *slots = self.slots_beside(waiting.first()?);
+        Some((waiting.extract_if(.., |one| one.is_in(slots)).take(AT_ONCE).collect(), *patience))
     }
 
     /// Returns the outcome for each entry. A slot that is moving must not hold up the others of its node.
-    fn remove(&self, batch: &[Removal], patience: Duration) -> Result<Vec<Result<()>>> {
-        let Some(Removal { names, .. }) = batch.first() else { return Ok(Vec::new()) };
-        let mut addresses = self.target.addresses(names.slot())?;
-        self.target.sort(&mut addresses);
-        let address = addresses.first().ok_or_else(|| self.target.not_found_in_time())?;
-        let server = self.target.at(address);
-        let talk = || {
-            let mut dialogue = Dialogue::open(&server, address, Instant::now() + patience)?;
+    fn remove(&self, batch: &[Removal], patience: Duration) -> Vec<Result<()>> {
+        let Some(Removal { names, .. }) = batch.first() else { return Vec::new() };
+        let outcomes = RefCell::new(Vec::new());
+        let talk = |dialogue: &mut Dialogue| {
             dialogue.observe(names);
             let mut commands = Commands::of(names);
             for Removal { names, entry, .. } in batch {
@@ -135,17 +147,23 @@ impl Orphans {
                 }
             }
             dialogue.send(commands);
-            batch.iter().map(|_| await_removal(&mut dialogue)).collect::<Result<Vec<_>>>()
+            outcomes.replace(batch.iter().map(|_| await_removal(dialogue)).collect::<Result<_>>()?);
+            // A refusal can mean that the master is elsewhere.
+            outcomes.borrow().iter().try_for_each(Result::clone)
         };
-        let outcomes = talk();
-        if !outcomes.as_ref().is_ok_and(|outcomes| outcomes.iter().all(Result::is_ok)) {
-            self.target.missed(address);
-        }
+        let via = Via::Background { patience, login: None };
+        let overall = self.connector.run(names.slot(), via, &talk);
+        let mut outcomes = outcomes.into_inner();
+        outcomes.resize(batch.len(), overall);
         outcomes
     }
 }
 
 impl Removal {
+    fn is_in(&self, slots: &[RangeInclusive<u16>]) -> bool {
+        self.names.slot().is_none_or(|slot| slots.iter().any(|range| range.contains(&slot)))
+    }
+
     fn stays(&self, why: &dyn Display) {
         let what = match self.entry {
             Orphan::Reservation(_) => "a reservation",

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::busy_locks::BusyLocks;
-use super::churn::Churn;
 use super::connection::Connection;
 use super::connection::caller::Reader;
+use super::connector::Connector;
 use super::credentials::Credentials;
 use super::directories::Directories;
-use super::kept_dialogues::KeptDialogues;
+use super::idle_connections::IdleConnections;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
@@ -34,27 +34,19 @@ pub(crate) struct Pool {
     target: Arc<Target>,
     options: ClientOptions,
     generation: Generation,
-    connections: Connections,
-    churn: Mutex<Churn>,
+    /// `None` if each lock has its own connection.
+    shared: Option<SharedConnections>,
+    pub(crate) connector: Connector,
     /// Ends connections to servers that are no longer the master. Only with sentinels.
     monitor: Option<Arc<MasterMonitor>>,
     credentials: Arc<Credentials>,
-    counters: Arc<Counters>,
     /// The pool whose target, credentials and counters these are, if it is another one.
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
     directories: Arc<Directories>,
-    pub(crate) kept_dialogues: KeptDialogues,
     pub(crate) busy_locks: BusyLocks,
     /// The end of the latest pause of a new master that an acquire has met.
     pause: Arc<Mutex<Option<Instant>>>,
-}
-
-enum Connections {
-    /// Each lock has its own connection. This list has the unused ones, the last used one last.
-    Idle(Mutex<Vec<Arc<Connection>>>),
-    /// All locks share connections.
-    Shared(SharedConnections),
 }
 
 impl fmt::Debug for Pool {
@@ -71,22 +63,23 @@ impl Pool {
     pub(crate) fn new(url: &str, options: ClientOptions) -> Result<Self> {
         let (target, options) = Target::parse_with_options(url, options)?;
         let target = Arc::new(target);
+        let connector = Connector {
+            target: target.clone(),
+            idle: IdleConnections::new(&target, &options),
+            counters: Arc::default(),
+            connect_timeout: options.connect_timeout,
+        };
         Ok(Self {
             monitor: target.sentinels().cloned().map(MasterMonitor::new),
-            credentials: Credentials::start(&target, &options)?,
-            orphans: Orphans::new(&target),
+            credentials: Credentials::start(&connector, &options)?,
+            orphans: Orphans::new(&connector),
             directories: Arc::default(),
-            kept_dialogues: KeptDialogues::new(&options),
+            connector,
             target,
-            connections: match options.shared_connection {
-                true => Connections::Shared(SharedConnections::default()),
-                false => Connections::Idle(Mutex::default()),
-            },
+            shared: options.shared_connection.then(SharedConnections::default),
             options,
             generation: Generation::now(),
-            counters: Arc::default(),
             origin: None,
-            churn: Mutex::default(),
             pause: Arc::default(),
             busy_locks: BusyLocks::default(),
         })
@@ -101,17 +94,15 @@ impl Pool {
             target: self.target.clone(),
             options: self.options.clone(),
             generation: self.generation,
-            connections: Connections::Shared(SharedConnections::default()),
+            shared: Some(SharedConnections::default()),
             monitor: self.monitor.clone(),
             credentials: self.credentials.clone(),
-            counters: self.counters.clone(),
             origin: Some(self.clone()),
-            churn: Mutex::default(),
             pause: self.pause.clone(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
             directories: self.directories.clone(),
-            kept_dialogues: KeptDialogues::new(&self.options),
+            connector: self.connector.clone(),
         })
     }
 
@@ -126,7 +117,7 @@ impl Pool {
     }
 
     pub(crate) fn counters(&self) -> &Arc<Counters> {
-        &self.counters
+        &self.connector.counters
     }
 
     pub(crate) fn credentials(&self) -> &Credentials {
@@ -187,7 +178,7 @@ impl Pool {
 
     /// Whether all locks share one connection, or one per master of a cluster.
     pub(crate) fn is_shared(&self) -> bool {
-        matches!(self.connections, Connections::Shared(_))
+        self.shared.is_some()
     }
 
     /// How often to try again at once after a redirect of a cluster.
@@ -223,20 +214,6 @@ impl Pool {
         }
     }
 
-    /// Finds the addresses of the server. Fails if that takes longer than `timeout`.
-    pub(crate) fn addresses_within(
-        self: &Arc<Self>,
-        slot: Option<u16>,
-        timeout: Duration,
-    ) -> Result<Vec<Address>> {
-        if let Some(addresses) = self.target.ready_addresses(slot) {
-            return addresses;
-        }
-        let (sender, receiver) = std::sync::mpsc::channel();
-        self.target.look_up(slot, move |addresses| drop(sender.send(addresses)));
-        receiver.recv_timeout(timeout).unwrap_or_else(|_| Err(self.target.not_found_in_time()))
-    }
-
     /// Joins on an open connection, if one leads to the server of this slot. `membership` creates the membership for
     /// it.
     pub(crate) fn join_open(
@@ -245,16 +222,13 @@ impl Pool {
         terms: (Terms, Usage),
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
     ) -> Option<Reader> {
-        let idle = match &self.connections {
-            Connections::Idle(idle) => idle,
-            Connections::Shared(shared) => {
-                let connection =
-                    shared.find(terms, |other| self.leads_to(slot, other) == Some(true))?;
-                return self.add(&connection, membership(&connection)).ok();
-            }
-        };
+        if let Some(shared) = &self.shared {
+            let connection =
+                shared.find(terms, |other| self.leads_to(slot, other) == Some(true))?;
+            return self.add(&connection, membership(&connection)).ok();
+        }
         loop {
-            let connection = self.take_idle(idle, slot)?;
+            let connection = self.connector.idle.take_for_lock(slot)?;
             if connection.takes_locks()
                 && let Ok(reader) = self.add(&connection, membership(&connection))
             {
@@ -266,7 +240,7 @@ impl Pool {
 
     /// Whether a suspended caller blocks one of its shared connections.
     pub(crate) fn is_blocked(&self) -> bool {
-        matches!(&self.connections, Connections::Shared(shared) if shared.is_blocked())
+        self.shared.as_ref().is_some_and(SharedConnections::is_blocked)
     }
 
     fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {
@@ -276,23 +250,6 @@ impl Pool {
             connection.go_by(&sentinels.ballot);
         }
         connection.add(membership)
-    }
-
-    /// Removes and returns the last used connection to the server of this slot. Closes connections to former addresses
-    /// of the server.
-    fn take_idle(
-        &self,
-        idle: &Mutex<Vec<Arc<Connection>>>,
-        slot: Option<u16>,
-    ) -> Option<Arc<Connection>> {
-        let mut idle = lock(idle);
-        let is_astray = |other: &mut Arc<Connection>| self.leads_to(slot, other) == Some(false);
-        let outdated: Vec<_> = idle.extract_if(.., is_astray).collect();
-        let at = idle.iter().rposition(|other| self.leads_to(slot, other) == Some(true));
-        let connection = at.map(|at| idle.remove(at));
-        drop(idle);
-        outdated.iter().for_each(|other| other.retire());
-        connection
     }
 
     fn leads_to(&self, slot: Option<u16>, connection: &Connection) -> Option<bool> {
@@ -315,8 +272,8 @@ impl Pool {
                 self.target.access().outages.admit(address, Instant::now())?;
             }
             let server = self.target.at(address);
-            let to = self.directories.destination(server, address, &self.options, &self.counters);
-            let (revision, counters) = (self.target.login().revision(), self.counters.clone());
+            let to = self.directories.destination(server, address, &self.options, self.counters());
+            let (revision, counters) = (self.target.login().revision(), self.counters().clone());
             let connection =
                 Connection::open(&keep_alive, to, limit, &self.options, shared_as, counters)?;
             self.credentials.add(&connection, revision);
@@ -326,9 +283,9 @@ impl Pool {
             }
             Ok(connection)
         };
-        let connection = match &self.connections {
-            Connections::Idle(_) => open(None).inspect(|_| self.note_opened())?,
-            Connections::Shared(shared) => {
+        let connection = match &self.shared {
+            None => open(None).inspect(|_| self.connector.idle.note_opened())?,
+            Some(shared) => {
                 let is_astray = |other: &Connection| self.leads_to(None, other) == Some(false);
                 let is_wanted = |other: &Connection| match self.target.cluster() {
                     Some(_) => other.address().meets(address),
@@ -343,29 +300,10 @@ impl Pool {
         Ok(reader)
     }
 
-    fn note_opened(&self) {
-        if lock(&self.churn).note_opened(Instant::now()) {
-            let pool_size = self.options.pool_size;
-            log::info!(pool_size; "acquires often wait for a new connection: raise pool_size to the number of locks in use at a time");
-        }
-    }
-
     /// Takes back a connection that its lock does not need any more.
     pub(crate) fn give_back(&self, connection: Arc<Connection>) {
-        let Connections::Idle(idle) = &self.connections else {
-            return;
-        };
-        if !connection.is_open() {
-            return;
-        }
-        let surplus = {
-            let mut idle = lock(idle);
-            idle.push(connection);
-            (idle.len() > self.options.pool_size).then(|| idle.remove(0))
-        };
-        if let Some(connection) = surplus {
-            lock(&self.churn).note_closed(Instant::now());
-            connection.retire();
+        if !self.is_shared() && connection.is_open() {
+            self.connector.idle.put_of_lock(connection);
         }
     }
 
@@ -385,10 +323,10 @@ impl Drop for Pool {
         if self.origin.is_none() {
             self.credentials.end();
             self.monitor.iter().for_each(|monitor| monitor.end());
+            self.connector.idle.close_all();
         }
-        match &self.connections {
-            Connections::Shared(shared) => shared.retire(),
-            Connections::Idle(idle) => lock(idle).drain(..).for_each(|other| other.retire()),
+        if let Some(shared) = &self.shared {
+            shared.retire();
         }
     }
 }

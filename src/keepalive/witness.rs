@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::connector::Via;
 use super::pool::Pool;
 use super::thread::spawn;
 use crate::base::error::{Result, Status};
@@ -36,7 +37,8 @@ impl Pool {
 
     fn serve_eviction(&self, names: &Names, eviction: &Eviction, is_open: Arc<()>) -> Result<()> {
         let name = eviction::witness_name(names, eviction.connection);
-        if !self.talk(names, |bystander| is_killed(bystander, &name))? {
+        let via = Via::Background { patience: PATIENCE, login: None };
+        if !self.connector.run(names.slot(), via, &|bystander| is_killed(bystander, &name))? {
             return Ok(());
         }
         // The witness may be that of an earlier request, for holds that have ended since.
@@ -46,7 +48,7 @@ impl Pool {
         }
         // The next request may come as soon as the receipt has arrived.
         drop(is_open);
-        self.talk(names, |mut dialogue| {
+        self.connector.run(names.slot(), via, &|dialogue| {
             let channel = eviction::receipt_channel(names, eviction.connection);
             let mut commands = Commands::of(names);
             commands.publish_as_question(channel, eviction::RECEIPT);
@@ -54,23 +56,14 @@ impl Pool {
             dialogue.answer().map(drop)
         })
     }
-
-    /// Talks to the server of a lock over a new connection.
-    fn talk<T>(&self, names: &Names, talk: impl Fn(Dialogue) -> Result<T>) -> Result<T> {
-        let mut outcome = Err(self.target().not_found_in_time());
-        for address in self.target().addresses(names.slot())? {
-            let server = self.target().at(&address);
-            outcome = outcome.or_else(|_| Dialogue::hold(&server, PATIENCE, &talk));
-        }
-        outcome
-    }
 }
 
 /// Whether a witness with this name is ended, and the other connection stays. A restart, or a proxy that is reloaded,
 /// ends both.
-fn is_killed(mut bystander: Dialogue, name: &str) -> Result<bool> {
+fn is_killed(bystander: &mut Dialogue, name: &str) -> Result<bool> {
     bystander.round_trip()?;
-    if !Dialogue::hold(bystander.server(), PATIENCE, |witness| is_ended(witness, name))? {
+    let until = Instant::now() + PATIENCE;
+    if !is_ended(Dialogue::open(bystander.server(), bystander.address(), until)?, name)? {
         return Ok(false);
     }
     std::thread::sleep(AFTERMATH);

@@ -9,6 +9,7 @@ use super::ping::{Heard, Pings, Reach};
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::random::unique_id;
+use crate::keepalive::Via;
 use crate::protocol::{Name, Names};
 use crate::resp::{Answer, Commands, Frame, Said, refusal};
 use crate::server::Dialogue;
@@ -35,7 +36,7 @@ impl Client {
         ask: impl Fn(&mut Observer) -> Result<T>,
     ) -> Result<T> {
         let talk = |dialogue: &mut Dialogue| ask(&mut Observer::of(dialogue, names, unique_id()));
-        self.converse_keeping(Some(&self.pool.kept_dialogues), names.slot(), timeout, talk)
+        self.converse_via(|until| Via::Pooled { until }, names.slot(), timeout, talk)
     }
 
     /// Does the same on a connection that ends with the call.

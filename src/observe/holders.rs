@@ -160,7 +160,7 @@ impl Client {
     /// For the command: closes the connections that were kept for further questions.
     #[doc(hidden)]
     pub fn end_questions(&self) {
-        self.pool.kept_dialogues.clear();
+        self.pool.connector.close_pooled();
     }
 }
 

@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     /// The nodes that the URL names.
-    pub(super) fn seeds(&self) -> &[Server] {
+    pub(crate) fn seeds(&self) -> &[Server] {
         &self.seeds
     }
 

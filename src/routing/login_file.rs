@@ -42,20 +42,30 @@ impl LoginFile {
         Ok(path.map(|path| Self { path, line, options: options.clone() }))
     }
 
-    /// Returns the new login, if the file has one. Only the server can tell half a password from a whole one, so this
-    /// asks it. Blocks.
-    pub(crate) fn read_again(&mut self, target: &Target) -> Result<Option<Login>> {
+    /// Returns the new login, if the file has one. Only the server can tell half a password from a whole one, so
+    /// `try_login` has to ask it. Blocks.
+    pub(crate) fn read_again(
+        &mut self,
+        target: &Target,
+        try_login: impl Fn(&Login) -> Result<()>,
+    ) -> Result<Option<Login>> {
         let line = first_line(&self.path)?;
         if self.line.as_ref() == Some(&line) {
             return Ok(None);
         }
-        let login =
-            self.new_login(&line, target).map_err(|error| unusable(&self.path, error.message()))?;
+        let login = self
+            .new_login(&line, target, try_login)
+            .map_err(|error| unusable(&self.path, error.message()))?;
         self.line = Some(line);
         Ok(login)
     }
 
-    fn new_login(&self, line: &str, target: &Target) -> Result<Option<Login>> {
+    fn new_login(
+        &self,
+        line: &str,
+        target: &Target,
+        try_login: impl Fn(&Login) -> Result<()>,
+    ) -> Result<Option<Login>> {
         let current = target.login().get();
         let login = if self.options.password_file.is_some() {
             Login { password: Some(line.to_owned()), ..current.clone() }
@@ -73,7 +83,7 @@ impl LoginFile {
         if login.password.is_none() && current.password.is_some() {
             return Err(Error::new(Status::Invalid, "the URL has no password"));
         }
-        target.try_login(&login, self.options.connect_timeout)?;
+        try_login(&login)?;
         Ok(Some(login))
     }
 }

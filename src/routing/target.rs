@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use super::addresses::Addresses;
 use super::cluster::Cluster;
@@ -11,8 +10,7 @@ use super::sentinels::Sentinels;
 use super::shared_questions::SharedQuestions;
 use crate::base::error::{Error, Result, Status};
 use crate::reservations::ReservationTimes;
-use crate::resp::Login;
-use crate::server::{Access, CurrentLogin, Dialogue, Kind, Server};
+use crate::server::{Access, CurrentLogin, Kind, Server};
 use crate::transport::{Address, Found, Location, Tls, Validity};
 
 /// The topology of the servers, and the login. Its text form does not contain the login.
@@ -79,24 +77,6 @@ impl Target {
 
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.access.options.tls.as_ref()
-    }
-
-    /// Tries another login on a connection of its own. Blocks for up to `patience` at each address.
-    pub(super) fn try_login(&self, login: &Login, patience: Duration) -> Result<()> {
-        let servers = match (self.addresses(None), self.cluster()) {
-            (Ok(addresses), _) => addresses.iter().map(|address| self.at(address)).collect(),
-            // The nodes may no longer tell their layout to the current login.
-            (Err(_), Some(cluster)) => cluster.seeds().to_vec(),
-            (Err(error), None) => return Err(error),
-        };
-        let mut outcome = Err(self.not_found_in_time());
-        for mut server in servers {
-            server.access.login = Arc::new(login.clone().into());
-            outcome = outcome.or_else(|_| {
-                Dialogue::hold(&server, patience, |mut dialogue| dialogue.round_trip())
-            });
-        }
-        outcome.map(drop)
     }
 
     /// The error for addresses that were not found in time.

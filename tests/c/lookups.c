@@ -88,6 +88,18 @@ static void forgotten_name(const char *url)
     ANSWERS(PL_UNREACHABLE, pl_lock_acquire(check_lock(client, "second"), 300, &error));
 }
 
+static void questions(const char *url)
+{
+    pl_client *client = check_client(url);
+    long long begun = check_ms();
+    for (int i = 0; i < 200; i++) {
+        pl_holders *holders = NULL;
+        ANSWERS(PL_OK, pl_probe_holders(client, "job", LONG_MS, &holders, &error));
+        pl_holders_free(holders);
+    }
+    CHECK(answered <= 2 + (check_ms() - begun) / 1000);
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 4);
@@ -96,6 +108,8 @@ int main(int argc, char **argv)
         crowd(argv[2]);
     else if (strcmp(argv[1], "lost") == 0)
         lost_question(argv[2]);
+    else if (strcmp(argv[1], "questions") == 0)
+        questions(argv[2]);
     else
         forgotten_name(argv[2]);
     return 0;

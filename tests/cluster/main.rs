@@ -16,6 +16,7 @@ mod exclusion;
 mod partition;
 mod period;
 mod plain_url;
+mod pool;
 mod recipes;
 mod reconnect;
 mod refusals;

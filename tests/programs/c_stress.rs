@@ -19,6 +19,11 @@ fn acquires_and_observers_of_all_clients_share_their_lookups() {
 }
 
 #[test]
+fn questions_on_a_pooled_connection_need_few_lookups() {
+    run("tests/c/lookups.c", "questions");
+}
+
+#[test]
 fn a_lookup_without_an_answer_is_repeated() {
     run("tests/c/lookups.c", "lost");
 }

@@ -1,10 +1,10 @@
-//! The hint in the log that `pool_size` is too small.
+//! The limits for a client's unused connections, and the hint in the log that `pool_size` is too small.
 
 use log::Level;
 use portalock::{Client, ClientOptions, Wait};
 
-use crate::support::Server;
-use crate::{LONG, lock, logged};
+use crate::support::{Server, wait_until};
+use crate::{LONG, lock, logged, ms};
 
 /// No other test has a pool of this size, so a line with it is about this one.
 const SIZE: usize = 7;
@@ -27,4 +27,41 @@ fn a_pool_that_is_too_small_is_logged_once() {
     assert_eq!(hints_after(10, SIZE).len(), 0);
     assert_eq!(hints_after(1, 50).len(), 0, "no pool saves the first connections");
     assert_eq!(hints_after(3, 50), [Level::Info]);
+}
+
+/// The test's own connections use the unix socket.
+fn tcp_connections(server: &Server) -> usize {
+    server.clients().iter().filter(|line| line.contains(" addr=127.")).count()
+}
+
+#[test]
+fn locks_and_observers_share_the_pool_size() {
+    let server = Server::start();
+    let mut options = ClientOptions::new();
+    options.pool_size(2).unwrap().idle_timeout(ms(0)).unwrap();
+    let client = Client::new(&server.tcp_url(), options).unwrap();
+    let locks = ["a", "b"].map(|name| lock(&client, name));
+    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    assert_eq!(client.holders("a", LONG).unwrap().len(), 1);
+    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    for _ in 0..2 {
+        assert!(
+            wait_until(LONG, || tcp_connections(&server) == 2 * server.connections_per_member())
+        );
+        assert!(client.holders("a", LONG).unwrap().is_empty());
+    }
+    drop((locks, client));
+    assert!(wait_until(LONG, || tcp_connections(&server) == 0));
+}
+
+#[test]
+fn the_connection_of_an_observer_closes_after_the_idle_timeout() {
+    let server = Server::start();
+    let mut options = ClientOptions::new();
+    options.idle_timeout(ms(100)).unwrap();
+    let client = Client::new(&server.tcp_url(), options).unwrap();
+    for questions in [1, 20] {
+        (0..questions).for_each(|_| assert!(client.holders("a", LONG).unwrap().is_empty()));
+        assert!(wait_until(LONG, || tcp_connections(&server) == 0));
+    }
 }
