@@ -81,22 +81,23 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
         Action::Join(plan) => return join(core, &plan, caller),
         Action::Call(connection, attempt, what) => return call(core, connection, attempt, what),
         Action::Diagnose { error, connection, is_waiter, doubts_topology } => {
-            if let Some(connection) = connection.filter(|its| !its.has_logged_in()) {
+            if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
                 pool.missed(connection.address(), &error);
             }
             let remedy = remedy(core, &error, is_waiter);
             if doubts_topology && !matches!(remedy, Some(Remedy::OtherLogin)) {
-                pool.distrust();
+                pool.target()
+                    .doubt(core.names.slot(), connection.as_deref().map(Connection::address));
             }
             return Input::Diagnosed(error, remedy);
         }
         Action::Resolve => resolve(core),
         Action::StopResolving => resolved(core, Err(pool.target().not_found_in_time())),
         Action::Distrust(connection) => {
-            if let Some(connection) = connection.filter(|its| !its.has_logged_in()) {
+            if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
                 pool.target().missed(connection.address());
             }
-            pool.distrust();
+            pool.target().doubt(core.names.slot(), connection.as_deref().map(Connection::address));
         }
         Action::Discard(connection) => pool.discard(&connection),
         Action::Wait(_) | Action::End(..) => {}
@@ -153,27 +154,22 @@ fn is_prepared(core: &LockCore) -> bool {
 }
 
 fn resolve(core: &LockCore) {
-    let (slot, is_prepared) = (core.names.slot(), is_prepared(core));
-    if is_prepared && let Some(found) = core.pool.target().ready_addresses(slot) {
-        return resolved(core, found);
-    }
-    // Near a limit of threads, those of the look-up must not take the place of the one that every lock needs.
-    if let Err(error) = KeepAlive::get() {
+    let target = core.pool.target();
+    // Near a limit of threads, those of the router must not take the place of the one that every lock needs.
+    if !target.is_direct()
+        && let Err(error) = KeepAlive::get()
+    {
         return resolved(core, Err(error));
     }
     let Some(own) = core.own.upgrade() else { return };
-    let target = core.pool.target().clone();
-    let answer = move |found| resolved(&own, found);
-    core.pool.target().look_up(slot, move |found| match found {
-        Ok(addresses) if !is_prepared => target.look_up_overlap(addresses, answer),
-        found => answer(found),
+    target.route(core.names.slot(), core.handle.options.reconnect, move |found| {
+        resolved(&own, found)
     });
 }
 
-fn resolved(core: &LockCore, mut found: Result<Vec<Address>>) {
+fn resolved(core: &LockCore, found: Result<Vec<Address>>) {
     let mut inner = core.inner();
-    if let Ok(addresses) = &mut found {
-        core.pool.target().sort(addresses);
+    if let Ok(addresses) = &found {
         inner.server = addresses.first().cloned();
     }
     core.tell(&mut inner, |machine, now| machine.resolved(found.map(|all| all.len()), now.instant));

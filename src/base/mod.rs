@@ -11,6 +11,7 @@ pub(crate) mod log_entry;
 pub(crate) mod loss;
 pub(crate) mod lua;
 pub(crate) mod mutex;
+pub(crate) mod oneshot;
 pub(crate) mod options;
 pub(crate) mod random;
 pub(crate) mod stats;

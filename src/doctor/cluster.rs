@@ -8,7 +8,7 @@ use super::seen::ServerInfo;
 use super::{ask, certificate, judge, rights};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
-use crate::routing::{Cluster, Dissent, Layout, Role};
+use crate::routing::{Dissent, Layout, Role, Target};
 use crate::server::Dialogue;
 
 /// The result for one node.
@@ -21,13 +21,13 @@ struct Examined {
 
 /// Checks every node, one after the other. Each gets an equal part of the time that is left.
 pub(crate) fn examine(
-    cluster: &Cluster,
+    target: &Target,
     user: &str,
     names: &Names,
     named: bool,
     until: Instant,
 ) -> Result<Vec<Finding>> {
-    let layout = cluster.layout()?;
+    let layout = target.cluster_layout()?;
     let mut examined = Vec::new();
     let mut findings = vec![slots(&layout)];
     findings.extend(replicas(&layout));

@@ -40,7 +40,7 @@ impl Client {
             Ok(findings)
         };
         let mut findings = match self.target().cluster() {
-            Some(cluster) => cluster::examine(cluster, user, &names, name.is_some(), until)?,
+            Some(_) => cluster::examine(self.target(), user, &names, name.is_some(), until)?,
             None => self
                 .converse(None, timeout, examine)
                 .or_else(|error| Ok(vec![of_failure(&error).ok_or(error)?]))?,

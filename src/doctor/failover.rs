@@ -114,7 +114,7 @@ pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Dura
 
 /// A finding if the URL names too few sentinels for a majority.
 pub(super) fn of_majority(target: &Target) -> Option<Finding> {
-    (!target.sentinels()?.counts_majority()).then(|| {
+    (target.sentinels().is_some() && !target.counts_majority()).then(|| {
         Finding::warning(
             "majority",
             "with this URL, reservations rely on the answer of one sentinel",

@@ -21,10 +21,10 @@ pub(super) fn of_master(
     names: &Names,
     options: &LockOptions,
 ) -> Result<Option<Finding>> {
-    let quorum = target.sentinels().and_then(|sentinels| {
-        let master = sentinels.whereabouts();
-        sentinels.ballot.get().quorum(&master, Instant::now())
-    });
+    let quorum = target
+        .router
+        .sentinels(|routes| routes.ballot.quorum(&routes.whereabouts(), Instant::now()))
+        .flatten();
     let Some(age) = dialogue.age_of_master(names, quorum)? else { return Ok(None) };
     let wait = |options: &mut LockOptions| {
         let options = options.reconnect(true);

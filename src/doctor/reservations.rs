@@ -93,7 +93,7 @@ impl Client {
             findings.push(self.converse(unused.slot(), left, run)?);
         }
         if !failover::is_plain(target) {
-            target.learn_overlap(&target.addresses(names.slot())?)?;
+            target.route_within(names.slot(), true, timeout)?;
             findings.push(failover::of_session(target, options, &holders));
             findings.extend(failover::of_majority(target));
         }

@@ -61,12 +61,11 @@ impl Connector {
         {
             return outcome;
         }
-        let mut addresses = self.addresses(slot, via)?;
+        let addresses = self.addresses(slot, via)?;
         // The look-up may have confirmed the address of a pooled connection.
         if let Some(outcome) = self.run_pooled(slot, via, talk) {
             return outcome;
         }
-        self.target.sort(&mut addresses);
         let is_background = matches!(via, Via::Background { .. });
         let mut outcome = Err(Error::new(Status::Unreachable, "the server has no address"));
         for (at, address) in addresses.iter().enumerate() {
@@ -147,22 +146,13 @@ impl Connector {
 
     fn addresses(&self, slot: Option<u16>, via: Via) -> Result<Vec<Address>> {
         let Via::Background { login, .. } = via else {
-            return self.addresses_within(slot, via.time_left());
+            return self.target.route_within(slot, false, via.time_left());
         };
-        self.addresses_within(slot, LOOKUP_PATIENCE).or_else(|error| {
+        self.target.route_within(slot, false, LOOKUP_PATIENCE).or_else(|error| {
             // The nodes may no longer tell their layout to the current login.
-            let seeds = login.and(self.target.cluster()).ok_or(error)?.seeds();
+            let seeds = login.and(self.target.cluster()).ok_or(error)?;
             Ok(seeds.iter().flat_map(|seed| seed.location.addresses()).flatten().collect())
         })
-    }
-
-    fn addresses_within(&self, slot: Option<u16>, timeout: Duration) -> Result<Vec<Address>> {
-        if let Some(addresses) = self.target.ready_addresses(slot) {
-            return addresses;
-        }
-        let (sender, receiver) = std::sync::mpsc::channel();
-        self.target.look_up(slot, move |addresses| drop(sender.send(addresses)));
-        receiver.recv_timeout(timeout).unwrap_or_else(|_| Err(self.target.not_found_in_time()))
     }
 
     /// Doubts that the master is at this address.
@@ -170,9 +160,7 @@ impl Connector {
         if prefers_others {
             self.target.missed(address);
         }
-        if let Some(cluster) = self.target.cluster() {
-            cluster.distrust();
-        }
+        self.target.doubt(None, Some(address));
     }
 }
 

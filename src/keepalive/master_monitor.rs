@@ -1,9 +1,9 @@
 //! Ends connections to servers that are no longer the master, with all locks on them. Only for clients with sentinels.
 //!
-//! Each client has a thread that listens to a sentinel. The system's resolver can block that thread. So the keep-alive
+//! The router's pollers bring the news. The system's resolver can block their threads. So the keep-alive
 //! thread watches for sentinels that are silent for too long.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
@@ -11,21 +11,18 @@ use super::thread::{KeepAlive, Task, Timer};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
-use crate::base::threads::spawn_finder;
-use crate::routing::{LookupFailure, SentinelListener, Sentinels};
+use crate::routing::router::SentinelRoutes;
+use crate::routing::{SentinelListener, Target};
 use crate::session::RequestObserver;
-use crate::transport::{Address, OwnSocket};
 
 /// How often connections with reservations are looked for, while the sentinels do not vouch for the master.
 const RECHECK: Duration = Duration::from_millis(100);
 
 /// The monitor of one client.
 pub(super) struct MasterMonitor {
-    sentinels: Arc<Sentinels>,
-    connections: Mutex<Vec<(Weak<Connection>, Address)>>,
+    target: Arc<Target>,
+    connections: Mutex<Vec<Weak<Connection>>>,
     followers: Mutex<Followers>,
-    listening: Mutex<Listening>,
-    ended: Condvar,
     /// The time at which the keep-alive thread checks the sentinels. `None` before the first connection and after the
     /// end.
     alarm: Mutex<Option<Timer>>,
@@ -39,37 +36,19 @@ struct Followers {
     down_after: Option<Duration>,
 }
 
-/// The state of the thread that listens.
-#[derive(Default)]
-enum Listening {
-    /// The thread has not been started.
-    #[default]
-    NotYet,
-    /// The thread listens to this socket, or searches for a sentinel that answers.
-    To(Option<Arc<OwnSocket>>),
-    /// The thread has to end.
-    Over,
-}
-
 impl MasterMonitor {
-    pub(super) fn new(sentinels: Arc<Sentinels>) -> Arc<Self> {
+    pub(super) fn new(target: Arc<Target>) -> Arc<Self> {
         Arc::new(Self {
-            sentinels,
+            target,
             connections: Mutex::default(),
             followers: Mutex::default(),
-            listening: Mutex::default(),
-            ended: Condvar::new(),
             alarm: Mutex::new(None),
         })
     }
 
-    /// Watches a connection to this address.
-    pub(super) fn add(
-        self: &Arc<Self>,
-        connection: &Arc<Connection>,
-        address: &Address,
-    ) -> Result<()> {
-        lock(&self.connections).push((Arc::downgrade(connection), address.clone()));
+    /// Watches a connection.
+    pub(super) fn add(self: &Arc<Self>, connection: &Arc<Connection>) -> Result<()> {
+        lock(&self.connections).push(Arc::downgrade(connection));
         self.begin()?;
         self.set_alarm();
         Ok(())
@@ -86,7 +65,7 @@ impl MasterMonitor {
     }
 
     fn tell_followers(&self) {
-        let lowest = self.sentinels.ballot.get().lowest_down_after(Instant::now());
+        let lowest = self.read(|routes| routes.ballot.lowest_down_after(Instant::now()));
         let mut followers = lock(&self.followers);
         if lowest.is_some_and(|now| followers.down_after.replace(now).is_some_and(|was| now < was))
         {
@@ -97,53 +76,44 @@ impl MasterMonitor {
     }
 
     pub(super) fn begin(self: &Arc<Self>) -> Result<()> {
-        let mut listening = lock(&self.listening);
-        if !matches!(*listening, Listening::NotYet) {
-            return Ok(());
-        }
-        // An earlier call may have failed to start the thread.
-        if lock(&self.alarm).is_none() {
-            let keep_alive = KeepAlive::get()?;
+        let (keep_alive, mut alarm) = (KeepAlive::get()?, lock(&self.alarm));
+        if alarm.is_none() {
             let key = keep_alive.new_key();
             keep_alive.register(key, self.clone())?;
-            *lock(&self.alarm) = Some(Timer::new(&keep_alive, key));
+            *alarm = Some(Timer::new(&keep_alive, key));
         }
-        let own = self.clone();
-        spawn_finder("portalock-watch", "watch the sentinels", move || own.sentinels.watch(&*own))?;
-        *listening = Listening::To(None);
-        Ok(())
+        drop(alarm);
+        self.target.watch_sentinels(Arc::<Self>::downgrade(self))
     }
 
-    /// Ends the monitor. Does not wait for its thread.
+    fn read<T>(&self, read: impl FnOnce(&SentinelRoutes) -> Option<T>) -> Option<T> {
+        self.target.router.sentinels(read)?
+    }
+
+    fn vouched_until(&self) -> Option<Instant> {
+        self.read(|routes| routes.vouched_until(Instant::now()))
+    }
+
     pub(super) fn end(&self) {
-        let before = std::mem::replace(&mut *lock(&self.listening), Listening::Over);
-        self.ended.notify_all();
-        if let Listening::To(Some(socket)) = before {
-            shut_down(&socket);
-        }
+        self.target.leave_sentinels();
         let alarm = lock(&self.alarm).take();
         alarm.into_iter().for_each(|mut alarm| alarm.end());
     }
 
     /// Sets the alarm to the time at which the sentinels have been silent for too long.
     fn set_alarm(&self) {
-        let vouched = self.sentinels.vouched_until().map(|end| end.max(Instant::now() + RECHECK));
-        let at = self.sentinels.lapse().into_iter().chain(vouched).min();
+        let vouched = self.vouched_until().map(|end| end.max(Instant::now() + RECHECK));
+        let at = self.read(SentinelRoutes::lapse).into_iter().chain(vouched).min();
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(at));
     }
 
     /// Ends the connections that are wrong.
-    fn abort(&self, is_wrong: impl Fn(&Connection, &Address) -> bool, why: &str) {
-        let (mut wrong, mut rest) = (Vec::new(), Vec::new());
-        let connections = std::mem::take(&mut *lock(&self.connections));
-        for (connection, address) in connections {
-            match connection.upgrade().filter(|connection| connection.is_open()) {
-                Some(connection) if is_wrong(&connection, &address) => wrong.push(connection),
-                Some(_) => rest.push((connection, address)),
-                None => {}
-            }
-        }
-        lock(&self.connections).append(&mut rest);
+    fn abort(&self, is_wrong: impl Fn(&Connection) -> bool, why: &str) {
+        let mut connections = lock(&self.connections);
+        connections.retain(|connection| connection.strong_count() > 0);
+        let mut wrong: Vec<_> = connections.iter().filter_map(Weak::upgrade).collect();
+        drop(connections);
+        wrong.retain(|connection| is_wrong(connection) && connection.is_open());
         if !wrong.is_empty() {
             log::warn!(connections = wrong.len(); "{why}");
         }
@@ -154,38 +124,18 @@ impl MasterMonitor {
 }
 
 impl SentinelListener for MasterMonitor {
-    fn heard(&self) {
+    fn master_named(&self) {
         self.set_alarm();
         self.tell_followers();
-        let why =
-            format!("the sentinels name another master now, {}", self.sentinels.whereabouts());
-        self.abort(|_, address| !self.sentinels.leads_to_master(address), &why);
+        let master = self.target.router.sentinels(SentinelRoutes::whereabouts).unwrap_or_default();
+        let is_astray = |connection: &Connection| {
+            self.target.leads_to(None, connection.address()) == Some(false)
+        };
+        self.abort(is_astray, &format!("the sentinels name another master now, {master}"));
     }
 
-    fn doubts(&self, doubt: LookupFailure) {
-        log::debug!("{}", doubt.error);
-        if doubt.is_cut_off {
-            self.abort(|_, _| true, doubt.error.message());
-        }
-    }
-
-    fn listens(&self, socket: Option<Arc<OwnSocket>>) {
-        let mut listening = lock(&self.listening);
-        if let Listening::Over = *listening {
-            drop(listening);
-            socket.iter().for_each(|socket| shut_down(socket));
-            return;
-        }
-        let before = std::mem::replace(&mut *listening, Listening::To(socket));
-        drop(listening);
-        drop(before);
-    }
-
-    fn rest(&self, span: Duration) -> bool {
-        let is_on = |listening: &mut Listening| !matches!(listening, Listening::Over);
-        let woken = self.ended.wait_timeout_while(lock(&self.listening), span, is_on);
-        let mut listening = woken.unwrap_or_else(PoisonError::into_inner).0;
-        is_on(&mut listening)
+    fn cut_off(&self, error: &Error) {
+        self.abort(|_| true, error.message());
     }
 }
 
@@ -194,18 +144,14 @@ impl Task for MasterMonitor {
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(None));
         let why = "no sentinel has confirmed the master for too long: there may be a new one";
         // A sentinel may have answered since the alarm was set.
-        if self.sentinels.lapse().is_some_and(|at| at > Instant::now()) {
-            if self.sentinels.vouched_until().is_some_and(|end| end <= Instant::now()) {
-                self.abort(|connection, _| connection.is_reserving(), why);
+        if self.read(SentinelRoutes::lapse).is_some_and(|at| at > Instant::now()) {
+            if self.vouched_until().is_some_and(|end| end <= Instant::now()) {
+                self.abort(Connection::is_reserving, why);
             }
             return self.set_alarm();
         }
-        self.abort(|_, _| true, why);
+        self.abort(|_| true, why);
     }
 
     fn abandon(&self, _why: &str) {}
-}
-
-fn shut_down(socket: &OwnSocket) {
-    let _ = socket.shutdown(std::net::Shutdown::Both);
 }

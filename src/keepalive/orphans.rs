@@ -90,8 +90,11 @@ impl Orphans {
     }
 
     fn slots_beside(&self, removal: &Removal) -> Vec<RangeInclusive<u16>> {
-        let place = self.connector.target.cluster().zip(removal.names.slot());
-        place.map(|(cluster, slot)| cluster.slots_beside(slot)).unwrap_or_default()
+        removal
+            .names
+            .slot()
+            .and_then(|slot| self.connector.target.slots_beside(slot))
+            .unwrap_or_default()
     }
 
     fn run(&self, at: usize) {

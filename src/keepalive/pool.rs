@@ -70,7 +70,7 @@ impl Pool {
             connect_timeout: options.connect_timeout,
         };
         Ok(Self {
-            monitor: target.sentinels().cloned().map(MasterMonitor::new),
+            monitor: target.sentinels().map(|_| MasterMonitor::new(target.clone())),
             credentials: Credentials::start(&connector, &options)?,
             orphans: Orphans::new(&connector),
             directories: Arc::default(),
@@ -193,17 +193,13 @@ impl Pool {
 
     /// Whether the sentinels name another master than this one, or have been silent for too long.
     pub(crate) fn is_outdated(&self, address: &Address) -> bool {
-        self.target.sentinels().is_some_and(|sentinels| {
-            !sentinels.leads_to_master(address)
-                || sentinels.lapse().is_some_and(|lapse| lapse <= Instant::now())
-        })
-    }
-
-    /// Marks the known layout of a cluster as outdated, after a failure.
-    pub(crate) fn distrust(&self) {
-        if let Some(cluster) = self.target.cluster() {
-            cluster.distrust();
-        }
+        self.target
+            .router
+            .sentinels(|sentinels| {
+                !sentinels.leads_to_master(address)
+                    || sentinels.lapse().is_some_and(|lapse| lapse <= Instant::now())
+            })
+            .unwrap_or(false)
     }
 
     /// Notes that a connection ended before the login. If no server answered at the address, other addresses are tried
@@ -244,10 +240,8 @@ impl Pool {
     }
 
     fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {
-        if let Some(sentinels) = self.target.sentinels()
-            && membership.usage() != Usage::Plain
-        {
-            connection.go_by(&sentinels.ballot);
+        if self.target.sentinels().is_some() && membership.usage() != Usage::Plain {
+            connection.go_by(&self.target.router);
         }
         connection.add(membership)
     }
@@ -269,7 +263,7 @@ impl Pool {
         let keep_alive = KeepAlive::get_unstarted()?;
         let open = |shared_as| {
             if tries_again {
-                self.target.access().outages.admit(address, Instant::now())?;
+                self.target.admit(address)?;
             }
             let server = self.target.at(address);
             let to = self.directories.destination(server, address, &self.options, self.counters());
@@ -278,7 +272,7 @@ impl Pool {
                 Connection::open(&keep_alive, to, limit, &self.options, shared_as, counters)?;
             self.credentials.add(&connection, revision);
             if let Some(monitor) = &self.monitor {
-                let watched = monitor.add(&connection, address);
+                let watched = monitor.add(&connection);
                 watched.inspect_err(|error| connection.abort(LossReason::Internal, error))?;
             }
             Ok(connection)

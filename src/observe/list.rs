@@ -192,11 +192,11 @@ impl Client {
         let list = |dialogue: &mut Dialogue| {
             self.list_at(&mut Observer::new(dialogue, unique_id()), pattern, timeout, with_pauses)
         };
-        let Some(cluster) = self.target().cluster() else {
+        if self.target().cluster().is_none() {
             return self.converse(None, timeout, list);
-        };
+        }
         let mut all = Listing::default();
-        for node in &cluster.layout()?.members {
+        for node in &self.target().cluster_layout()?.members {
             if let routing::Role::Master(_) = node.role {
                 let of_node =
                     Dialogue::hold(&node.server, timeout, |mut dialogue| list(&mut dialogue))?;

@@ -170,6 +170,12 @@ pub enum Mutant {
     IgnoreRefusedLeave,
     /// Ends a shared connection because the server has refused the leave of one lock.
     CloseAtRefusedLeave,
+    /// Doubts all nodes of a cluster when one has failed.
+    DoubtAllNodes,
+    /// Lets a sentinel confirm its master only if DNS answers.
+    ConfirmOnlyByDns,
+    /// Lets a sentinel confirm the open connections although a new process has the master's name.
+    ConfirmAnyProcess,
 }
 
 /// The fault that is switched on. Without the feature `mutants` none has an effect.

@@ -1,6 +1,8 @@
 //! The layout of a whole cluster, for `portalock doctor`.
 
-use super::cluster::{Cluster, ClusterReport, PATIENCE, Range, SLOTS, hear, is_host};
+use super::cluster::{ClusterReport, PATIENCE, hear, is_host};
+use super::router::{SLOTS, SlotRange};
+use super::target::Target;
 use crate::base::error::{Error, Result, Status};
 use crate::resp::{Commands, Said, refusal};
 use crate::server::{Dialogue, Server};
@@ -18,7 +20,7 @@ pub(crate) struct Layout {
     pub(crate) asked: String,
     /// The error, if the node refuses to list nodes without slots.
     pub(crate) conceals: Option<String>,
-    ranges: Vec<Range>,
+    ranges: Vec<SlotRange>,
 }
 
 /// A node of the cluster.
@@ -48,12 +50,13 @@ pub(crate) struct Dissent {
     pub(crate) slots: usize,
 }
 
-impl Cluster {
+impl Target {
     /// Asks for all nodes. If no node reports that the cluster is up, returns the layout of one that reports it down.
     /// Fails if no node answers.
-    pub(crate) fn layout(&self) -> Result<Layout> {
+    pub(crate) fn cluster_layout(&self) -> Result<Layout> {
         let (mut doubtful, mut failure) = (None, None);
-        for (_, server) in self.candidates() {
+        let nodes = self.router.lock().cluster().map(|cluster| cluster.candidates());
+        for server in nodes.iter().flatten().map(|node| self.node(node)) {
             let ask = |mut dialogue: Dialogue| Ok((hear(&mut dialogue)?, list(&mut dialogue)?));
             match Dialogue::hold(&server, PATIENCE, ask) {
                 Ok((told, listed)) => {
@@ -101,7 +104,7 @@ impl Cluster {
             .filter_map(|one| Some((one.server(by_name, asked)?, one.role)))
             .collect();
         let known = known.into_iter().map(|(_, server, role)| (server.clone(), role));
-        let member = |(server, role)| Member { server: self.seed().elsewhere(server), role };
+        let member = |(server, role)| Member { server: self.node(&server), role };
         let ranges: Vec<_> = told.ranges.iter().map(|(range, _)| range.clone()).collect();
         Layout {
             members: known.chain(others).map(member).collect(),
@@ -133,9 +136,9 @@ impl Layout {
 }
 
 /// The id of each slot's master.
-fn owners(ranges: &[Range]) -> Vec<Option<&str>> {
+fn owners(ranges: &[SlotRange]) -> Vec<Option<&str>> {
     let mut owners = vec![None; usize::from(SLOTS)];
-    for Range { first, last, id, .. } in ranges {
+    for SlotRange { first, last, id, .. } in ranges {
         owners[usize::from(*first)..=usize::from(*last)].fill(Some(id.as_str()));
     }
     owners

@@ -3,18 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::cluster::PATIENCE;
+use super::cluster::NODE_TIMEOUT;
+use super::router::SentinelRoutes;
 use super::target::{Target, Topology};
-use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Terms, reservation_life};
 use crate::reservations::VOUCHES_FOR;
-use crate::resp::Commands;
-use crate::server::{Dialogue, NodeTimeout};
-use crate::transport::Address;
-
-/// The default of `cluster-node-timeout`. It stands in for that of a node that does not tell.
-const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How late the timers of a node may run.
 const NODE_SLACK: Duration = Duration::from_millis(500);
@@ -56,8 +50,8 @@ impl Target {
         let silence = match &self.topology {
             _ if !options.follows_failovers() => None,
             Topology::Single(_) => None,
-            Topology::Sentinel(sentinels) => {
-                sentinels.ballot.get().lowest_down_after(Instant::now())
+            Topology::Sentinel(_) => {
+                self.router.sentinels(|routes| routes.ballot.lowest_down_after(Instant::now()))?
             }
             Topology::Cluster(_) => self.access.node_timeout.latest().map(silence_of_node),
         };
@@ -66,7 +60,7 @@ impl Target {
 
     /// How long a reservation has to live, and a new master has to make none. The URL may ask for more.
     pub(crate) fn needed_life(&self, terms: Terms, options: &LockOptions) -> Duration {
-        let by_majority = self.sentinels().is_some_and(|sentinels| sentinels.counts_majority());
+        let by_majority = self.counts_majority();
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
         // Members of earlier versions believe one sentinel, and their session does not follow the topology.
         let earlier = reservation_life(options.terms(), self.overlap());
@@ -82,8 +76,9 @@ impl Target {
     pub(crate) fn failover_time(&self) -> Duration {
         match &self.topology {
             Topology::Single(_) => Duration::ZERO,
-            Topology::Sentinel(sentinels) => {
-                sentinels.down_after().unwrap_or(DOWN_AFTER) + ELECTION
+            Topology::Sentinel(_) => {
+                self.router.sentinels(SentinelRoutes::down_after).flatten().unwrap_or(DOWN_AFTER)
+                    + ELECTION
             }
             Topology::Cluster(_) => self.node_silence() + ELECTION,
         }
@@ -99,51 +94,29 @@ impl Target {
     pub(crate) fn overlap(&self) -> Duration {
         match &self.topology {
             Topology::Single(_) => Duration::ZERO,
-            Topology::Sentinel(sentinels) => sentinels.overlap_by_one(),
+            Topology::Sentinel(_) => {
+                self.router.sentinels(SentinelRoutes::overlap_by_one).unwrap_or_default()
+            }
             Topology::Cluster(_) => self.node_silence() + NODE_SLACK,
         }
     }
 
     fn node_silence(&self) -> Duration {
-        let first = self.cluster().and_then(|cluster| cluster.node_timeout.get());
+        let first = self.router.lock().cluster().and_then(|cluster| cluster.node_timeout);
         let latest = self.access.node_timeout.latest().unwrap_or_default();
-        silence_of_node(latest.max(*first.unwrap_or(&NODE_TIMEOUT)))
+        silence_of_node(latest.max(first.unwrap_or(NODE_TIMEOUT)))
     }
 
     /// Whether the times of a failover are known, and the sentinels vouch for the known master. If not, the caller has to
-    /// look the addresses up, and to call [`learn_overlap`](Self::learn_overlap).
+    /// ask for a [`route`](Self::route).
     pub(crate) fn knows_overlap(&self) -> bool {
-        match &self.topology {
-            Topology::Single(_) => true,
-            Topology::Sentinel(sentinels) => sentinels.is_vouched_for(),
-            Topology::Cluster(cluster) => cluster.node_timeout.get().is_some(),
-        }
+        self.is_direct() || self.router.lock().allows_reservations(Instant::now())
     }
 
-    /// Waits for a majority of the sentinels, or asks the node at these addresses for its timeout, once for each client.
-    /// Blocks.
-    pub(crate) fn learn_overlap(&self, addresses: &[Address]) -> Result<()> {
-        if let Some(sentinels) = self.sentinels() {
-            return sentinels.await_majority();
-        }
-        let cluster = self.cluster().filter(|cluster| cluster.node_timeout.get().is_none());
-        let (Some(cluster), Some(address)) = (cluster, addresses.first()) else { return Ok(()) };
-        let said = Dialogue::hold(&self.at(address), PATIENCE, |mut dialogue| {
-            let mut commands = Commands::default();
-            commands.question(&NodeTimeout::QUESTION);
-            dialogue.send(commands);
-            dialogue.answer()
-        })?;
-        cluster.node_timeout.get_or_init(|| {
-            NodeTimeout::in_answer(said).unwrap_or_else(|| {
-                log::warn!(
-                    target: "portalock::setup",
-                    "the node does not report its cluster-node-timeout (+config|get): reconnect is safe only up to 15 s"
-                );
-                NODE_TIMEOUT
-            })
-        });
-        Ok(())
+    /// Whether reservations need a majority of the sentinels.
+    pub(crate) fn counts_majority(&self) -> bool {
+        self.sentinels().is_some()
+            && self.router.sentinels(SentinelRoutes::counts_majority) == Some(true)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use super::router::MasterReport;
 use crate::base::error::{Error, Result, Status};
-use crate::reservations::Vote;
 use crate::resp::{Commands, Frame, Said, refusal};
 use crate::server::Dialogue;
 use crate::transport::{Address, Location};
@@ -11,55 +11,24 @@ use crate::transport::{Address, Location};
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
 
-/// The answer of a sentinel about the master.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MasterReport {
-    pub(super) host: String,
-    pub(super) port: u16,
-    /// The epoch of the master's configuration. It rises with each failover. 0 if the sentinel does not tell.
-    pub(super) epoch: u64,
-    /// After how much silence the sentinel considers the master down. `None` if it does not tell.
-    pub(super) down_after: Option<Duration>,
-    /// The number of sentinels. `None` if it does not tell.
-    pub(super) sentinels: Option<u64>,
-    /// When the sentinel answered, and for how long it had named this master by then, at least.
-    pub(super) named_for: (Instant, Duration),
-    /// When the sentinel was asked.
-    pub(super) asked: Instant,
-    /// Whether the sentinel sees a majority of all sentinels. Without one, a partition may have cut it off together
-    /// with an old master.
-    pub(super) backed: bool,
-}
-
-impl MasterReport {
-    /// The answer as that of the sentinel with this id, for a master with these addresses.
-    pub(super) fn vote(&self, sentinel: String, addresses: &[Address]) -> Vote {
-        Vote {
-            sentinel,
-            sentinels: self.sentinels.map(|number| number as usize),
-            master: addresses
-                .iter()
-                .filter_map(numeric)
-                .chain([Location::Tcp(self.host.clone(), self.port).to_string()])
-                .collect(),
-            epoch: self.epoch,
-            asked: self.asked,
-            named_for: self.named_for,
-            down_after: self.down_after,
-        }
+/// Asks for the id of the sentinel. If it does not tell, its lowest address stands in.
+pub(super) fn ask_id(dialogue: &mut Dialogue) -> Result<String> {
+    let mut question = Commands::default();
+    question.question(&["SENTINEL", "MYID"]);
+    dialogue.send(question);
+    if let Some(id) = dialogue.answer()?.text() {
+        return Ok(id);
     }
-}
-
-/// What a subscription to a sentinel brought.
-pub(super) enum News {
-    /// There may be a new master.
-    Switched,
-    /// No message came.
-    None,
+    let addresses = dialogue.server().location.addresses()?;
+    Ok(addresses.iter().filter_map(Address::numeric).min().unwrap_or_default())
 }
 
 /// Asks for the master with this name. `None` if the sentinel does not know it.
-pub(super) fn ask(dialogue: &mut Dialogue, name: &str) -> Result<Option<MasterReport>> {
+pub(super) fn ask(
+    dialogue: &mut Dialogue,
+    name: &str,
+    sentinel_id: &str,
+) -> Result<Option<MasterReport>> {
     let asked = Instant::now();
     let mut commands = Commands::default();
     // The question for the epoch comes first. If the master changes in between, the epoch is too low, and the answer
@@ -85,10 +54,12 @@ pub(super) fn ask(dialogue: &mut Dialogue, name: &str) -> Result<Option<MasterRe
         && number("port") == Some(port.into())
         && field_of(&about, "role-reported") == Some("master");
     let named_for = number("role-reported-time").filter(|_| is_described).unwrap_or(0);
+    let run_id = field_of(&about, "runid").filter(|id| is_described && !id.is_empty());
     Ok(Some(MasterReport {
         named_for: (Instant::now(), Duration::from_millis(named_for)),
-        host,
-        port,
+        sentinel: sentinel_id.to_owned(),
+        master: Location::Tcp(host, port),
+        run_id: run_id.map(str::to_owned),
         epoch: number("config-epoch").unwrap_or(0),
         down_after: number("down-after-milliseconds").map(Duration::from_millis),
         sentinels: number("num-other-sentinels").map(|others| others + 1),
@@ -105,22 +76,17 @@ pub(super) fn follow(dialogue: &mut Dialogue) {
 }
 
 /// Waits for an announcement about this master until the given time.
-pub(super) fn listen(dialogue: &mut Dialogue, name: &str, until: Instant) -> Result<News> {
+pub(super) fn listen(dialogue: &mut Dialogue, name: &str, until: Instant) -> Result<()> {
     while let Some(frame) = dialogue.next_until(until)? {
         let Frame::Message { channel, payload } = frame else {
             continue;
         };
         let of = payload.split(|byte| *byte == b' ').next();
         if channel == SWITCHED.as_bytes() && of == Some(name.as_bytes()) {
-            return Ok(News::Switched);
+            break;
         }
     }
-    Ok(News::None)
-}
-
-/// An address without its host name.
-pub(super) fn numeric(address: &Address) -> Option<String> {
-    if let Address::Tcp { at, .. } = address { Some(at.to_string()) } else { None }
+    Ok(())
 }
 
 fn place_of(words: Vec<Said>) -> Option<(String, u16)> {

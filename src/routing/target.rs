@@ -1,28 +1,27 @@
 //! The target of a client: the servers that its URL names.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Instant;
 
-use super::addresses::Addresses;
-use super::cluster::Cluster;
+use super::router::Router;
 use super::sentinels::Sentinels;
-use super::shared_questions::SharedQuestions;
+use super::shared_router::SharedRouter;
 use crate::base::error::{Error, Result, Status};
+use crate::protocol::Mutation;
 use crate::reservations::ReservationTimes;
 use crate::server::{Access, CurrentLogin, Kind, Server};
-use crate::transport::{Address, Found, Location, Tls, Validity};
+use crate::transport::{Address, Location, Tls, Validity};
 
 /// The topology of the servers, and the login. Its text form does not contain the login.
 pub(crate) struct Target {
     pub(super) topology: Topology,
     pub(super) access: Access,
     pub(crate) reservation_times: Arc<ReservationTimes>,
-    addresses: Addresses,
-    /// By the revision of the login, and the addresses of the server that is asked.
-    pub(super) overlap_questions: SharedQuestions<(u32, Vec<Address>), Vec<Address>>,
-    /// Whether the URL names one server by its host name.
-    is_named: bool,
+    pub(crate) router: Arc<SharedRouter>,
+    is_direct: bool,
     /// Whether the log has said that a failover outlasts a session.
     pub(super) has_warned: AtomicBool,
 }
@@ -32,21 +31,29 @@ pub(super) enum Topology {
     /// The URL names one server.
     Single(Location),
     /// Sentinels name the master.
-    Sentinel(Arc<Sentinels>),
-    /// The nodes of a cluster each serve some slots.
-    Cluster(Arc<Cluster>),
+    Sentinel(Sentinels),
+    /// The nodes of a cluster each serve some slots. The URL names these.
+    Cluster(Vec<Server>),
 }
 
 impl Target {
-    pub(super) fn new(topology: Topology, access: Access) -> Self {
-        let is_named = matches!(&topology, Topology::Single(location) if location.needs_lookup());
+    pub(super) fn new(topology: Topology, mut access: Access) -> Self {
+        let is_direct = matches!(&topology, Topology::Single(location) if !location.needs_lookup());
+        let router = Arc::new(SharedRouter::new(match &topology {
+            Topology::Single(location) => Router::for_server(location.clone()),
+            Topology::Sentinel(sentinels) => Router::for_sentinels(sentinels.routes()),
+            Topology::Cluster(seeds) => {
+                let seeds = seeds.iter().map(|seed| seed.location.clone()).collect();
+                Router::for_cluster(topology.to_string(), seeds, Mutation::default())
+            }
+        }));
+        access.router = Some(router.clone());
         Self {
             topology,
             access,
             reservation_times: Arc::default(),
-            addresses: Addresses::default(),
-            overlap_questions: SharedQuestions::default(),
-            is_named,
+            router,
+            is_direct,
             has_warned: AtomicBool::new(false),
         }
     }
@@ -81,12 +88,8 @@ impl Target {
 
     /// The error for addresses that were not found in time.
     pub(crate) fn not_found_in_time(&self) -> Error {
-        let trouble = match &self.topology {
-            Topology::Sentinel(sentinels) => sentinels.trouble(),
-            Topology::Cluster(cluster) => cluster.trouble(),
-            _ => None,
-        };
-        let why = trouble.map(|trouble| format!(": {trouble}")).unwrap_or_default();
+        let why =
+            self.router.lock().trouble().map(|trouble| format!(": {trouble}")).unwrap_or_default();
         let text = format!("the address of {self} was not found in time{why}");
         Error::new(Status::Unreachable, text)
     }
@@ -96,30 +99,9 @@ impl Target {
         self.access.options.tls.as_ref()?.own_validity()
     }
 
-    /// The addresses of the server. In a cluster, those of the master of the slot, or of any master without a slot.
-    /// Looks up host names, which can take as long as the system's resolver wants.
-    /// [`ready_addresses`](Self::ready_addresses) does not block.
-    pub(crate) fn addresses(&self, slot: Option<u16>) -> Result<Vec<Address>> {
-        match &self.topology {
-            Topology::Single(location) => location.find().map(|found| self.remember(found)),
-            Topology::Sentinel(sentinels) => sentinels.addresses(),
-            Topology::Cluster(cluster) => cluster.addresses(slot),
-        }
-    }
-
-    /// Notes where the name of a single server leads.
-    pub(super) fn remember(&self, found: Found<Address>) -> Vec<Address> {
-        self.addresses.found(found.asked, &found.addresses);
-        found.addresses
-    }
-
-    /// The addresses, if they are known without blocking.
-    pub(crate) fn ready_addresses(&self, slot: Option<u16>) -> Option<Result<Vec<Address>>> {
-        match &self.topology {
-            Topology::Sentinel(sentinels) => sentinels.fresh_addresses(),
-            Topology::Cluster(cluster) => cluster.ready_addresses(slot),
-            Topology::Single(_) => (!self.is_named).then(|| self.addresses(slot)),
-        }
+    /// Whether the URL has the address itself. The client then needs no thread to find its server.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.is_direct
     }
 
     /// How many round trips it takes to find the addresses. Sentinels and clusters have to be connected to and asked.
@@ -132,26 +114,33 @@ impl Target {
         }
     }
 
-    /// Whether a connection to this address leads to the server. In a cluster, to the master of the slot, or to any
-    /// master without a slot. `None` if that is not known, or if the connection may still serve other slots.
+    /// See [`Router::leads_to`].
     pub(crate) fn leads_to(&self, slot: Option<u16>, address: &Address) -> Option<bool> {
-        match &self.topology {
-            Topology::Single(_) if self.is_named => self.addresses.lead_to(address),
-            Topology::Sentinel(sentinels) => Some(sentinels.leads_to_master(address)),
-            Topology::Cluster(cluster) if slot.is_none() => cluster.leads_to_master(address),
-            Topology::Cluster(cluster) => cluster.leads_to(slot, address).then_some(true),
-            _ => Some(true),
+        if self.is_direct {
+            Some(true)
+        } else {
+            self.router.lock().leads_to(slot, address, Instant::now())
         }
     }
 
     /// Notes that no connection to this address could be established.
     pub(crate) fn missed(&self, address: &Address) {
-        self.addresses.missed(address);
+        self.router.lock().outages.note_miss(address);
     }
 
-    /// Sorts the addresses into the order in which the client tries them.
-    pub(crate) fn sort(&self, addresses: &mut [Address]) {
-        self.addresses.sort(addresses);
+    /// See [`Router::doubt`].
+    pub(crate) fn doubt(&self, slot: Option<u16>, address: Option<&Address>) {
+        self.router.lock().doubt(slot, address, Instant::now());
+    }
+
+    /// Counts a new connection of a caller that would try again. Fails if enough others are trying in vain.
+    pub(crate) fn admit(&self, address: &Address) -> Result<()> {
+        self.router.lock().outages.admit(address, Instant::now())
+    }
+
+    /// The slots that have the same master as this one. `None` without a cluster.
+    pub(crate) fn slots_beside(&self, slot: u16) -> Option<Vec<RangeInclusive<u16>>> {
+        self.router.lock().cluster().map(|cluster| cluster.map.slots_beside(slot))
     }
 
     /// The server at one of the addresses.
@@ -161,10 +150,11 @@ impl Target {
             Topology::Sentinel(sentinels) => {
                 (address.location(), Kind::Master(sentinels.name().to_owned()))
             }
-            Topology::Cluster(cluster) => (
-                address.location(),
-                Kind::Node(cluster.redirects().clone(), cluster.anchors(address)),
-            ),
+            Topology::Cluster(_) => {
+                let anchors =
+                    self.router.lock().cluster().map(|cluster| cluster.map.anchors(address));
+                (address.location(), Kind::Node(anchors.unwrap_or_default()))
+            }
         };
         Server { location, access: self.access.clone(), kind }
     }
@@ -190,8 +180,8 @@ impl Target {
         matches!(self.topology, Topology::Single(_)) && !self.is_fixed()
     }
 
-    /// The cluster, if the URL names one.
-    pub(crate) fn cluster(&self) -> Option<&Arc<Cluster>> {
+    /// The nodes that the URL names, if it is that of a cluster.
+    pub(crate) fn cluster(&self) -> Option<&[Server]> {
         match &self.topology {
             Topology::Cluster(cluster) => Some(cluster),
             _ => None,
@@ -199,7 +189,7 @@ impl Target {
     }
 
     /// The sentinels, if the URL names some.
-    pub(crate) fn sentinels(&self) -> Option<&Arc<Sentinels>> {
+    pub(crate) fn sentinels(&self) -> Option<&Sentinels> {
         match &self.topology {
             Topology::Sentinel(sentinels) => Some(sentinels),
             _ => None,
@@ -207,13 +197,19 @@ impl Target {
     }
 }
 
+impl fmt::Display for Topology {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Single(location) => location.fmt(f),
+            Self::Sentinel(sentinels) => sentinels.fmt(f),
+            Self::Cluster(seeds) => write!(f, "the cluster of {}", Server::list(seeds)),
+        }
+    }
+}
+
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.topology {
-            Topology::Single(location) => location.fmt(f),
-            Topology::Sentinel(sentinels) => sentinels.fmt(f),
-            Topology::Cluster(cluster) => cluster.fmt(f),
-        }
+        self.topology.fmt(f)
     }
 }
 

@@ -65,7 +65,7 @@ impl Claims {
             Kind::Named if server.access.is_fixed => AgeSource::Uptime,
             Kind::Named => AgeSource::Nothing,
             Kind::Master(_) => AgeSource::Sentinels(None),
-            Kind::Node(_, anchors) => AgeSource::Node(anchors.clone()),
+            Kind::Node(anchors) => AgeSource::Node(anchors.clone()),
         };
         Self {
             script: Sending::default(),

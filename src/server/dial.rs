@@ -1,7 +1,5 @@
 //! Connects to a server.
 
-use std::time::Instant;
-
 use super::connection_error::ConnectionError;
 use super::server::Server;
 use crate::base::error::Result;
@@ -12,7 +10,11 @@ pub(crate) fn dial(server: &Server, address: &Address) -> Result<(Stream, Option
     let connect = || {
         Stream::connect(address, &server.access.options)
             .map_err(|error| ConnectionError::Connect(error).describe(server, false))
-            .inspect_err(|error| server.access.outages.note_failure(address, error, Instant::now()))
+            .inspect_err(|error| {
+                if let Some(router) = &server.access.router {
+                    router.login_failed(address, error);
+                }
+            })
     };
     let first = connect()?;
     let second = server.version().is_resp2().then(connect).transpose()?;

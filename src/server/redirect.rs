@@ -1,45 +1,19 @@
 //! The errors of a cluster node for a slot that it does not serve, or cannot serve now.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use redis::ServerError;
 
+use super::route_observer::RouteObserver;
 use crate::base::error::{Error, Status};
-use crate::base::mutex::lock;
 use crate::resp::refusal;
 use crate::transport::Location;
-
-/// What is known about the redirect of a slot.
-pub(crate) enum Redirect {
-    /// No node has redirected the slot.
-    Unknown,
-    /// A node has, but the location is not wanted.
-    Unwanted,
-    To(Location),
-}
-
-/// Where nodes said that slots are. Each entry is used once.
-#[derive(Default)]
-pub(crate) struct Redirects(Mutex<HashMap<u16, Location>>);
-
-impl Redirects {
-    /// Returns the redirect of a slot. Removes it if it is wanted.
-    pub(crate) fn take(&self, slot: u16, is_wanted: impl Fn(&Location) -> bool) -> Redirect {
-        match lock(&self.0).entry(slot) {
-            Entry::Vacant(_) => Redirect::Unknown,
-            Entry::Occupied(entry) if is_wanted(entry.get()) => Redirect::To(entry.remove()),
-            Entry::Occupied(_) => Redirect::Unwanted,
-        }
-    }
-}
 
 /// A cluster node at the other end of a connection.
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) host: Option<String>,
-    pub(super) redirects: Arc<Redirects>,
+    pub(super) router: Option<Arc<dyn RouteObserver>>,
 }
 
 impl Node {
@@ -65,7 +39,9 @@ impl Node {
         let name = &self.name;
         if let Some((slot, location)) = self.read_moved(words) {
             let text = format!("slot {slot} of the cluster is on {location}, not on {name}");
-            lock(&self.redirects.0).insert(slot, location);
+            if let Some(router) = &self.router {
+                router.moved(slot, location);
+            }
             return text;
         }
         format!("{name} does not serve the lock's hash slot")

@@ -11,8 +11,8 @@ use super::fixed_server::FixedServer;
 use super::hidden_sentinels::HiddenSentinels;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
-use super::outages::Outages;
-use super::redirect::{Node, Redirects};
+use super::redirect::Node;
+use super::route_observer::RouteObserver;
 use super::version::RespVersion;
 use crate::base::error::{Error, Result, Status};
 use crate::transport::{Location, StreamOptions};
@@ -29,7 +29,8 @@ pub(crate) struct Access {
     pub(crate) hidden_sentinels: Arc<HiddenSentinels>,
     pub(crate) memory_policy: Arc<MemoryPolicy>,
     pub(crate) node_timeout: Arc<NodeTimeout>,
-    pub(crate) outages: Arc<Outages>,
+    /// `None` for a sentinel.
+    pub(crate) router: Option<Arc<dyn RouteObserver>>,
     /// Whether a server has had no replication id, so that claims also ask for its run id.
     pub(crate) needs_run_id: Arc<AtomicBool>,
     /// Whether the URL states that only one process answers at its address, and never as a replica.
@@ -76,20 +77,14 @@ pub(crate) enum Kind {
     Named,
     /// Sentinels name it as the master with this name.
     Master(String),
-    /// A cluster names it as the master of some slots. The redirects collect what it says about other slots. The
-    /// numbers are slots that it is likely to keep.
-    Node(Arc<Redirects>, Vec<u16>),
+    /// A cluster names it as the master of some slots. The numbers are slots that it is likely to keep.
+    Node(Vec<u16>),
 }
 
 impl Server {
     /// A server that the URL names itself.
     pub(crate) fn named(location: Location, access: Access) -> Self {
         Self { location, access, kind: Kind::Named }
-    }
-
-    /// A server at another location with the same login.
-    pub(crate) fn elsewhere(&self, location: Location) -> Self {
-        Self::named(location, self.access.clone())
     }
 
     /// Several servers, in the form of a URL.
@@ -125,9 +120,9 @@ impl Server {
 
     /// The node of a cluster, if the server is one.
     pub(super) fn node(&self) -> Option<Node> {
-        let Kind::Node(redirects, _) = &self.kind else { return None };
+        let Kind::Node(_) = &self.kind else { return None };
         let host = self.location.host().map(str::to_owned);
-        Some(Node { name: self.to_string(), host, redirects: redirects.clone() })
+        Some(Node { name: self.to_string(), host, router: self.access.router.clone() })
     }
 
     /// The check for a new connection, if the URL must not lead to one of several masters.

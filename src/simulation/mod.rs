@@ -33,10 +33,14 @@ pub use crate::recipes::semaphore::recipe::plan as plan_semaphore;
 pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
 pub use crate::resp::catalog::{SCRIPTS, script_of};
 use crate::routing::Target;
+pub use crate::routing::router::{
+    Lookup, MasterReport, Need, NodeQuestion, NodeStep, Output, Poller, Router, SentinelReply,
+    SentinelRoutes, SlotRange, Worker,
+};
 use crate::server::{Kind, RespVersion};
 use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
 pub use crate::session::{AttemptId, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage};
-pub use crate::transport::Transport;
+pub use crate::transport::{Address, Found, Location, Transport};
 
 /// What leads a client to its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,7 +176,7 @@ impl<P: Transport> Session<P> {
         )
     }
 
-    /// Does the same for a client whose connections share `times`. `routing` has led it to the server.
+    /// Does the same for a client whose connections share `times`. `topology` has led it to the server.
     ///
     /// # Errors
     /// As [`new`](Self::new).
@@ -191,7 +195,7 @@ impl<P: Transport> Session<P> {
         server.kind = match topology {
             Topology::Single => Kind::Named,
             Topology::Sentinels => Kind::Master(String::new()),
-            Topology::Cluster => Kind::Node(Arc::default(), vec![0]),
+            Topology::Cluster => Kind::Node(vec![0]),
         };
         let (login, version) = (server.access.login.get(), server.version().clone());
         let inner =

@@ -9,10 +9,11 @@ use std::time::Instant;
 use super::local::LocalServer;
 use super::resolver::{Found, resolve};
 use crate::base::error::Result;
+use crate::base::oneshot::Oneshot;
 
 /// The location of a server, as it was named.
-#[derive(Clone)]
-pub(crate) enum Location {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
     /// A host name or an IP address, and a port.
     Tcp(String, u16),
     /// The path of a Unix socket.
@@ -23,7 +24,7 @@ pub(crate) enum Location {
 
 /// An address that a socket can connect to without a look-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Address {
+pub enum Address {
     /// An IP address and a port.
     Tcp {
         /// The address to connect to.
@@ -68,6 +69,11 @@ impl Address {
         }
     }
 
+    /// The IP address and the port, without the host name.
+    pub(crate) fn numeric(&self) -> Option<String> {
+        if let Self::Tcp { at, .. } = self { Some(at.to_string()) } else { None }
+    }
+
     /// The host as it was named. Empty if there is none.
     pub(super) fn host(&self) -> &str {
         match self {
@@ -77,30 +83,53 @@ impl Address {
     }
 }
 
+impl Found<Address> {
+    pub(crate) fn has(&self, address: &Address) -> bool {
+        self.addresses.iter().any(|known| known.is_same(address))
+    }
+}
+
 impl Location {
     /// All addresses of this location. Can block if [`needs_lookup`](Self::needs_lookup) is true. Fails if the host is
     /// unknown or has no address.
     pub(crate) fn addresses(&self) -> Result<Vec<Address>> {
-        self.find().map(|found| found.addresses)
+        let (send, found) = Oneshot::with_sender();
+        self.look_up(send);
+        found.wait().map(|found| found.addresses)
     }
 
-    /// Like [`addresses`](Self::addresses), and also tells how old they are.
-    pub(crate) fn find(&self) -> Result<Found<Address>> {
-        let known = |address| Ok(Found { asked: Instant::now(), addresses: vec![address] });
-        let (host, port) = match self {
-            Self::Unix(path) => return known(Address::Unix(path.clone())),
-            Self::Local(server) => return known(Address::Local(server.clone())),
-            Self::Tcp(host, port) => (host.as_str(), *port),
+    /// Does the same without blocking. `then` must not block either.
+    pub(crate) fn look_up(&self, then: impl FnOnce(Result<Found<Address>>) + Send + 'static) {
+        let literal = self.literal();
+        let (Self::Tcp(name, port), None) = (self, &literal) else {
+            return then(Ok(Found {
+                asked: Instant::now(),
+                addresses: literal.into_iter().collect(),
+            }));
         };
-        let with_port = |mut at: SocketAddr| {
+        let (host, port) = (Arc::<str>::from(name.as_str()), *port);
+        let with_port = move |mut at: SocketAddr| {
             at.set_port(port);
-            Address::Tcp { at, host: host.into() }
+            Address::Tcp { at, host: host.clone() }
         };
-        if let Ok(ip) = host.parse() {
-            return known(with_port(SocketAddr::new(ip, 0)));
-        }
-        let Found { asked, addresses } = resolve(host)?;
-        Ok(Found { asked, addresses: addresses.into_iter().map(with_port).collect() })
+        resolve(name, |found| {
+            then(found.map(|Found { asked, addresses }| Found {
+                asked,
+                addresses: addresses.into_iter().map(with_port).collect(),
+            }))
+        });
+    }
+
+    /// The address, unless the location has a host name.
+    pub(crate) fn literal(&self) -> Option<Address> {
+        Some(match self {
+            Self::Unix(path) => Address::Unix(path.clone()),
+            Self::Local(server) => Address::Local(server.clone()),
+            Self::Tcp(host, port) => Address::Tcp {
+                at: SocketAddr::new(host.parse().ok()?, *port),
+                host: host.as_str().into(),
+            },
+        })
     }
 
     /// The host, if the location has one.

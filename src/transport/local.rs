@@ -7,13 +7,13 @@ use std::ptr;
 use super::socket::OwnSocket;
 
 /// A server in this process.
-pub(crate) trait LocalServer: fmt::Debug + fmt::Display + Send + Sync {
+pub trait LocalServer: fmt::Debug + fmt::Display + Send + Sync {
     /// Connects a client. The client sends through the session, and reads the replies from the socket.
     fn connect(&self) -> io::Result<(Box<dyn LocalSession>, OwnSocket)>;
 }
 
 /// The client's end of such a connection. Dropping it ends the connection.
-pub(crate) trait LocalSession: Send + Sync {
+pub trait LocalSession: Send + Sync {
     /// Takes bytes and returns how many it took.
     fn send(&self, bytes: &[u8]) -> io::Result<usize>;
     /// Tells the server that the client has read, so that the socket may have room for more replies.

@@ -27,10 +27,10 @@ mod validity;
 
 use std::io;
 
-pub(crate) use address::{Address, Location};
+pub use address::{Address, Location};
 pub(crate) use local::{LocalServer, LocalSession};
 pub(crate) use poll::{Sockets, await_any, await_descriptor};
-pub(crate) use resolver::Found;
+pub use resolver::Found;
 pub(crate) use socket::OwnSocket;
 pub(crate) use stream::{Stream, StreamOptions};
 pub(crate) use tls::{Tls, tls_error_text};

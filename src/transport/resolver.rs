@@ -4,29 +4,49 @@
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
-use crate::base::threads::spawn;
+use crate::base::threads::{spawn, spawn_finder};
 
 /// A look-up without an answer is repeated after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// The most look-ups of one name at a time. By default glibc gives a silent name server 10 s.
 const AT_ONCE: usize = 10;
+/// For how long an answer shows where a name leads.
+const FRESH: Duration = Duration::from_secs(2);
 
 static HOSTS: PerProcess<Mutex<BTreeMap<String, Weak<Host>>>> = PerProcess::new();
 
 /// The result of a look-up.
 #[derive(Clone)]
-pub(crate) struct Found<A> {
+pub struct Found<A> {
     /// When the look-up began.
-    pub(crate) asked: Instant,
-    pub(crate) addresses: Vec<A>,
+    pub asked: Instant,
+    /// At least one.
+    pub addresses: Vec<A>,
 }
+
+impl<A: Clone + PartialEq> Found<A> {
+    pub(crate) fn is_fresh(&self, now: Instant) -> bool {
+        now < self.asked + FRESH
+    }
+
+    /// Takes another answer, unless that is older. Returns `true` if an address is gone.
+    pub(crate) fn update(&mut self, other: &Self) -> bool {
+        if other.asked < self.asked {
+            return false;
+        }
+        let before = std::mem::replace(self, other.clone());
+        before.addresses.iter().any(|address| !self.addresses.contains(address))
+    }
+}
+
+type Caller = Box<dyn FnOnce(Result<Found<SocketAddr>>) + Send>;
 
 /// A name for which a caller waits, or a look-up runs.
 #[derive(Default)]
@@ -43,8 +63,12 @@ struct Lookups {
     running: usize,
     /// When the latest one counts as slow. `None` after its end.
     slow_at: Option<Instant>,
-    /// The highest number that has an answer, and that answer.
+    /// The highest number that has an answer, and that answer, until the callers have got it.
     answer: Option<(u64, Result<Found<SocketAddr>>)>,
+    /// Each with the lowest number whose answer is recent enough for it.
+    callers: Vec<(u64, Caller)>,
+    /// Whether a thread starts the look-ups and answers the callers.
+    is_served: bool,
 }
 
 impl Lookups {
@@ -54,36 +78,56 @@ impl Lookups {
     }
 }
 
-/// Blocks until the resolver has answered. The addresses have the port 0.
-pub(super) fn resolve(name: &str) -> Result<Found<SocketAddr>> {
-    let host = Host::named(name)?;
-    let mut lookups = lock(&host.lookups);
-    let first_valid = lookups.begun + u64::from(lookups.time_left().is_none());
-    loop {
-        if let Some((number, answer)) = &lookups.answer
-            && *number >= first_valid
-        {
-            return answer.clone();
-        }
-        let time_left = lookups.time_left();
-        if time_left.is_some() || lookups.running == AT_ONCE {
-            let woken = host.ended.wait_timeout(lookups, time_left.unwrap_or(REPEAT_AFTER));
-            lookups = woken.unwrap_or_else(PoisonError::into_inner).0;
-            continue;
-        }
-        lookups.begun += 1;
-        lookups.running += 1;
-        lookups.slow_at = Some(Instant::now() + REPEAT_AFTER);
-        let (shared, number) = (host.clone(), lookups.begun);
+/// Passes the addresses to `then`, which must not block. They have the port 0.
+pub(super) fn resolve(name: &str, then: impl FnOnce(Result<Found<SocketAddr>>) + Send + 'static) {
+    let host = match Host::named(name) {
+        Ok(host) => host,
+        Err(error) => return then(Err(error)),
+    };
+    let (mut lookups, served) = (lock(&host.lookups), host.clone());
+    if !lookups.is_served
+        && let Err(error) =
+            spawn_finder("portalock-look", "look the host up", move || served.serve())
+    {
         drop(lookups);
-        if spawn("portalock-dns", move || shared.look_up(number)).is_err() {
-            host.look_up(number);
-        }
-        lookups = lock(&host.lookups);
+        return then(Err(error));
     }
+    let first_valid = lookups.begun + u64::from(lookups.time_left().is_none());
+    lookups.callers.push((first_valid, Box::new(then)));
+    lookups.is_served = true;
 }
 
 impl Host {
+    /// Runs until no caller is left.
+    fn serve(self: &Arc<Self>) {
+        loop {
+            let mut lookups = lock(&self.lookups);
+            let time_left = lookups.time_left();
+            if let Some((number, answer)) = lookups.answer.take() {
+                let answered: Vec<_> =
+                    lookups.callers.extract_if(.., |(first, _)| *first <= number).collect();
+                drop(lookups);
+                for (_, caller) in answered {
+                    caller(answer.clone());
+                }
+            } else if lookups.callers.is_empty() {
+                lookups.is_served = false;
+                return;
+            } else if time_left.is_some() || lookups.running == AT_ONCE {
+                drop(self.ended.wait_timeout(lookups, time_left.unwrap_or(REPEAT_AFTER)));
+            } else {
+                lookups.begun += 1;
+                lookups.running += 1;
+                lookups.slow_at = Some(Instant::now() + REPEAT_AFTER);
+                let (host, number) = (self.clone(), lookups.begun);
+                drop(lookups);
+                if spawn("portalock-dns", move || host.look_up(number)).is_err() {
+                    self.look_up(number);
+                }
+            }
+        }
+    }
+
     fn named(name: &str) -> Result<Arc<Self>> {
         let mut hosts = lock(HOSTS.get_or_make(|_| true, || Ok(Mutex::default()))?.0);
         if let Some(host) = hosts.get(name).and_then(Weak::upgrade) {

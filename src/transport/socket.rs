@@ -12,7 +12,7 @@ use crate::base::fork::{Generation, sockets};
 
 /// A socket of this process. A forked child closes its copy through the list of [`sockets`]. Dropping the value there
 /// does nothing, because its descriptor number may belong to another file by then.
-pub(crate) struct OwnSocket {
+pub struct OwnSocket {
     socket: ManuallyDrop<Socket>,
     generation: Generation,
 }

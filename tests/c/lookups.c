@@ -100,6 +100,23 @@ static void questions(const char *url)
     CHECK(answered <= 2 + (check_ms() - begun) / 1000);
 }
 
+/* The URL names sentinels that replace a master after 4 s. */
+static void outage(const char *url)
+{
+    pl_client *client = check_client(url);
+    pl_lock *lock = check_lock(client, "first");
+    ANSWERS(PL_OK, pl_lock_acquire(lock, LONG_MS, &error));
+    /* By then the client has the connection on which it watches a sentinel. */
+    answered = 0;
+    AWAIT(answered >= 3);
+    is_gone = true;
+    check_sleep(6000);
+    ANSWERS(PL_OK, pl_lock_verify(lock, LONG_MS, &error));
+    ANSWERS(PL_UNREACHABLE, pl_lock_acquire(check_lock(client, "second"), 300, &error));
+    is_gone = false;
+    ANSWERS(PL_OK, pl_lock_acquire(check_lock(client, "second"), LONG_MS, &error));
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 4);
@@ -110,6 +127,8 @@ int main(int argc, char **argv)
         lost_question(argv[2]);
     else if (strcmp(argv[1], "questions") == 0)
         questions(argv[2]);
+    else if (strcmp(argv[1], "outage") == 0)
+        outage(argv[2]);
     else
         forgotten_name(argv[2]);
     return 0;

@@ -8,7 +8,7 @@ use portalock::{Lock, LockOptions, Result, Status};
 use crate::support::cluster::Cluster;
 use crate::support::locks::sharing_client;
 use crate::support::{Server, wait_until};
-use crate::{LONG, client, lone_lock, wait};
+use crate::{LONG, client, lock, lone_lock, wait};
 
 /// How often the nodes were asked for the slots. Each question has a connection of its own.
 fn surveys(nodes: &[Server]) -> u64 {
@@ -97,4 +97,27 @@ fn a_cancel_at_a_silent_node_leads_the_next_acquire_to_the_new_master() {
         let _ = cancelled(&lock, || thread::sleep(Duration::from_millis(500)));
     }
     assert!(wait_until(LONG, || surveys(&cluster.nodes[1..]) > before));
+}
+
+#[test]
+fn a_stalled_master_costs_the_locks_of_the_others_no_question_and_no_connection() {
+    needs!(ShardedPubsub);
+    let cluster = Cluster::with(&[("cluster-node-timeout", "60000")]);
+    let (at_healthy, at_stalled) = (cluster.name_at(0, "jobs"), cluster.name_at(2, "jobs"));
+    // The only node of the URL is the one that stalls.
+    for client in [client(&cluster.url_of(&[2])), sharing_client(&cluster.url_of(&[2]))] {
+        let (healthy, stalled) = (lock(&client, &at_healthy), lock(&client, &at_stalled));
+        let pair =
+            |lock: &Lock| lock.acquire(wait(LONG)).and_then(|()| lock.release_wait(LONG)).unwrap();
+        pair(&healthy);
+        pair(&stalled);
+        cluster.nodes[2].stop();
+        let error = cancelled(&stalled, || thread::sleep(Duration::from_millis(500))).unwrap_err();
+        assert_eq!(error.status(), Status::Cancelled);
+        let costs = || (surveys(&cluster.nodes[..2]), client.stats().unwrap().connections);
+        let before = costs();
+        pair(&healthy);
+        assert_eq!(costs(), before);
+        cluster.nodes[2].cont();
+    }
 }

@@ -1,7 +1,7 @@
 //! A program in C that finds its master through sentinels.
 
 use crate::support::program::Program;
-use crate::support::sentinel::Estate;
+use crate::support::sentinel::{Estate, MASTER};
 
 #[test]
 fn a_c_program_follows_a_failover() {
@@ -16,4 +16,13 @@ fn a_c_program_follows_a_failover() {
     assert_eq!(estate.servers[1].members("jobs"), 1);
     talk.done();
     talk.ends();
+}
+
+#[test]
+fn a_dns_outage_ends_no_hold_that_the_sentinels_confirm() {
+    needs!(ChannelRules);
+    let estate =
+        Estate::with_host_names(&format!("sentinel down-after-milliseconds {MASTER} 4000"));
+    let program = Program::compile("tests/c/lookups.c", &["-lportalock", "-ldl"]);
+    program.talk(&["outage", &estate.url(), "0"]).ends();
 }

@@ -170,18 +170,27 @@ impl Estate {
     /// Does the same as [`start`](Self::start), with additional settings for the servers, and lines
     /// for the sentinels.
     pub fn with(settings: &[(&str, &str)], lines: &str) -> Self {
-        Self::build(settings, lines, None)
+        Self::build(settings, lines, "127.0.0.1", None)
+    }
+
+    /// Does the same as [`with`](Self::with), and the sentinels know the servers as `localhost`.
+    pub fn with_host_names(lines: &str) -> Self {
+        Self::build(&[], lines, "localhost", None)
     }
 
     /// Does the same as [`start`](Self::start), with TLS between the servers and to clients. The
     /// servers have the host name of their certificates.
     pub fn secure(authority: &Authority) -> Self {
-        Self::build(&[], "", Some(authority))
+        Self::build(&[], "", authority.host, Some(authority))
     }
 
-    fn build(settings: &[(&str, &str)], lines: &str, authority: Option<&Authority>) -> Self {
+    fn build(
+        settings: &[(&str, &str)],
+        lines: &str,
+        host: &'static str,
+        authority: Option<&Authority>,
+    ) -> Self {
         let tls = || authority.map(Authority::settings_among_others).unwrap_or_default();
-        let host = authority.map_or("127.0.0.1", |authority| authority.host);
         let settings = [&QUICK[..], &[("replica-announce-ip", host)], settings].concat();
         let server = |more: &[(&str, &str)]| {
             Server::with(&[&settings[..], &tls::borrowed(&tls()), more].concat())
@@ -192,7 +201,7 @@ impl Estate {
         let password = settings.iter().find(|(key, _)| *key == "requirepass");
         let auth = password.map(|(_, pw)| format!("sentinel auth-pass {MASTER} {pw}\n"));
         let lines = auth.unwrap_or_default() + lines;
-        let named = authority.is_some_and(Authority::has_names);
+        let named = host.parse::<std::net::IpAddr>().is_err();
         let names = if named { NAMES } else { "" };
         let lines = format!("{names}{}{lines}\n", watched(host, &port));
         await_replication(&replica);

@@ -24,7 +24,7 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::SharedConnectionId;
-use crate::routing::SharedBallot;
+use crate::routing::SharedRouter;
 use crate::server::{Server, dial};
 use crate::session::{AttemptId, Ended, Session, SharedDirectory};
 use crate::transport::{Address, Sockets, Stream};
@@ -82,7 +82,7 @@ struct Core {
     idle_since: Option<Instant>,
     server: Arc<Server>,
     /// The answers of the sentinels, from the first lock with a reservation on, and the name by which they know the server.
-    ballot: Option<(Arc<SharedBallot>, String)>,
+    ballot: Option<(Arc<SharedRouter>, String)>,
 }
 
 impl Core {
@@ -97,8 +97,10 @@ impl Core {
         // In this order, the session's clock is never ahead.
         let (uptime, now) = (uptime(), Instant::now());
         self.session.note_uptime(now, uptime);
-        if let Some((ballot, master)) = &self.ballot {
-            self.session.note_quorum(ballot.get().quorum(master, now));
+        if let Some((router, master)) = &self.ballot {
+            self.session.note_quorum(
+                router.sentinels(|routes| routes.ballot.quorum(master, now)).flatten(),
+            );
         }
         now
     }
@@ -231,10 +233,10 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Lets claims on this connection count only while these answers of the sentinels name its server.
-    pub(super) fn go_by(&self, ballot: &Arc<SharedBallot>) {
+    /// Lets claims on this connection count only while the sentinels name its server.
+    pub(super) fn go_by(&self, router: &Arc<SharedRouter>) {
         let core = &mut *self.lock();
-        core.ballot.get_or_insert_with(|| (ballot.clone(), core.server.location.to_string()));
+        core.ballot.get_or_insert_with(|| (router.clone(), core.server.location.to_string()));
     }
 
     /// The address of the server.
@@ -321,7 +323,9 @@ impl Connection {
     fn count(&self, core: &mut Core) {
         if !core.counted && core.session.is_logged_in() {
             core.counted = true;
-            core.server.access.outages.note_login(&self.address, Instant::now());
+            if let Some(router) = &core.server.access.router {
+                router.logged_in(&self.address);
+            }
             core.session.transports().for_each(|_| self.counters.connected());
             log::debug!(connection = self.key; "connected");
         }

@@ -92,8 +92,9 @@ impl Connection {
             if !core.counted
                 && core.learned == core.server.access.learned()
                 && let Some(error) = core.session.why_ended()
+                && let Some(router) = &core.server.access.router
             {
-                core.server.access.outages.note_failure(&self.address, error, Instant::now());
+                router.login_failed(&self.address, error);
             }
         }
         match core.session.next_timer() {

@@ -2,12 +2,9 @@
 //!
 //! Each node is read like the URL of one server.
 
-use std::sync::Arc;
-
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
-use crate::routing::cluster::Cluster;
 use crate::routing::target::{Target, Topology};
 use crate::server::Server;
 use crate::transport::StreamOptions;
@@ -36,8 +33,8 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     // All nodes speak the same version of RESP.
     let access = seeds[0].access.clone();
     let alike = |seed: Server| Server::named(seed.location, access.clone());
-    let cluster = Cluster::new(seeds.into_iter().map(alike).collect());
-    Ok(Target::new(Topology::Cluster(Arc::new(cluster)), access))
+    let seeds = seeds.into_iter().map(alike).collect();
+    Ok(Target::new(Topology::Cluster(seeds), access))
 }
 
 #[cfg(test)]

@@ -2,8 +2,6 @@
 //!
 //! Each sentinel, and each login, is read like the URL of one server.
 
-use std::sync::Arc;
-
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
@@ -51,7 +49,7 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     };
     let sentinels = hosts.split(',').map(sentinel).collect::<Result<Vec<_>>>()?;
     let sentinels = Sentinels::new(master.to_owned(), sentinels, settings.accepts_minority);
-    Ok(Target::new(Topology::Sentinel(Arc::new(sentinels)), of_master.access))
+    Ok(Target::new(Topology::Sentinel(sentinels), of_master.access))
 }
 
 /// Checks the master's name. Sentinels accept no other characters.

@@ -2,11 +2,9 @@
 //! to twenty times a second. A few of these tries are enough to see the server come back. Thousands would burden a full server,
 //! and keep the keep-alive thread from its other locks.
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
-use crate::base::mutex::lock;
 use crate::transport::Address;
 
 /// How many tries of a client go to such an address in each `WINDOW`.
@@ -14,9 +12,16 @@ const TRIES: u32 = 4;
 const WINDOW: Duration = Duration::from_millis(50);
 /// For how long a failure or a login counts. Longer than the pause between two attempts of an acquire.
 const MEMORY: Duration = Duration::from_millis(500);
+/// How many addresses that did not answer are remembered.
+const MISSES: usize = 16;
 
+/// Decides which address is tried first, and how often.
 #[derive(Default)]
-pub(crate) struct Outages(Mutex<Vec<Outage>>);
+pub struct Outages {
+    recent: Vec<Outage>,
+    /// The addresses to which no connection could be established, the latest last.
+    missed: Vec<Address>,
+}
 
 struct Outage {
     address: Address,
@@ -30,13 +35,26 @@ struct Outage {
 }
 
 impl Outages {
+    /// Notes that no server has answered at this address.
+    pub fn note_miss(&mut self, address: &Address) {
+        self.missed.retain(|other| !other.is_same(address));
+        self.missed.push(address.clone());
+        self.missed.drain(..self.missed.len().saturating_sub(MISSES));
+    }
+
+    /// Moves the addresses that did not answer to the end, the latest last.
+    pub(super) fn sort(&self, addresses: &mut [Address]) {
+        addresses
+            .sort_by_key(|address| self.missed.iter().position(|other| other.is_same(address)));
+    }
+
     /// Notes why a connection has ended before its login.
-    pub(crate) fn note_failure(&self, address: &Address, error: &Error, now: Instant) {
+    pub fn note_failure(&mut self, address: &Address, error: &Error, now: Instant) {
         use Status::{Disconnected, Refused, Server, Unreachable};
         if !matches!(error.status(), Refused | Unreachable | Disconnected | Server) {
             return;
         }
-        let (mut outages, error) = (lock(&self.0), error.clone());
+        let (outages, error) = (&mut self.recent, error.clone());
         outages.retain(|outage| now < outage.failed + MEMORY);
         match outages.iter_mut().find(|outage| outage.address == *address) {
             Some(outage) => (outage.error, outage.failed) = (error, now),
@@ -51,15 +69,16 @@ impl Outages {
         }
     }
 
-    pub(crate) fn note_login(&self, address: &Address, now: Instant) {
-        if let Some(outage) = lock(&self.0).iter_mut().find(|outage| outage.address == *address) {
+    /// Notes that a login has succeeded.
+    pub fn note_login(&mut self, address: &Address, now: Instant) {
+        if let Some(outage) = self.recent.iter_mut().find(|outage| outage.address == *address) {
             outage.logged_in = Some(now);
         }
     }
 
     /// Counts a try. If enough others are trying, it fails as the latest of them has.
-    pub(crate) fn admit(&self, address: &Address, now: Instant) -> Result<()> {
-        let mut outages = lock(&self.0);
+    pub fn admit(&mut self, address: &Address, now: Instant) -> Result<()> {
+        let outages = &mut self.recent;
         outages.retain(|outage| now < outage.failed + MEMORY);
         let Some(outage) = outages.iter_mut().find(|outage| outage.address == *address) else {
             return Ok(());
@@ -83,23 +102,37 @@ mod tests {
     use super::*;
 
     #[test]
+    fn addresses_that_did_not_answer_are_tried_last() {
+        let mut outages = Outages::default();
+        let all = ["a", "b", "c"].map(|path| Address::Unix(path.into()));
+        let mut addresses = all.clone();
+        for first in [0, 1, 2, 0, 1] {
+            assert_eq!(addresses[0], all[first]);
+            outages.note_miss(&addresses[0]);
+            outages.sort(&mut addresses);
+        }
+        assert_eq!(addresses, [2, 0, 1].map(|index| all[index].clone()));
+    }
+
+    #[test]
     fn tries_are_limited_only_while_their_address_refuses() {
-        let (outages, now) = (Outages::default(), Instant::now());
+        let (outages, now) = (&mut Outages::default(), Instant::now());
         let [down, up] = ["down", "up"].map(|path| Address::Unix(path.into()));
-        let admitted =
-            |address, at| (0..100).filter(|_| outages.admit(address, at).is_ok()).count() as u32;
+        let admitted = |outages: &mut Outages, address, at| {
+            (0..100).filter(|_| outages.admit(address, at).is_ok()).count() as u32
+        };
         let refusal = Error::new(Status::Refused, "nobody listens");
         outages.note_failure(&down, &refusal, now);
         outages.note_failure(&up, &Error::new(Status::Auth, "wrong password"), now);
-        assert_eq!([admitted(&down, now), admitted(&up, now)], [TRIES, 100]);
+        assert_eq!([admitted(outages, &down, now), admitted(outages, &up, now)], [TRIES, 100]);
         outages.note_failure(&down, &refusal, now);
         assert_eq!(outages.admit(&down, now).unwrap_err().status(), Status::Refused);
-        assert_eq!(admitted(&down, now + WINDOW), TRIES);
-        assert_eq!(admitted(&down, now + MEMORY), 100);
+        assert_eq!(admitted(outages, &down, now + WINDOW), TRIES);
+        assert_eq!(admitted(outages, &down, now + MEMORY), 100);
 
         outages.note_failure(&down, &refusal, now + MEMORY);
         outages.note_login(&down, now + MEMORY);
         outages.note_failure(&down, &refusal, now + MEMORY);
-        assert_eq!(admitted(&down, now + MEMORY), 100);
+        assert_eq!(admitted(outages, &down, now + MEMORY), 100);
     }
 }

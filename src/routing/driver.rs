@@ -1,0 +1,162 @@
+//! Carries out what the router decides: starts its workers and look-ups, and answers its callers.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use super::cluster::{ask_node_timeout, ask_slots};
+use super::router::{Need, NodeStep, Output, Poller, Router, SPACING, SentinelRoutes, Worker};
+use super::sentinel_poller::SentinelPoller;
+use super::sentinels::SentinelListener;
+use super::shared_router::Caller;
+use super::target::Target;
+use crate::base::error::Result;
+use crate::base::oneshot::Oneshot;
+use crate::base::threads::spawn_finder;
+use crate::server::Server;
+use crate::transport::{Address, Location};
+
+impl Target {
+    /// Finds the addresses for a new connection, in the order in which to try them. `then` may run at once, or on a thread
+    /// that serves others too, so it must not block. [`Need`] explains the other arguments.
+    pub(crate) fn route(
+        self: &Arc<Self>,
+        slot: Option<u16>,
+        reserves: bool,
+        then: impl FnOnce(Result<Vec<Address>>) + Send + 'static,
+    ) {
+        let need = Need { slot, reserves, login: self.login().revision() };
+        self.drive(|router, now| router.request(need, Box::new(then), now));
+    }
+
+    /// Does the same, and waits for the result.
+    pub(crate) fn route_within(
+        self: &Arc<Self>,
+        slot: Option<u16>,
+        reserves: bool,
+        timeout: Duration,
+    ) -> Result<Vec<Address>> {
+        let (send, addresses) = Oneshot::with_sender();
+        self.route(slot, reserves, send);
+        addresses.wait_for(timeout).unwrap_or_else(|| Err(self.not_found_in_time()))
+    }
+
+    /// Keeps asking the sentinels, and tells the listener what they say. Fails if there is no thread for that.
+    pub(crate) fn watch_sentinels(
+        self: &Arc<Self>,
+        listener: Weak<dyn SentinelListener>,
+    ) -> Result<()> {
+        let Some(sentinels) = self.sentinels() else { return Ok(()) };
+        sentinels.listener.get_or_init(|| listener);
+        self.try_drive(|router, now| _ = router.sentinels().map(|sentinels| sentinels.watch(now)))
+    }
+
+    /// Ends the pollers. Does not wait for their threads.
+    pub(crate) fn leave_sentinels(self: &Arc<Self>) {
+        let Some(sentinels) = self.sentinels() else { return };
+        self.drive(|router, now| _ = router.sentinels().map(|sentinels| sentinels.close(now)));
+        sentinels.wake_pollers();
+    }
+
+    fn drive(self: &Arc<Self>, input: impl FnOnce(&mut Router<Caller>, Instant)) {
+        // The router has passed the error to its callers.
+        let _ = self.try_drive(input);
+    }
+
+    /// Gives the router an input, and carries out its outputs. Fails if a worker could not be started.
+    fn try_drive(self: &Arc<Self>, input: impl FnOnce(&mut Router<Caller>, Instant)) -> Result<()> {
+        let (mut router, mut outputs, mut outcome) = (self.router.lock(), Vec::new(), Ok(()));
+        input(&mut router, Instant::now());
+        while let Some(output) = router.poll() {
+            // This happens with the mutex, so that nobody counts on a worker that then fails to start.
+            if let Output::Start(worker) = &output
+                && let Err(error) = self.start(worker.clone())
+            {
+                router.not_started(worker, &error);
+                outcome = Err(error);
+            }
+            outputs.push(output);
+        }
+        drop(router);
+        self.warn_of_too_few_sentinels();
+        for output in outputs {
+            self.perform(output);
+        }
+        outcome
+    }
+
+    fn perform(self: &Arc<Self>, output: Output<Caller>) {
+        let listener = self.sentinels().and_then(|sentinels| sentinels.listener.get()?.upgrade());
+        match (output, listener) {
+            (Output::Route(caller, addresses), _) => caller(addresses),
+            (Output::LookUp(lookup), _) => {
+                let (target, location) = (self.clone(), lookup.location.clone());
+                location.look_up(move |found| {
+                    target.drive(|router, now| router.looked_up(*lookup, found, now))
+                });
+            }
+            (Output::MasterNamed, Some(listener)) => listener.master_named(),
+            (Output::CutOff(error), Some(listener)) => listener.cut_off(&error),
+            (Output::Start(_) | Output::MasterNamed | Output::CutOff(_), _) => {}
+        }
+    }
+
+    fn start(self: &Arc<Self>, worker: Worker) -> Result<()> {
+        let target = self.clone();
+        spawn_finder("portalock-route", "find the master", move || match &worker {
+            Worker::Slots => target.refresh_slots(),
+            Worker::Sentinel(poller) => target.poll_sentinels(*poller),
+            Worker::NodeTimeout(node, _) => {
+                // Each caller of a node that refuses connections would otherwise get a thread.
+                let timeout = ask_node_timeout(&target.node(node))
+                    .inspect_err(|_| std::thread::sleep(SPACING));
+                target.drive(|router, now| router.node_timeout_reported(&worker, timeout, now));
+            }
+        })
+    }
+
+    pub(super) fn node(&self, location: &Location) -> Server {
+        Server::named(location.clone(), self.access.clone())
+    }
+
+    fn refresh_slots(self: &Arc<Self>) {
+        loop {
+            let Some(step) = self.router.lock().next_node(Instant::now()) else { return };
+            match step {
+                NodeStep::Wait(until) => {
+                    std::thread::sleep(until.saturating_duration_since(Instant::now()))
+                }
+                NodeStep::Ask(question) => {
+                    let ranges = ask_slots(&self.node(&question.node));
+                    self.drive(|router, now| router.slots_reported(&question, ranges, now));
+                }
+            }
+        }
+    }
+
+    fn poll_sentinels(self: &Arc<Self>, poller: Poller) {
+        let Some(sentinels) = self.sentinels() else { return };
+        let mut connection = SentinelPoller::new(sentinels, poller);
+        let next = || self.router.lock().next_sentinel(poller);
+        while let Some((index, due)) = next() {
+            connection.listen(index, due);
+            // The client may have ended meanwhile.
+            let Some((index, _)) = next() else { return };
+            let reply = connection.ask(index);
+            self.drive(|router, now| router.sentinel_replied(poller, index, reply, now));
+        }
+    }
+
+    fn warn_of_too_few_sentinels(&self) {
+        if let Some(sentinels) = self.sentinels()
+            && self.router.sentinels(SentinelRoutes::has_too_few) == Some(true)
+            && !sentinels.has_warned.swap(true, Ordering::Relaxed)
+        {
+            log::warn!(
+                target: "portalock::setup",
+                "the URL names too few sentinels for a majority: with reconnect, one that has just restarted \
+                 can vouch for a master that was replaced"
+            );
+        }
+    }
+}

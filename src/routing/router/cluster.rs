@@ -1,0 +1,285 @@
+//! Which node of a cluster serves a slot, and which node to ask about that.
+//!
+//! A failure puts one node in doubt. The others keep their slots and connections while the map is refreshed. That is safe,
+//! because a node refuses the join for a slot that it does not serve.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use super::io::{Need, NodeQuestion, NodeStep, Request, SPACING, Worker};
+use super::slot_map::{SlotMap, SlotRange};
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::{Mutant, Mutation};
+use crate::transport::{Address, Location};
+
+/// How long a map stays valid for new connections.
+const FRESH: Duration = Duration::from_secs(1);
+/// How long a failed refresh also counts for later callers.
+const FAILURE_TTL: Duration = Duration::from_millis(100);
+/// After this time without an answer another node is asked too, so that a stalled node holds up no lock of the others.
+const ASK_ANOTHER: Duration = Duration::from_millis(100);
+/// How many nodes are asked at a time.
+const WORKERS: usize = 2;
+/// For how long a node that has failed is asked last.
+const SUSPECT_FOR: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(in crate::routing) struct ClusterRoutes {
+    label: String,
+    /// The nodes of the URL. The first one has answered last.
+    seeds: Vec<Location>,
+    pub(in crate::routing) map: SlotMap,
+    /// When a node was asked for the map.
+    map_asked: Option<Instant>,
+    /// The masters that have failed since the map came.
+    doubted: Vec<Location>,
+    /// The nodes that have failed or owe an answer, and since when. The latest is last.
+    suspects: Vec<(Location, Instant)>,
+    /// Where nodes have said that slots are. Each entry is used once.
+    pub(super) redirects: BTreeMap<u16, Location>,
+    refresh: Option<Refresh>,
+    /// The number of the latest refresh, and when it began.
+    refreshes: u64,
+    refresh_began: Option<Instant>,
+    /// Why the latest refresh has failed, and until when that counts for new callers.
+    failure: Option<(Error, Instant)>,
+    /// Known from the first lock with reservations on.
+    pub(in crate::routing) node_timeout: Option<Duration>,
+    workers: Vec<Worker>,
+    pub(super) to_start: Vec<Worker>,
+    mutation: Mutation,
+}
+
+/// Asks the nodes in turn, until one answers that the cluster is up.
+struct Refresh {
+    login: u32,
+    unasked: VecDeque<Location>,
+    unanswered: usize,
+    next_at: Instant,
+    error: Option<Error>,
+}
+
+impl ClusterRoutes {
+    pub(super) fn new(label: String, seeds: Vec<Location>, mutation: Mutation) -> Self {
+        Self { label, seeds, mutation, ..Self::default() }
+    }
+
+    /// The master for a request. `None` if it has to wait for a worker.
+    pub(super) fn route(&mut self, request: &Request, now: Instant) -> Result<Option<Location>> {
+        let Need { slot, reserves, login } = request.need;
+        let lacks_timeout = reserves && self.node_timeout.is_none();
+        if !lacks_timeout && let Some(node) = slot.and_then(|slot| self.redirects.remove(&slot)) {
+            return Ok(Some(node));
+        }
+        let master = self.master_of(slot).cloned();
+        let is_fresh = self.map_asked.is_some_and(|asked| now < asked + FRESH);
+        if !is_fresh || master.as_ref().is_none_or(|master| self.is_doubted(master)) {
+            match &self.failure {
+                Some((error, until)) if request.has_news || now < *until => {
+                    return Err(error.clone());
+                }
+                _ if request.has_news => {}
+                _ => {
+                    self.begin_refresh(login, now);
+                    return Ok(None);
+                }
+            }
+        }
+        let Some(master) = master else {
+            let text = format!("no node of the cluster serves slot {}", slot.unwrap_or_default());
+            return Err(Error::new(Status::Unreachable, text));
+        };
+        if lacks_timeout {
+            self.start(&Worker::NodeTimeout(master, login), 1);
+            return Ok(None);
+        }
+        Ok(Some(master))
+    }
+
+    fn master_of(&self, slot: Option<u16>) -> Option<&Location> {
+        match slot {
+            Some(slot) => self.map.range_of(slot).map(|range| &range.master),
+            None => self.map.masters().min_by_key(|master| self.suspicion(master)),
+        }
+    }
+
+    pub(super) fn leads_to(&self, slot: Option<u16>, address: &Address) -> Option<bool> {
+        let is_reached = |master: &&Location| master.is_reached_by(address);
+        let master = match slot {
+            Some(_) => self.master_of(slot).filter(is_reached),
+            None => self.map.masters().find(is_reached),
+        };
+        match master {
+            Some(master) => (!self.is_doubted(master)).then_some(true),
+            // The node may have replaced one that is in doubt.
+            None => (slot.is_none() && self.doubted.is_empty()).then_some(false),
+        }
+    }
+
+    fn is_doubted(&self, master: &Location) -> bool {
+        self.doubted.iter().any(|node| node == master || self.mutation.is(Mutant::DoubtAllNodes))
+    }
+
+    pub(super) fn doubt(&mut self, slot: Option<u16>, address: Option<&Address>, now: Instant) {
+        let Some(node) = address.map(Address::location).or_else(|| self.master_of(slot).cloned())
+        else {
+            return;
+        };
+        if self.doubted.is_empty() {
+            // The seed that has told the map may be isolated.
+            self.seeds.rotate_left(1);
+        }
+        self.suspect(&node, now);
+        if !self.doubted.contains(&node) {
+            self.doubted.push(node);
+        }
+    }
+
+    fn suspect(&mut self, node: &Location, now: Instant) {
+        self.suspects.retain(|(other, since)| other != node && now < *since + SUSPECT_FOR);
+        self.suspects.push((node.clone(), now));
+    }
+
+    /// Lowest for a node without a failure, and highest for the one that has failed last.
+    fn suspicion(&self, node: &Location) -> Option<usize> {
+        self.suspects.iter().position(|(other, _)| other == node)
+    }
+
+    /// The nodes to ask, in order: the seeds, the other masters, and then those that have failed.
+    pub(in crate::routing) fn candidates(&self) -> Vec<Location> {
+        let mut nodes = self.seeds.clone();
+        for master in self.map.masters() {
+            if !nodes.contains(master) {
+                nodes.push(master.clone());
+            }
+        }
+        nodes.sort_by_key(|node| self.suspicion(node));
+        nodes
+    }
+
+    fn begin_refresh(&mut self, login: u32, now: Instant) {
+        if self.refresh.as_ref().is_some_and(|refresh| refresh.login >= login) {
+            return;
+        }
+        self.suspects.retain(|(_, since)| now < *since + SUSPECT_FOR);
+        let next_at =
+            self.refresh_began.map_or(now, |began| (began + SPACING).clamp(now, now + SPACING));
+        (self.refreshes, self.refresh_began) = (self.refreshes + 1, Some(next_at));
+        self.refresh = Some(Refresh {
+            login,
+            unasked: self.candidates().into(),
+            unanswered: 0,
+            next_at,
+            error: None,
+        });
+        self.start(&Worker::Slots, WORKERS);
+    }
+
+    fn start(&mut self, worker: &Worker, count: usize) {
+        for _ in self.workers.iter().filter(|other| *other == worker).count()..count {
+            self.workers.push(worker.clone());
+            self.to_start.push(worker.clone());
+        }
+    }
+
+    fn end(&mut self, worker: &Worker) {
+        if let Some(index) = self.workers.iter().position(|other| other == worker) {
+            self.workers.remove(index);
+        }
+    }
+
+    /// Returns `true` if no other worker does its job.
+    pub(super) fn not_started(&mut self, worker: &Worker) -> bool {
+        self.end(worker);
+        if !self.workers.contains(&Worker::Slots) {
+            self.refresh = None;
+        }
+        !self.workers.contains(worker)
+    }
+
+    pub(super) fn next_step(&mut self, now: Instant) -> Option<NodeStep> {
+        let Some(refresh) = self.refresh.as_mut().filter(|refresh| !refresh.unasked.is_empty())
+        else {
+            self.end(&Worker::Slots);
+            return None;
+        };
+        if now < refresh.next_at {
+            return Some(NodeStep::Wait(refresh.next_at));
+        }
+        let node = refresh.unasked.pop_front()?;
+        (refresh.unanswered, refresh.next_at) = (refresh.unanswered + 1, now + ASK_ANOTHER);
+        self.suspect(&node, now);
+        Some(NodeStep::Ask(NodeQuestion { node, refresh: self.refreshes, asked: now }))
+    }
+
+    /// Returns `true` if this ends the refresh.
+    pub(super) fn take_report(
+        &mut self,
+        question: &NodeQuestion,
+        ranges: Result<Vec<SlotRange>>,
+        now: Instant,
+    ) -> bool {
+        if ranges.is_ok() {
+            self.suspects.retain(|(node, _)| *node != question.node);
+        }
+        let Some(refresh) = &mut self.refresh else { return false };
+        if question.refresh != self.refreshes {
+            return false;
+        }
+        match ranges {
+            Ok(ranges) => {
+                let seed = self.seeds.iter().position(|seed| *seed == question.node);
+                self.seeds.rotate_left(seed.unwrap_or(0));
+                (self.map, self.map_asked, self.failure) =
+                    (SlotMap(ranges), Some(question.asked), None);
+                self.doubted.clear();
+            }
+            Err(error) => {
+                (refresh.unanswered, refresh.next_at) = (refresh.unanswered - 1, now);
+                // Lasting faults, such as a refused login, say more than an unreachable node.
+                let error = refresh
+                    .error
+                    .take()
+                    .filter(|earlier| !earlier.is_of_server_alone())
+                    .unwrap_or(error);
+                if refresh.unanswered > 0 || !refresh.unasked.is_empty() {
+                    refresh.error = Some(error);
+                    return false;
+                }
+                self.fail(error, now);
+            }
+        }
+        self.refresh = None;
+        true
+    }
+
+    fn fail(&mut self, mut error: Error, now: Instant) {
+        if error.is_of_server_alone() {
+            let text =
+                format!("no node of {} can name the master for the lock: {error}", self.label);
+            error = Error::new(Status::Unreachable, text);
+        }
+        // The next caller may have new credentials.
+        let until = if matches!(error.status(), Status::Auth | Status::Tls) {
+            now
+        } else {
+            now + FAILURE_TTL
+        };
+        self.failure = Some((error, until));
+    }
+
+    pub(super) fn trouble(&self) -> Option<&Error> {
+        self.refresh.as_ref()?.error.as_ref()
+    }
+
+    pub(super) fn take_node_timeout(&mut self, worker: &Worker, timeout: Option<Duration>) {
+        self.end(worker);
+        self.node_timeout = self.node_timeout.or(timeout);
+    }
+
+    /// Whether a caller depends on this worker for the node timeout.
+    pub(super) fn waits_for(&self, need: Need, worker: &Worker) -> bool {
+        let Worker::NodeTimeout(node, login) = worker else { return false };
+        need.reserves && need.login == *login && self.master_of(need.slot) == Some(node)
+    }
+}

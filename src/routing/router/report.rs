@@ -1,0 +1,54 @@
+//! What one sentinel says about the master.
+
+use std::time::{Duration, Instant};
+
+use crate::reservations::Vote;
+use crate::transport::{Address, Location};
+
+/// The answer of a sentinel about the master.
+#[derive(Clone, Debug)]
+pub struct MasterReport {
+    /// The same for all addresses of a sentinel. Empty if its votes are not counted.
+    pub sentinel: String,
+    /// Where the master is.
+    pub master: Location,
+    /// The id of the master's process. `None` if the sentinel does not tell.
+    pub run_id: Option<String>,
+    /// The epoch of the master's configuration. It rises with each failover. 0 if the sentinel does not tell.
+    pub epoch: u64,
+    /// After how much silence the sentinel considers the master down. `None` if it does not tell.
+    pub down_after: Option<Duration>,
+    /// The number of sentinels. `None` if it does not tell.
+    pub sentinels: Option<u64>,
+    /// When the sentinel answered, and for how long it had named this master by then, at least.
+    pub named_for: (Instant, Duration),
+    /// When the sentinel was asked.
+    pub asked: Instant,
+    /// Whether the sentinel sees a majority of all sentinels. Without one, a partition may have cut it off together
+    /// with an old master.
+    pub backed: bool,
+}
+
+impl MasterReport {
+    /// Whether both name one location, with no failover in between.
+    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+        self.master == other.master && self.epoch == other.epoch
+    }
+
+    /// The answer as a vote for a master with these addresses.
+    pub(super) fn vote(&self, addresses: &[Address]) -> Vote {
+        Vote {
+            sentinel: self.sentinel.clone(),
+            sentinels: self.sentinels.map(|number| number as usize),
+            master: addresses
+                .iter()
+                .filter_map(Address::numeric)
+                .chain([self.master.to_string()])
+                .collect(),
+            epoch: self.epoch,
+            asked: self.asked,
+            named_for: self.named_for,
+            down_after: self.down_after,
+        }
+    }
+}

@@ -1,0 +1,430 @@
+//! Which master the sentinels name, and which sentinel to ask when.
+//!
+//! The client follows one sentinel, and turns to the next if that fails, is cut off, or is behind. A search fails when this has
+//! happened to all of them. With reservations each sentinel has a poller, and the [`Ballot`] counts their votes.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::io::{JudgedReport, Poller, Request, Route, SPACING, SentinelReply};
+use super::report::MasterReport;
+use crate::base::error::{Error, Result, Status};
+use crate::base::options::MAX_SPAN;
+use crate::protocol::{Mutant, Mutation};
+use crate::reservations::{Ballot, VOTE_EVERY, VOUCHES_FOR};
+use crate::transport::{Address, Found, Location};
+
+/// How long an answer stays valid for new connections. Longer than the time between two questions.
+const FRESH: Duration = Duration::from_secs(2);
+/// The time until the next question after a failure. So long a failed search also counts for later callers.
+const RETRY: Duration = Duration::from_millis(200);
+/// How long a caller waits for a majority.
+const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
+/// How long a master is trusted without news, if the sentinels do not tell their own limit.
+const DEFAULT_TRUST: Duration = Duration::from_secs(10);
+/// How much later than after its limit for silence a sentinel notices that it is cut off: the time between two pings.
+const NOTICES_LATE: Duration = Duration::from_secs(1);
+
+/// What the sentinels of a URL have said.
+#[derive(Default)]
+pub struct SentinelRoutes {
+    /// The name of the master, and the text for it and its sentinels in messages.
+    name: String,
+    label: String,
+    count: usize,
+    /// Whether a sentinel is believed that does not see a majority of the others.
+    accepts_minority: bool,
+    /// The index of the sentinel that the client follows, and the epoch below which a report is outdated.
+    followed: usize,
+    epoch: u64,
+    master: Option<Master>,
+    /// The useless replies since the last good one, by the index of their sentinel.
+    misses: BTreeMap<usize, SentinelReply>,
+    /// Why the latest search has failed, and when it has ended.
+    failure: Option<Error>,
+    searched: Option<Instant>,
+    /// How many reports of the followed sentinel wait for DNS.
+    unresolved: usize,
+    /// The votes, for reservations.
+    pub ballot: Ballot,
+    demand: Demand,
+    /// The pollers that run, and when each asks next.
+    pollers: BTreeMap<Poller, Instant>,
+    pub(super) to_start: Vec<Poller>,
+    mutation: Mutation,
+}
+
+struct Master {
+    report: MasterReport,
+    found: Found<Address>,
+    /// When the latest question was asked that any sentinel has answered with this master.
+    confirmed: Instant,
+}
+
+/// Why the sentinels have to be asked.
+#[derive(Default)]
+struct Demand {
+    /// A caller waits for the master.
+    has_caller: bool,
+    /// The client has connections that have to end at a failover.
+    is_watched: bool,
+    has_reservations: bool,
+    needs_votes: bool,
+    /// The client is gone. It may still need the master, to remove what it has left there.
+    is_closed: bool,
+}
+
+/// What follows from one reply.
+#[derive(Default)]
+pub(super) struct Verdict {
+    /// Each has to be passed to [`SentinelRoutes::count`].
+    pub(super) reports: Vec<JudgedReport>,
+    pub(super) has_failed: bool,
+    pub(super) cut_off: Option<Error>,
+}
+
+impl SentinelRoutes {
+    /// For a URL with `count` sentinels of the master `name`. `label` stands for them in messages.
+    pub fn new(
+        name: String,
+        label: String,
+        count: usize,
+        accepts_minority: bool,
+        mutation: Mutation,
+    ) -> Self {
+        let ballot = Ballot::new(count, accepts_minority, mutation);
+        Self { name, label, count, accepts_minority, ballot, mutation, ..Self::default() }
+    }
+
+    /// The master for a request. `None` if it has to wait for a poller.
+    pub(super) fn route(&mut self, request: &mut Request, now: Instant) -> Result<Option<Route>> {
+        let route = match (&self.failure, &self.master) {
+            (Some(error), _) => {
+                // The next caller may have new certificates.
+                let is_recent = error.status() != Status::Tls
+                    && self.searched.is_some_and(|at| now < at + RETRY);
+                if request.has_news || is_recent {
+                    return Err(error.clone());
+                }
+                None
+            }
+            // The name of its successor has not been looked up yet.
+            (None, Some(master)) if master.report.epoch != self.epoch => None,
+            (None, Some(master)) if request.has_news || now < master.confirmed + FRESH => {
+                Some(if master.found.is_fresh(now) {
+                    Route::Resolved(master.found.addresses.clone())
+                } else {
+                    Route::To(master.report.master.clone())
+                })
+            }
+            (None, _) => None,
+        };
+        if route.is_some() && (!request.need.reserves || self.has_majority(request, now)?) {
+            return Ok(route);
+        }
+        self.demand.has_caller = self.unresolved == 0;
+        self.start_pollers(now);
+        Ok(None)
+    }
+
+    /// Fails if the request has waited for a majority for too long.
+    fn has_majority(&mut self, request: &mut Request, now: Instant) -> Result<bool> {
+        self.demand.has_reservations = true;
+        self.demand.needs_votes |= self.counts_majority();
+        let is_vouched_for = self.is_vouched_for(now);
+        if is_vouched_for || now < *request.majority_by.get_or_insert(now + MAJORITY_WITHIN) {
+            return Ok(is_vouched_for);
+        }
+        let mut text =
+            format!("no majority of the sentinels names {} as {}", self.whereabouts(), self.label);
+        if let unheard @ 1.. = self.ballot.unheard() {
+            text += &format!(
+                "; {unheard} of the URL's addresses do not answer, and each counts: remove those that are out of use"
+            );
+        }
+        Err(Error::new(Status::Unreachable, text))
+    }
+
+    /// Keeps asking from now on, also while no caller waits.
+    pub fn watch(&mut self, now: Instant) {
+        self.demand.is_watched = true;
+        self.start_pollers(now);
+    }
+
+    /// Asks only for callers from now on.
+    pub fn close(&mut self, now: Instant) {
+        self.demand.is_closed = true;
+        self.start_pollers(now);
+    }
+
+    fn is_needed(&self, poller: Poller) -> bool {
+        let Demand { has_caller, is_watched, needs_votes, is_closed, .. } = self.demand;
+        let all_are_asked =
+            || (0..self.count).all(|index| self.pollers.contains_key(&Poller::Of(index)));
+        match poller {
+            Poller::Of(_) => needs_votes && !is_closed,
+            Poller::Any if is_closed => has_caller,
+            Poller::Any => (has_caller || is_watched) && !all_are_asked(),
+        }
+    }
+
+    fn start_pollers(&mut self, now: Instant) {
+        for poller in (0..self.count).map(Poller::Of).chain([Poller::Any]) {
+            if self.is_needed(poller) && !self.pollers.contains_key(&poller) {
+                let due = match (poller, self.searched) {
+                    (Poller::Any, Some(searched)) => searched + SPACING,
+                    _ => now,
+                };
+                self.pollers.insert(poller, due);
+                self.to_start.push(poller);
+            }
+        }
+    }
+
+    pub(super) fn not_started(&mut self, poller: Poller) {
+        self.pollers.remove(&poller);
+    }
+
+    pub(super) fn next_question(&mut self, poller: Poller) -> Option<(usize, Instant)> {
+        if !self.is_needed(poller) {
+            self.pollers.remove(&poller);
+        }
+        let due = *self.pollers.get(&poller)?;
+        Some(match poller {
+            Poller::Any => (self.followed, due),
+            Poller::Of(index) => (index, due),
+        })
+    }
+
+    pub(super) fn judge(
+        &mut self,
+        poller: Poller,
+        index: usize,
+        reply: SentinelReply,
+        now: Instant,
+    ) -> Verdict {
+        let mut verdict = Verdict::default();
+        let pause = match reply {
+            SentinelReply::Master(report)
+                if self.believes(&report) && report.epoch >= self.epoch =>
+            {
+                self.misses.clear();
+                let is_followed =
+                    index == self.followed || report.epoch > self.epoch || self.failure.is_some();
+                if is_followed {
+                    self.follow(index, &report, now);
+                }
+                verdict.reports.push(JudgedReport { report, poller, is_followed });
+                // The sentinels do not all hear of a failover at once.
+                if poller == Poller::Any || self.is_vouched_for(now) { VOTE_EVERY } else { RETRY }
+            }
+            SentinelReply::Interrupted => {
+                self.turn_from(index);
+                Duration::ZERO
+            }
+            reply => {
+                if let (SentinelReply::Master(report), Poller::Of(_)) = (&reply, poller) {
+                    verdict.reports.push(JudgedReport {
+                        report: report.clone(),
+                        poller,
+                        is_followed: false,
+                    });
+                }
+                self.turn_from(index);
+                self.misses.insert(index, reply);
+                if self.misses.len() == self.count {
+                    self.end_search(&mut verdict, now);
+                }
+                if poller == Poller::Any && !verdict.has_failed { Duration::ZERO } else { RETRY }
+            }
+        };
+        self.pollers.insert(poller, now + pause);
+        verdict
+    }
+
+    fn believes(&self, report: &MasterReport) -> bool {
+        report.backed || self.accepts_minority
+    }
+
+    fn follow(&mut self, index: usize, report: &MasterReport, now: Instant) {
+        (self.followed, self.epoch, self.searched) = (index, report.epoch, Some(now));
+        (self.failure, self.demand.has_caller) = (None, false);
+        self.unresolved += 1;
+    }
+
+    fn turn_from(&mut self, index: usize) {
+        if index == self.followed {
+            self.followed = (index + 1) % self.count;
+        }
+    }
+
+    fn end_search(&mut self, verdict: &mut Verdict, now: Instant) {
+        let (mut outdated, mut errors, mut is_cut_off, mut is_unknown) =
+            (Vec::new(), Vec::new(), false, false);
+        for (index, reply) in std::mem::take(&mut self.misses) {
+            match reply {
+                SentinelReply::Master(report) if self.believes(&report) => {
+                    outdated.push((index, report))
+                }
+                SentinelReply::Master(_) => is_cut_off = true,
+                SentinelReply::Failed(error) => errors.push(error),
+                SentinelReply::Unknown | SentinelReply::Interrupted => is_unknown = true,
+            }
+        }
+        // No sentinel knows of the later epochs, so the sentinels were set up anew.
+        if let Some((index, report)) = outdated.into_iter().max_by_key(|(_, report)| report.epoch) {
+            self.follow(index, &report, now);
+            return verdict.reports.push(JudgedReport {
+                report,
+                poller: Poller::Any,
+                is_followed: true,
+            });
+        }
+        let (name, label) = (&self.name, &self.label);
+        let unreachable = |text: String| Error::new(Status::Unreachable, text);
+        // Lasting faults, such as a refused login, say more than an unreachable sentinel.
+        let error = match errors.into_iter().max_by_key(|error| !error.is_of_server_alone()) {
+            _ if is_cut_off => unreachable(format!(
+                "the sentinels that answer do not see a majority of the others, and cannot tell where \
+                 master {name:?} is"
+            )),
+            Some(error) if !is_unknown && error.is_of_server_alone() => {
+                unreachable(format!("no sentinel of {label} can be asked: {error}"))
+            }
+            Some(error) if !is_unknown => {
+                Error::new(error.status(), format!("asking for {label}: {error}"))
+            }
+            _ => unreachable(format!("the sentinels know no master {name:?}")),
+        };
+        (verdict.has_failed, verdict.cut_off) = (true, is_cut_off.then(|| error.clone()));
+        (self.failure, self.searched, self.demand.has_caller) = (Some(error), Some(now), false);
+    }
+
+    pub(super) fn trouble(&self) -> Option<&Error> {
+        self.misses.values().rev().find_map(|reply| match reply {
+            SentinelReply::Failed(error) => Some(error),
+            _ => None,
+        })
+    }
+
+    /// The known addresses, if a report is about the same process as before. It then confirms the open connections
+    /// without DNS. A new process may have the old name at a new address.
+    pub(super) fn addresses_for(&self, report: &MasterReport) -> Option<Found<Address>> {
+        let master = self.master.as_ref().filter(|master| master.report.agrees_with(report))?;
+        let is_same_process = report.run_id.is_some() && report.run_id == master.report.run_id
+            || self.mutation.is(Mutant::ConfirmAnyProcess);
+        (is_same_process && !self.mutation.is(Mutant::ConfirmOnlyByDns))
+            .then(|| master.found.clone())
+    }
+
+    /// Returns `true` if the master has other addresses now.
+    pub(super) fn note_addresses(&mut self, location: &Location, found: &Found<Address>) -> bool {
+        self.master
+            .as_mut()
+            .is_some_and(|master| master.report.master == *location && master.found.update(found))
+    }
+
+    /// Counts a report, with the addresses of its master. Returns whether the client has taken its master from it, and fails
+    /// if it would have.
+    pub(super) fn count(
+        &mut self,
+        judged: JudgedReport,
+        found: Result<Found<Address>>,
+    ) -> Result<bool> {
+        let JudgedReport { report, poller, is_followed } = judged;
+        self.unresolved -= usize::from(is_followed);
+        // A later report may have come during the look-up.
+        let is_current = self.believes(&report) && report.epoch == self.epoch;
+        let is_overtaken = self.master.as_ref().is_some_and(|master| {
+            master.report.epoch == report.epoch && master.report.asked > report.asked
+        });
+        let names_master = is_followed && is_current && !is_overtaken;
+        let found = match found {
+            Ok(found) => found,
+            Err(error) if names_master => return Err(error),
+            Err(_) => return Ok(false),
+        };
+        let vote = report.vote(&found.addresses);
+        if let Poller::Of(index) = poller {
+            self.ballot.record(index, vote.clone());
+        }
+        if names_master {
+            self.ballot.believe(vote);
+        }
+        match &mut self.master {
+            Some(master) if is_current && master.report.agrees_with(&report) => {
+                master.confirmed = master.confirmed.max(report.asked);
+                if names_master {
+                    master.report = report;
+                }
+            }
+            _ if names_master => {
+                self.master = Some(Master { confirmed: report.asked, report, found })
+            }
+            _ => {}
+        }
+        Ok(names_master)
+    }
+}
+
+/// What is known of the master.
+impl SentinelRoutes {
+    pub(super) fn is_master(&self, location: &Location) -> bool {
+        self.master.as_ref().is_some_and(|master| master.report.master == *location)
+    }
+
+    /// Whether this address belongs to the master, as far as it is known.
+    pub fn leads_to_master(&self, address: &Address) -> bool {
+        self.master.as_ref().is_none_or(|master| master.found.has(address))
+    }
+
+    /// The location of the master. `?` if it is not known.
+    pub fn whereabouts(&self) -> String {
+        self.master.as_ref().map_or("?".to_owned(), |master| master.report.master.to_string())
+    }
+
+    /// Until when the master is trusted without news from the sentinels. `None` means without a limit.
+    pub fn lapse(&self) -> Option<Instant> {
+        if self.accepts_minority {
+            return None;
+        }
+        self.master.as_ref()?.confirmed.checked_add(self.trust())
+    }
+
+    /// Until when the master may renew reservations without news from the sentinels. `None` means without a limit, or that
+    /// the client has no reservations.
+    pub fn vouched_until(&self, now: Instant) -> Option<Instant> {
+        if !self.demand.has_reservations {
+            return None;
+        }
+        self.ballot.quorum(&self.whereabouts(), now).map_or(Some(now), |quorum| quorum.until)
+    }
+
+    pub(super) fn is_vouched_for(&self, now: Instant) -> bool {
+        self.demand.has_reservations && self.vouched_until(now).is_none_or(|end| now < end)
+    }
+
+    /// Whether reservations need a majority of the sentinels. If not, the client believes one that sees a majority.
+    pub(crate) fn counts_majority(&self) -> bool {
+        self.ballot.majority().is_some()
+    }
+
+    /// Whether the client has reservations, and its URL names too few sentinels for the majority that it asks for.
+    pub(in crate::routing) fn has_too_few(&self) -> bool {
+        self.demand.has_reservations && !self.demand.needs_votes && !self.accepts_minority
+    }
+
+    /// For how long after a failover a client that believes one sentinel may still renew a reservation at the old master.
+    pub(in crate::routing) fn overlap_by_one(&self) -> Duration {
+        self.trust() + NOTICES_LATE + VOUCHES_FOR
+    }
+
+    /// After how much silence the sentinels replace the master, if they tell.
+    pub(crate) fn down_after(&self) -> Option<Duration> {
+        self.master.as_ref()?.report.down_after.map(|span| span.min(MAX_SPAN))
+    }
+
+    fn trust(&self) -> Duration {
+        self.down_after().unwrap_or(DEFAULT_TRUST).max(FRESH)
+    }
+}

@@ -1,0 +1,76 @@
+//! The master of each slot, as one node of a cluster has told.
+
+use std::ops::RangeInclusive;
+
+use crate::transport::{Address, Location};
+
+/// The number of slots.
+pub(in crate::routing) const SLOTS: u16 = 16_384;
+
+/// How many slots keep the age of a node.
+const ANCHORS: usize = 4;
+
+/// Neighbouring slots with one master.
+#[derive(Clone, Debug)]
+pub struct SlotRange {
+    /// The lowest slot.
+    pub first: u16,
+    /// The highest slot.
+    pub last: u16,
+    /// Where the master is.
+    pub master: Location,
+    /// The master's node id.
+    pub id: String,
+}
+
+impl SlotRange {
+    fn slots(&self) -> RangeInclusive<u16> {
+        self.first..=self.last
+    }
+}
+
+#[derive(Default)]
+pub(in crate::routing) struct SlotMap(pub(super) Vec<SlotRange>);
+
+impl SlotMap {
+    /// A master with several ranges comes several times.
+    pub(super) fn masters(&self) -> impl Iterator<Item = &Location> {
+        self.0.iter().map(|range| &range.master)
+    }
+
+    pub(super) fn range_of(&self, slot: u16) -> Option<&SlotRange> {
+        self.0.iter().find(|range| range.slots().contains(&slot))
+    }
+
+    /// The slots that have the same master as this one.
+    pub(in crate::routing) fn slots_beside(&self, slot: u16) -> Vec<RangeInclusive<u16>> {
+        match self.range_of(slot) {
+            Some(own) => {
+                self.0.iter().filter(|range| range.id == own.id).map(SlotRange::slots).collect()
+            }
+            None => vec![slot..=slot],
+        }
+    }
+
+    /// The slots whose master's keys keep the age of a node for all its other slots. All clients choose the same ones, and
+    /// a change of the layout leaves most of them: the roundest numbers. Earlier versions use the last slot.
+    pub(in crate::routing) fn anchors(&self, address: &Address) -> Vec<u16> {
+        let own: Vec<_> =
+            self.0.iter().filter(|range| range.master.is_reached_by(address)).collect();
+        let mut anchors: Vec<_> = own.iter().map(|range| range.last).max().into_iter().collect();
+        for step in (0..=SLOTS.ilog2()).rev().map(|bits| 1 << bits) {
+            let round = |range: &&SlotRange| {
+                (range.first.next_multiple_of(step)..=range.last).step_by(step.into())
+            };
+            for slot in own.iter().flat_map(round) {
+                if anchors.len() == ANCHORS {
+                    return anchors;
+                }
+                if !anchors.contains(&slot) {
+                    anchors.push(slot);
+                }
+            }
+        }
+        anchors
+    }
+}

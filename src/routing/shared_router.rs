@@ -1,0 +1,60 @@
+//! The router of a client, for all its threads. Whoever has its mutex takes no other one of the client.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant, SystemTime};
+
+use super::router::{Router, SentinelRoutes};
+use crate::base::error::{Error, Result};
+use crate::base::mutex::lock;
+use crate::server::RouteObserver;
+use crate::transport::{Address, Location};
+
+/// If the time of day gains more than this, the machine may have been suspended.
+const SUSPENDED: Duration = Duration::from_millis(250);
+
+pub(super) type Caller = Box<dyn FnOnce(Result<Vec<Address>>) + Send>;
+
+pub(crate) struct SharedRouter {
+    router: Mutex<Router<Caller>>,
+    /// The latest use of the sentinels' answers, by both clocks.
+    used: Mutex<Option<(Instant, SystemTime)>>,
+}
+
+impl SharedRouter {
+    pub(super) fn new(router: Router<Caller>) -> Self {
+        Self { router: Mutex::new(router), used: Mutex::default() }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Router<Caller>> {
+        let mut router = lock(&self.router);
+        if let Some(sentinels) = router.sentinels() {
+            let now = (Instant::now(), SystemTime::now());
+            // Instants stand still while the machine is suspended, so that old answers would seem recent.
+            if let Some((instant, time)) = lock(&self.used).replace(now)
+                && now.1.duration_since(time).is_ok_and(|span| span > now.0 - instant + SUSPENDED)
+            {
+                sentinels.ballot.outdate();
+            }
+        }
+        router
+    }
+
+    /// Reads what the sentinels have said. `None` if the URL names none.
+    pub(crate) fn sentinels<T>(&self, read: impl FnOnce(&SentinelRoutes) -> T) -> Option<T> {
+        self.lock().sentinels().map(|sentinels| read(sentinels))
+    }
+}
+
+impl RouteObserver for SharedRouter {
+    fn login_failed(&self, address: &Address, error: &Error) {
+        self.lock().outages.note_failure(address, error, Instant::now());
+    }
+
+    fn logged_in(&self, address: &Address) {
+        self.lock().outages.note_login(address, Instant::now());
+    }
+
+    fn moved(&self, slot: u16, to: Location) {
+        self.lock().moved(slot, to);
+    }
+}
