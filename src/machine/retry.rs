@@ -13,6 +13,9 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from
 /// How much later than the server has said an acquire comes back. Their clocks do not run at the same speed.
 const DEFER_SLACK: Duration = Duration::from_millis(100);
 
+/// How many pauses a single attempt waits out. A rolling update of three servers can change the master three times.
+const MOST_PAUSES: u8 = 3;
+
 /// The retries of one acquire.
 pub(super) struct RetryPolicy {
     once: bool,
@@ -24,6 +27,9 @@ pub(super) struct RetryPolicy {
     first: Option<First>,
     /// The end of the pause of a new master that it waits for, although it does not wait for members.
     pause_ends: Option<Instant>,
+    /// How many pauses have given a single attempt its time again, and when it got that time last.
+    pauses: u8,
+    timed_from: Instant,
     /// When the current attempt began.
     begun: Instant,
     pause: Duration,
@@ -88,6 +94,8 @@ impl RetryPolicy {
             deadline,
             first: Some(First { step, stepped: now, end }),
             pause_ends: None,
+            pauses: 0,
+            timed_from: now,
             begun: now,
             pause: BACKOFF.0,
             before: None,
@@ -176,7 +184,9 @@ impl RetryPolicy {
         if silent && brief && over {
             return Next::End(self.before.take().unwrap_or(error));
         }
-        if over || !is_passing(error.status()) || (self.once && !at_once) {
+        // The next failover can disturb a single attempt that waits for the end of a pause.
+        let is_last = self.once && !at_once && self.pauses == 0;
+        if over || !is_passing(error.status()) || is_last {
             return Next::End(error);
         }
         self.before = Some(error);
@@ -195,14 +205,17 @@ impl RetryPolicy {
     }
 
     /// Lets an acquire that does not wait for other members wait until the server makes reservations. Nobody may hold
-    /// the lock, so its job must not be skipped. A single attempt gets its time again, but only for one pause.
+    /// the lock, so its job must not be skipped. A single attempt gets its time again after each of [`MOST_PAUSES`].
     pub fn defer(&mut self, error: &Error, until: Instant, now: Instant) -> Option<Next> {
-        let is_another = self.pause_ends.is_some_and(|first| until > first + ASK_IN_PAUSE);
-        if !self.non_blocking || self.once && is_another {
+        if !self.non_blocking {
             return None;
         }
-        if self.once && self.pause_ends.is_none() {
-            self.deadline = self.deadline.map(|deadline| until + (deadline - self.started));
+        if self.once && (self.pauses == 0 || until > self.timed_from + ASK_IN_PAUSE) {
+            if self.pauses == MOST_PAUSES {
+                return Some(Next::End(error.clone()));
+            }
+            self.deadline = self.deadline.map(|deadline| until + (deadline - self.timed_from));
+            (self.pauses, self.timed_from) = (self.pauses + 1, until);
         }
         (self.pause_ends, self.first) = (Some(until), None);
         Some(self.postpone(error.clone(), (until + DEFER_SLACK).min(now + ASK_IN_PAUSE)))
@@ -271,6 +284,30 @@ pub fn worth_another(status: Status) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_single_attempt_waits_through_three_pauses_and_the_errors_between_them() {
+        let (begun, seconds) = (Instant::now(), Duration::from_secs);
+        let at = |second| begun + seconds(second);
+        let new = || RetryPolicy::new(Wait::Once, false, seconds(7), seconds(1), begun);
+        let (pause, down) =
+            (Error::new(Status::Server, "pause"), Error::new(Status::Refused, "down"));
+        assert!(matches!(new().failed(down.clone(), false, begun), Next::End(_)));
+        let mut policy = new();
+        for start in [0, 10, 20] {
+            for now in start..start + 5 {
+                assert!(matches!(
+                    policy.defer(&pause, at(start + 15), at(now)),
+                    Some(Next::Retry(_))
+                ));
+                assert!(matches!(policy.failed(down.clone(), false, at(now)), Next::Retry(_)));
+                policy.forget_pause();
+            }
+            assert_eq!(policy.deadline(), Some(at(start + 15 + 7)));
+        }
+        assert!(matches!(policy.defer(&pause, at(45), at(30)), Some(Next::End(_))));
+        assert!(matches!(policy.failed(down, false, at(42)), Next::End(_)));
+    }
 
     #[test]
     fn an_attempt_cut_short_keeps_the_previous_error() {

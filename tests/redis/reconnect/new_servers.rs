@@ -105,6 +105,31 @@ fn a_single_attempt_waits_for_a_new_server_and_a_short_one_names_the_cause() {
 }
 
 #[test]
+fn a_single_attempt_waits_through_an_outage_and_a_second_pause() {
+    let mut server = Server::with(&[]);
+    let mut patient = portalock::ClientOptions::new();
+    patient.connect_timeout(LONG).unwrap();
+    let own = portalock::Client::new(&server.url(), patient).unwrap();
+    let mut options = options();
+    options.session_timeout(TIMEOUT * 3).unwrap();
+    let locks = [
+        own.lock("job", options.clone()).unwrap(),
+        own.places("report", 2, options.clone()).unwrap(),
+        own.lock_set([("a", Mode::Exclusive), ("b", Mode::Shared)], options).unwrap(),
+    ];
+    std::thread::scope(|scope| {
+        for lock in &locks {
+            scope.spawn(|| lock.try_acquire().unwrap());
+        }
+        std::thread::sleep(TIMEOUT);
+        server.kill();
+        std::thread::sleep(TIMEOUT);
+        server.restart();
+    });
+    assert!(locks.iter().all(|lock| lock.is_held()));
+}
+
+#[test]
 fn a_holder_that_returns_gives_way_to_one_without_the_option() {
     let mut server = settled();
     let proxy = Proxy::before(server.port());
