@@ -277,7 +277,10 @@ impl Watcher for Waker {
 /// The keep-alive thread drives the started acquire and the upkeep.
 impl Task for LockCore {
     fn attend(&self) {
-        if self.pool.is_blocked() || self.connection().is_some_and(|own| own.is_blocked()) {
+        // The kind comes from the options, because a suspended caller may own the mutex of the machine too.
+        let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
+        let kind = Some((self.handle.options.terms(), usage));
+        if self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked()) {
             return self.alarm.put_off();
         }
         let mut started = lock(&self.started);

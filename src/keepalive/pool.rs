@@ -234,9 +234,9 @@ impl Pool {
         }
     }
 
-    /// Whether a suspended caller blocks one of its shared connections.
-    pub(crate) fn is_blocked(&self) -> bool {
-        self.shared.as_ref().is_some_and(SharedConnections::is_blocked)
+    /// Whether a suspended caller blocks a shared connection that a lock of this kind may use, or any without a kind.
+    pub(crate) fn is_blocked(&self, kind: Option<(Terms, Usage)>) -> bool {
+        self.shared.as_ref().is_some_and(|shared| shared.is_blocked(kind))
     }
 
     fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {

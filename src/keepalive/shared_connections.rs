@@ -53,14 +53,24 @@ impl SharedConnections {
         connections.push((terms, connection.clone()));
         drop(connections);
         drop(ended);
-        outdated.iter().for_each(|(_, other)| other.retire());
+        // The keep-alive thread must not wait for a suspended caller. `idle_timeout` closes that connection.
+        outdated
+            .iter()
+            .filter(|(_, other)| !other.is_blocked())
+            .for_each(|(_, other)| other.retire());
         Ok(connection)
     }
 
-    /// Whether a suspended caller blocks one of them.
-    pub(super) fn is_blocked(&self) -> bool {
+    /// Whether a suspended caller blocks one that a lock of this kind may use, or any without a kind.
+    pub(super) fn is_blocked(&self, kind: Option<Kind>) -> bool {
+        let may_use = |other: &Kind| match kind {
+            None => true,
+            Some(own @ (_, Usage::Plain)) => own == *other,
+            // Its terms can follow the sentinels, and it returns with another usage.
+            Some(_) => other.1 != Usage::Plain,
+        };
         let connections = lock(&self.0).clone();
-        connections.iter().any(|(_, connection)| connection.is_blocked())
+        connections.iter().any(|(other, connection)| may_use(other) && connection.is_blocked())
     }
 
     /// Closes all connections as soon as no lock uses them.

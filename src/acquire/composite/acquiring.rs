@@ -111,7 +111,7 @@ impl Inner {
 
 impl Task for Composite {
     fn attend(&self) {
-        if self.pool.is_blocked() {
+        if self.pool.is_blocked(None) {
             return self.alarm.put_off();
         }
         self.look(&mut lock(&self.inner));

@@ -120,7 +120,7 @@ fn a_negative_fencing_counter_fails_only_its_own_lock() {
 }
 
 #[test]
-fn a_suspended_caller_stops_no_other_client() {
+fn a_suspended_caller_stops_no_other_connection() {
     logged::begin();
     let server = Server::start();
     let (sharing, other) = (sharing_client(&server.url()), client(&server.url()));
@@ -133,7 +133,14 @@ fn a_suspended_caller_stops_no_other_client() {
 
     // A grant is logged under the connection's mutex, by the thread that reads it.
     let (sender, resumed) = channel();
+    let with_other_times = [lock(&sharing, "leader")];
     logged::run_in_this_thread_at("acquired", move || {
+        std::thread::spawn(move || {
+            let results = start_all(&with_other_times, Mode::Exclusive, crate::wait(500));
+            expect_all(&results, 1, Status::Timeout);
+        })
+        .join()
+        .unwrap();
         await_checks(&other, 5);
         sender.send(()).unwrap();
     });
