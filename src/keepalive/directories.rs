@@ -1,10 +1,12 @@
-//! A client's directories, one for each server, and the connections that fetch them.
+//! A client's directories, one for each server, and the connections without locks that fetch them or try the path.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::connection::{Connection, Destination};
+use super::connection::{Connection, Destination, Peer};
+use super::network_path::NetworkPath;
 use super::thread::KeepAlive;
+use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
@@ -21,6 +23,7 @@ pub(super) struct Directories(Mutex<Vec<Arc<ServerDirectory>>>);
 
 struct ServerDirectory {
     directory: Mutex<Directory>,
+    path: Mutex<NetworkPath>,
     server: Arc<Server>,
     address: Address,
     options: ClientOptions,
@@ -42,6 +45,7 @@ impl Directories {
         let directory = known.unwrap_or_else(|| {
             let new = Arc::new(ServerDirectory {
                 directory: Mutex::default(),
+                path: Mutex::default(),
                 server: server.clone(),
                 address: address.clone(),
                 options: options.clone(),
@@ -50,7 +54,7 @@ impl Directories {
             all.push(new.clone());
             new
         });
-        Destination { server, address: address.clone(), directory }
+        Destination { server, address: address.clone(), peer: directory.clone(), directory }
     }
 }
 
@@ -59,24 +63,33 @@ impl SharedDirectory for ServerDirectory {
         access(&mut lock(&self.directory));
     }
 
-    /// The caller has the mutex of a waiter's connection. Locking the new one cannot deadlock, because that connection
-    /// has no locks, and so never calls another.
     fn fetch_separately(self: Arc<Self>) -> bool {
-        let (server, address) = (self.server.clone(), self.address.clone());
-        let to = Destination { server, address, directory: self.clone() };
-        let opened = KeepAlive::get().and_then(|keep_alive| {
-            Connection::open(
-                &keep_alive,
-                to,
-                CONNECT_LIMIT,
-                &self.options,
-                None,
-                self.counters.clone(),
-            )
-        });
-        let Ok(connection) = opened else { return false };
+        let Ok(connection) = self.open(CONNECT_LIMIT) else { return false };
         connection.fetch_directory();
         connection.retire();
         true
+    }
+}
+
+impl Peer for ServerDirectory {
+    fn path(&self) -> &Mutex<NetworkPath> {
+        &self.path
+    }
+
+    fn open_trial(self: Arc<Self>) {
+        if let Ok(connection) = self.open(self.options.connect_timeout) {
+            connection.catch_up(Duration::MAX);
+            connection.retire();
+        }
+    }
+}
+
+impl ServerDirectory {
+    /// The caller has the mutex of a waiter's connection. Locking the new one cannot deadlock, because that connection
+    /// has no locks, and so never calls another.
+    fn open(self: &Arc<Self>, limit: Duration) -> Result<Arc<Connection>> {
+        let (server, address) = (self.server.clone(), self.address.clone());
+        let to = Destination { server, address, directory: self.clone(), peer: self.clone() };
+        Connection::open(&KeepAlive::get()?, to, limit, &self.options, None, self.counters.clone())
     }
 }

@@ -20,6 +20,7 @@ mod dispatch;
 mod idle_connections;
 mod late_threads;
 mod master_monitor;
+mod network_path;
 mod orphans;
 mod pool;
 mod shared_connections;

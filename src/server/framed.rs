@@ -75,6 +75,10 @@ impl<T: Transport> Framed<T> {
         outcome
     }
 
+    pub(super) fn has_unparsed(&self) -> bool {
+        !self.received.is_empty()
+    }
+
     pub(super) fn wants_write(&self) -> bool {
         let blocked = self.transport.is_connected() && !self.out.is_empty();
         blocked || self.transport.wants_write()

@@ -308,6 +308,11 @@ impl<T: Transport> RespStream<T> {
         self.owed_since
     }
 
+    /// The same, unless the first of the usual replies have come, as they do from a server that pauses writes.
+    pub(crate) fn silent_since(&self) -> Option<Instant> {
+        if self.main.has_unparsed() { None } else { self.owed_since }
+    }
+
     /// When the server last showed progress, by a step of connecting or by an answer.
     pub(crate) fn stepped(&self) -> Instant {
         self.stepped

@@ -186,6 +186,11 @@ impl<T: Transport> Session<T> {
         self.stream.as_ref().ok()?.owed_since()
     }
 
+    /// The same, unless a part of that answer has come.
+    pub(crate) fn silent_since(&self) -> Option<Instant> {
+        self.stream.as_ref().ok()?.silent_since()
+    }
+
     /// Whether no lock uses the connection.
     pub(crate) fn has_no_locks(&self) -> bool {
         self.channels.is_empty()

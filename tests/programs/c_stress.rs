@@ -34,6 +34,12 @@ fn a_name_that_is_gone_does_not_lead_to_its_old_address() {
 }
 
 #[test]
+fn a_process_that_was_frozen_past_the_idle_timeout_connects_anew() {
+    run("tests/c/thawed.c", "own");
+    run("tests/c/thawed.c", "shared");
+}
+
+#[test]
 fn a_loss_is_told_while_no_thread_can_start() {
     run("tests/c/thread_limit.c", "loss");
 }

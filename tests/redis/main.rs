@@ -66,6 +66,7 @@ mod rollout;
 mod settings;
 mod shared;
 mod sleepers;
+mod stale_connections;
 mod standby;
 mod started;
 mod stats;

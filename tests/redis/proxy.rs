@@ -101,6 +101,11 @@ impl Proxy {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
+    /// How many connections there have been.
+    pub fn connections(&self) -> usize {
+        self.faults.connections.load(Ordering::SeqCst)
+    }
+
     /// Drops all data in both directions.
     pub fn fall_silent(&self) {
         self.faults.mode.store(SILENT, Ordering::SeqCst);

@@ -47,21 +47,26 @@ impl Connection {
         !passes
     }
 
-    /// Adds a membership and lets it join. Fails without an effect if the connection has ended, or if the server has not
-    /// confirmed an earlier leave. The connection then retires.
+    /// Adds a membership and lets it join. Fails without an effect if the connection has ended or was unused for too long,
+    /// or if the server has not confirmed an earlier leave. The connection then retires.
     pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<Reader> {
         let mut core = self.lock_to_write();
         let now = core.now();
         let attempt = membership.attempt();
         let limit = membership.silence_limit();
         let is_alone = core.session.has_no_locks();
-        let added = core.session.add(membership, now, Instant::now);
+        let added = self.begin_reuse(&mut core).and_then(|reused_at| {
+            core.session.add(membership, now, Instant::now).map(|()| reused_at)
+        });
         self.write_or_pass(&mut core, now);
+        if let Ok(Some(reused_at)) = added {
+            core.begin_doubt(reused_at, now);
+        }
         if added.is_err() || !core.session.is_open() {
             core.retired = true;
             self.takes_locks.store(false, Ordering::Release);
             self.update(&mut core);
-            return added.map(|()| Reader::Other);
+            return added.map(|_| Reader::Other);
         }
         core.session.transports().for_each(|transport| transport.tune(limit));
         core.rest = Rest::No;

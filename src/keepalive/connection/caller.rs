@@ -69,6 +69,8 @@ impl Connection {
             }
             if has_waited {
                 core.session.process(now, Instant::now);
+                self.count(&mut core);
+                self.resolve_doubt(&mut core, now);
             }
             waker.iter().for_each(|waker| waker.arm());
             let phase = core.session.phase_of(waiter.names(), waiter.attempt());
@@ -81,8 +83,10 @@ impl Connection {
             let write = core.session.wants_write();
             let span = service.join_by().saturating_duration_since(now);
             if let Some(waker) = &waker {
-                let timer =
-                    [core.session.next_timer(), service.until()].into_iter().flatten().min();
+                let timer = [core.session.next_timer(), core.next_look(), service.until()]
+                    .into_iter()
+                    .flatten()
+                    .min();
                 drop(core);
                 waker.sleep(&self.sockets, write, timer);
                 has_waited = true;

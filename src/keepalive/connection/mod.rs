@@ -7,6 +7,7 @@
 mod attempts;
 pub(super) mod caller;
 mod polling;
+mod reuse;
 pub(super) mod suspension;
 
 use std::fmt;
@@ -15,6 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use super::network_path::NetworkPath;
 use super::thread::{KeepAlive, Timer};
 use super::uptime::{AtomicUptime, uptime};
 use super::wakeups::Wakeups;
@@ -36,6 +38,9 @@ pub(crate) struct Connection {
     sockets: Sockets,
     /// The address of the server.
     address: Address,
+    peer: Arc<dyn Peer>,
+    /// The uptime at which it began to connect.
+    opened: Duration,
     /// The confirmed time of the session.
     confirmed: Arc<AtomicUptime>,
     /// The counters of the client.
@@ -60,6 +65,22 @@ pub(super) struct Destination {
     pub(super) address: Address,
     /// The client's directory for that server.
     pub(super) directory: Arc<dyn SharedDirectory>,
+    pub(super) peer: Arc<dyn Peer>,
+}
+
+/// The server at one address, as all connections of a client see it.
+pub(super) trait Peer: Send + Sync {
+    fn path(&self) -> &Mutex<NetworkPath>;
+    /// Opens a connection that only logs in.
+    fn open_trial(self: Arc<Self>);
+}
+
+/// Nothing has arrived since a lock has taken the unused connection. So no lock is held on it.
+struct Doubt {
+    /// The uptime at which the lock has sent its join.
+    asked: Duration,
+    silent_since: Instant,
+    next_look: Instant,
 }
 
 struct Core {
@@ -70,8 +91,9 @@ struct Core {
     /// suspend that caller, and the other locks would be lost.
     take_over_at: Option<Instant>,
     rest: Rest,
-    /// Whether the login has succeeded and the connection was counted.
-    counted: bool,
+    /// How long it took to connect and to log in. `None` until that has succeeded.
+    login_time: Option<Duration>,
+    doubt: Option<Doubt>,
     /// How many facts the client knew about the server at the beginning. A login that lacks one fails at a healthy server.
     learned: u8,
     /// Whether to close the connection as soon as no lock uses it.
@@ -175,7 +197,7 @@ impl Connection {
     /// the id of a shared connection.
     pub(super) fn open(
         keep_alive: &Arc<KeepAlive>,
-        Destination { server, address, directory }: Destination,
+        Destination { server, address, directory, peer }: Destination,
         limit: Duration,
         options: &ClientOptions,
         shared_as: Option<SharedConnectionId>,
@@ -207,7 +229,8 @@ impl Connection {
             served_by: ServedBy::KeepAlive(None),
             take_over_at: None,
             rest: Rest::No,
-            counted: false,
+            login_time: None,
+            doubt: None,
             learned,
             retired: false,
             put_off: 0,
@@ -220,6 +243,8 @@ impl Connection {
             keep_alive: keep_alive.clone(),
             sockets,
             address,
+            peer,
+            opened: uptime,
             confirmed: Arc::default(),
             counters,
             idle_timeout: options.idle_timeout,
@@ -280,7 +305,7 @@ impl Connection {
 
     /// Whether the login has ever succeeded.
     pub(crate) fn has_logged_in(&self) -> bool {
-        self.lock().counted
+        self.lock().login_time.is_some()
     }
 
     /// The id of a shared connection.
@@ -321,8 +346,10 @@ impl Connection {
     }
 
     fn count(&self, core: &mut Core) {
-        if !core.counted && core.session.is_logged_in() {
-            core.counted = true;
+        if core.login_time.is_none() && core.session.is_logged_in() {
+            let now = uptime();
+            core.login_time = Some(now.saturating_sub(self.opened));
+            lock(self.peer.path()).note_login(self.opened, now);
             if let Some(router) = &core.server.access.router {
                 router.logged_in(&self.address);
             }

@@ -63,7 +63,8 @@ impl Connection {
         };
         let next = reads_at.or_else(|| core.session.next_timer());
         let closes_at = if idle { self.idle_until(core) } else { None };
-        set_timer(&mut core.timer, next.into_iter().chain(closes_at).min());
+        let due = [next, closes_at, core.next_look()].into_iter().flatten().min();
+        set_timer(&mut core.timer, due);
     }
 
     /// When a connection that is idle now has to close.
@@ -89,7 +90,7 @@ impl Connection {
         self.takes_locks.store(false, Ordering::Release);
         if std::mem::replace(&mut core.served_by, ServedBy::Nobody) != ServedBy::Nobody {
             self.keep_alive.remove_sockets(&self.sockets);
-            if !core.counted
+            if core.login_time.is_none()
                 && core.learned == core.server.access.learned()
                 && let Some(error) = core.session.why_ended()
                 && let Some(router) = &core.server.access.router
@@ -118,6 +119,7 @@ impl Task for Connection {
         }
         let now = core.now();
         core.session.process(now, Instant::now);
+        self.resolve_doubt(&mut core, now);
         if core.session.is_idle() && self.idle_until(&mut core).is_some_and(|end| end <= now) {
             core.session.close();
         }

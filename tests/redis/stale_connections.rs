@@ -1,0 +1,97 @@
+//! The network forgets unused connections. A slow server looks the same at first.
+
+use std::time::Instant;
+
+use portalock::{Client, ClientOptions, Lock, Wait};
+
+use crate::proxy::Proxy;
+use crate::support::{Server, wait_until};
+use crate::{LONG, lock, ms};
+
+/// Locks that have filled the pool of their client. No timeout ends its connections.
+fn used_locks(proxy: &Proxy, is_shared: bool) -> Vec<Lock> {
+    let mut options = ClientOptions::new();
+    options
+        .shared_connection(is_shared)
+        .connect_timeout(LONG * 10)
+        .unwrap()
+        .idle_timeout(ms(0))
+        .unwrap();
+    let client = Client::new(&proxy.url(), options).unwrap();
+    let locks: Vec<_> = (0..8).map(|at| lock(&client, &format!("job{at}"))).collect();
+    locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+    locks.iter().for_each(|lock| lock.release_wait(LONG).unwrap());
+    client.flush(LONG).unwrap();
+    locks
+}
+
+#[test]
+fn acquires_get_past_forgotten_connections() {
+    for server in [Server::start(), Server::without_resp3(&[])] {
+        for (is_shared, wait) in [(false, Wait::Once), (false, Wait::For(LONG)), (true, Wait::Once)]
+        {
+            let proxy = Proxy::before(server.port());
+            let locks = used_locks(&proxy, is_shared);
+            proxy.silence_open_connections();
+            let (before, begun) = (proxy.connections(), Instant::now());
+            for lock in &locks {
+                lock.acquire(wait).unwrap();
+                lock.release_wait(LONG).unwrap();
+            }
+            assert!(begun.elapsed() < LONG);
+            assert!(
+                proxy.connections() - before < locks.len(),
+                "one trial counts for the whole pool"
+            );
+        }
+    }
+}
+
+#[test]
+fn questions_get_past_forgotten_connections() {
+    let server = Server::start();
+    let proxy = Proxy::before(server.port());
+    let mut options = ClientOptions::new();
+    options.connect_timeout(ms(300)).unwrap();
+    let client = Client::new(&proxy.url(), options).unwrap();
+    let begun = Instant::now();
+    for _ in 0..2 {
+        assert!(client.holders("job", LONG * 2).unwrap().is_empty());
+        proxy.silence_open_connections();
+    }
+    assert!(begun.elapsed() < LONG);
+}
+
+#[test]
+fn a_stalled_server_costs_one_connection() {
+    for is_shared in [false, true] {
+        let server = Server::start();
+        let (proxy, each) = (Proxy::before(server.port()), server.connections_per_member());
+        let locks = used_locks(&proxy, is_shared);
+        let before = proxy.connections();
+        server.stop();
+        std::thread::scope(|scope| {
+            for lock in &locks {
+                scope.spawn(|| lock.acquire(Wait::For(LONG)).unwrap());
+            }
+            assert!(wait_until(LONG, || proxy.connections() > before));
+            std::thread::sleep(ms(1_000));
+            server.cont();
+        });
+        assert_eq!(proxy.connections() - before, each);
+    }
+}
+
+#[test]
+fn a_server_that_pauses_writes_keeps_its_connections() {
+    needs!(ShardedPubsub);
+    for is_shared in [false, true] {
+        let server = Server::start();
+        let (proxy, each) = (Proxy::before(server.port()), server.connections_per_member());
+        let locks = used_locks(&proxy, is_shared);
+        let before = proxy.connections();
+        server.run::<()>(&["CLIENT", "PAUSE", "1000", "WRITE"]);
+        locks.iter().for_each(|lock| lock.acquire(Wait::For(LONG)).unwrap());
+        assert!(proxy.connections() - before <= each);
+    }
+}
