@@ -30,7 +30,7 @@ pub enum Output<C> {
     Start(Worker),
     /// The sentinels have named their master. Connections to any other server have to end.
     MasterNamed,
-    /// The only sentinels that answer see no majority. All connections have to end.
+    /// The only sentinels that answer see no majority, or DNS does not find their new master. All connections have to end.
     CutOff(Error),
 }
 
@@ -108,6 +108,8 @@ pub(super) struct JudgedReport {
 /// A caller that the router cannot answer yet.
 pub(super) struct Request {
     pub(super) need: Need,
+    /// The time of the call. A look-up that began later counts, however long it took.
+    pub(super) since: Instant,
     /// Whether a search has ended since the call. Its result counts, however long it took.
     pub(super) has_news: bool,
     /// When it stops waiting for a majority of the sentinels.

@@ -6,6 +6,7 @@
 mod cluster;
 mod io;
 mod outages;
+mod pollers;
 mod report;
 mod sentinels;
 mod slot_map;

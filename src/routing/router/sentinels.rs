@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::io::{JudgedReport, Poller, Request, Route, SPACING, SentinelReply};
+use super::pollers::Pollers;
 use super::report::MasterReport;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
@@ -47,10 +48,8 @@ pub struct SentinelRoutes {
     unresolved: usize,
     /// The votes, for reservations.
     pub ballot: Ballot,
-    demand: Demand,
-    /// The pollers that run, and when each asks next.
-    pollers: BTreeMap<Poller, Instant>,
-    pub(super) to_start: Vec<Poller>,
+    has_reservations: bool,
+    pub(super) pollers: Pollers,
     mutation: Mutation,
 }
 
@@ -59,19 +58,6 @@ struct Master {
     found: Found<Address>,
     /// When the latest question was asked that any sentinel has answered with this master.
     confirmed: Instant,
-}
-
-/// Why the sentinels have to be asked.
-#[derive(Default)]
-struct Demand {
-    /// A caller waits for the master.
-    has_caller: bool,
-    /// The client has connections that have to end at a failover.
-    is_watched: bool,
-    has_reservations: bool,
-    needs_votes: bool,
-    /// The client is gone. It may still need the master, to remove what it has left there.
-    is_closed: bool,
 }
 
 /// What follows from one reply.
@@ -93,7 +79,8 @@ impl SentinelRoutes {
         mutation: Mutation,
     ) -> Self {
         let ballot = Ballot::new(count, accepts_minority, mutation);
-        Self { name, label, count, accepts_minority, ballot, mutation, ..Self::default() }
+        let pollers = Pollers::new(count);
+        Self { name, label, count, accepts_minority, ballot, pollers, mutation, ..Self::default() }
     }
 
     /// The master for a request. `None` if it has to wait for a poller.
@@ -111,7 +98,7 @@ impl SentinelRoutes {
             // The name of its successor has not been looked up yet.
             (None, Some(master)) if master.report.epoch != self.epoch => None,
             (None, Some(master)) if request.has_news || now < master.confirmed + FRESH => {
-                Some(if master.found.is_fresh(now) {
+                Some(if master.found.is_fresh(request.since) {
                     Route::Resolved(master.found.addresses.clone())
                 } else {
                     Route::To(master.report.master.clone())
@@ -122,15 +109,15 @@ impl SentinelRoutes {
         if route.is_some() && (!request.need.reserves || self.has_majority(request, now)?) {
             return Ok(route);
         }
-        self.demand.has_caller = self.unresolved == 0;
+        self.pollers.has_caller = self.unresolved == 0;
         self.start_pollers(now);
         Ok(None)
     }
 
     /// Fails if the request has waited for a majority for too long.
     fn has_majority(&mut self, request: &mut Request, now: Instant) -> Result<bool> {
-        self.demand.has_reservations = true;
-        self.demand.needs_votes |= self.counts_majority();
+        self.has_reservations = true;
+        self.pollers.needs_votes |= self.counts_majority();
         let is_vouched_for = self.is_vouched_for(now);
         if is_vouched_for || now < *request.majority_by.get_or_insert(now + MAJORITY_WITHIN) {
             return Ok(is_vouched_for);
@@ -147,49 +134,22 @@ impl SentinelRoutes {
 
     /// Keeps asking from now on, also while no caller waits.
     pub fn watch(&mut self, now: Instant) {
-        self.demand.is_watched = true;
+        self.pollers.is_watched = true;
         self.start_pollers(now);
     }
 
     /// Asks only for callers from now on.
     pub fn close(&mut self, now: Instant) {
-        self.demand.is_closed = true;
+        self.pollers.is_closed = true;
         self.start_pollers(now);
     }
 
-    fn is_needed(&self, poller: Poller) -> bool {
-        let Demand { has_caller, is_watched, needs_votes, is_closed, .. } = self.demand;
-        let all_are_asked =
-            || (0..self.count).all(|index| self.pollers.contains_key(&Poller::Of(index)));
-        match poller {
-            Poller::Of(_) => needs_votes && !is_closed,
-            Poller::Any if is_closed => has_caller,
-            Poller::Any => (has_caller || is_watched) && !all_are_asked(),
-        }
-    }
-
     fn start_pollers(&mut self, now: Instant) {
-        for poller in (0..self.count).map(Poller::Of).chain([Poller::Any]) {
-            if self.is_needed(poller) && !self.pollers.contains_key(&poller) {
-                let due = match (poller, self.searched) {
-                    (Poller::Any, Some(searched)) => searched + SPACING,
-                    _ => now,
-                };
-                self.pollers.insert(poller, due);
-                self.to_start.push(poller);
-            }
-        }
-    }
-
-    pub(super) fn not_started(&mut self, poller: Poller) {
-        self.pollers.remove(&poller);
+        self.pollers.start(self.searched.map_or(now, |searched| searched + SPACING), now);
     }
 
     pub(super) fn next_question(&mut self, poller: Poller) -> Option<(usize, Instant)> {
-        if !self.is_needed(poller) {
-            self.pollers.remove(&poller);
-        }
-        let due = *self.pollers.get(&poller)?;
+        let due = self.pollers.next_due(poller)?;
         Some(match poller {
             Poller::Any => (self.followed, due),
             Poller::Of(index) => (index, due),
@@ -209,9 +169,14 @@ impl SentinelRoutes {
                 if self.believes(&report) && report.epoch >= self.epoch =>
             {
                 self.misses.clear();
-                let is_followed =
-                    index == self.followed || report.epoch > self.epoch || self.failure.is_some();
+                // The poller of the followed sentinel may hang in the system's resolver.
+                let is_overdue = self.searched.is_some_and(|at| at + FRESH <= now);
+                let is_followed = index == self.followed
+                    || report.epoch > self.epoch
+                    || self.failure.is_some()
+                    || is_overdue;
                 if is_followed {
+                    verdict.cut_off = self.unresolved_successor(&report);
                     self.follow(index, &report, now);
                 }
                 verdict.reports.push(JudgedReport { report, poller, is_followed });
@@ -238,7 +203,7 @@ impl SentinelRoutes {
                 if poller == Poller::Any && !verdict.has_failed { Duration::ZERO } else { RETRY }
             }
         };
-        self.pollers.insert(poller, now + pause);
+        self.pollers.schedule(poller, now + pause);
         verdict
     }
 
@@ -246,9 +211,19 @@ impl SentinelRoutes {
         report.backed || self.accepts_minority
     }
 
+    /// Why all connections have to end, if a sentinel repeats the name of a new master that DNS has not found yet. Other
+    /// clients may be getting locks there.
+    fn unresolved_successor(&self, report: &MasterReport) -> Option<Error> {
+        let old = &self.master.as_ref()?.report;
+        (old.epoch < self.epoch && old.master != report.master).then(|| {
+            let text = format!("the sentinels name another master now, {}", report.master);
+            Error::new(Status::Unreachable, text)
+        })
+    }
+
     fn follow(&mut self, index: usize, report: &MasterReport, now: Instant) {
         (self.followed, self.epoch, self.searched) = (index, report.epoch, Some(now));
-        (self.failure, self.demand.has_caller) = (None, false);
+        self.failure = None;
         self.unresolved += 1;
     }
 
@@ -297,7 +272,7 @@ impl SentinelRoutes {
             _ => unreachable(format!("the sentinels know no master {name:?}")),
         };
         (verdict.has_failed, verdict.cut_off) = (true, is_cut_off.then(|| error.clone()));
-        (self.failure, self.searched, self.demand.has_caller) = (Some(error), Some(now), false);
+        (self.failure, self.searched) = (Some(error), Some(now));
     }
 
     pub(super) fn trouble(&self) -> Option<&Error> {
@@ -370,7 +345,9 @@ impl SentinelRoutes {
 /// What is known of the master.
 impl SentinelRoutes {
     pub(super) fn is_master(&self, location: &Location) -> bool {
-        self.master.as_ref().is_some_and(|master| master.report.master == *location)
+        self.master.as_ref().is_some_and(|master| {
+            master.report.master == *location && master.report.epoch == self.epoch
+        })
     }
 
     /// Whether this address belongs to the master, as far as it is known.
@@ -394,14 +371,14 @@ impl SentinelRoutes {
     /// Until when the master may renew reservations without news from the sentinels. `None` means without a limit, or that
     /// the client has no reservations.
     pub fn vouched_until(&self, now: Instant) -> Option<Instant> {
-        if !self.demand.has_reservations {
+        if !self.has_reservations {
             return None;
         }
         self.ballot.quorum(&self.whereabouts(), now).map_or(Some(now), |quorum| quorum.until)
     }
 
     pub(super) fn is_vouched_for(&self, now: Instant) -> bool {
-        self.demand.has_reservations && self.vouched_until(now).is_none_or(|end| now < end)
+        self.has_reservations && self.vouched_until(now).is_none_or(|end| now < end)
     }
 
     /// Whether reservations need a majority of the sentinels. If not, the client believes one that sees a majority.
@@ -411,7 +388,7 @@ impl SentinelRoutes {
 
     /// Whether the client has reservations, and its URL names too few sentinels for the majority that it asks for.
     pub(in crate::routing) fn has_too_few(&self) -> bool {
-        self.demand.has_reservations && !self.demand.needs_votes && !self.accepts_minority
+        self.has_reservations && !self.pollers.needs_votes && !self.accepts_minority
     }
 
     /// For how long after a failover a client that believes one sentinel may still renew a reservation at the old master.

@@ -56,7 +56,7 @@ impl<C> Router<C> {
     pub fn poll(&mut self) -> Option<Output<C>> {
         let worker = match &mut self.routes {
             Routes::Single(..) => None,
-            Routes::Sentinels(sentinels) => sentinels.to_start.pop().map(Worker::Sentinel),
+            Routes::Sentinels(sentinels) => sentinels.pollers.to_start.pop().map(Worker::Sentinel),
             Routes::Cluster(cluster) => cluster.to_start.pop(),
         };
         worker.map(Output::Start).or_else(|| self.outputs.pop_front())
@@ -64,7 +64,7 @@ impl<C> Router<C> {
 
     /// Asks for the addresses for a new connection. The caller gets exactly one [`Output::Route`].
     pub fn request(&mut self, need: Need, caller: C, now: Instant) {
-        self.serve(Request { need, has_news: false, majority_by: None }, caller, now);
+        self.serve(Request { need, since: now, has_news: false, majority_by: None }, caller, now);
     }
 
     fn serve(&mut self, mut request: Request, caller: C, now: Instant) {
@@ -85,15 +85,22 @@ impl<C> Router<C> {
         }
     }
 
+    fn take_waiting(&mut self) -> Vec<(Request, C)> {
+        if let Some(sentinels) = self.sentinels() {
+            sentinels.pollers.has_caller = false;
+        }
+        std::mem::take(&mut self.waiting)
+    }
+
     fn serve_waiting(&mut self, has_news: bool, now: Instant) {
-        for (mut request, caller) in std::mem::take(&mut self.waiting) {
+        for (mut request, caller) in self.take_waiting() {
             request.has_news |= has_news;
             self.serve(request, caller, now);
         }
     }
 
     fn fail_waiting(&mut self, error: &Error) {
-        for (_, caller) in std::mem::take(&mut self.waiting) {
+        for (_, caller) in self.take_waiting() {
             self.answer(caller, Err(error.clone()));
         }
     }
@@ -162,7 +169,7 @@ impl<C> Router<C> {
         let is_missed = match (&mut self.routes, worker) {
             (Routes::Cluster(cluster), _) => cluster.not_started(worker),
             (Routes::Sentinels(sentinels), Worker::Sentinel(poller)) => {
-                sentinels.not_started(*poller);
+                sentinels.pollers.end(*poller);
                 true
             }
             _ => false,
