@@ -31,6 +31,15 @@ pub trait Driver {
     fn give_back(&mut self, _actor: usize, _line: usize) {}
     fn discard(&mut self, _actor: usize, _line: usize) {}
 
+    /// In a world without a router the server has one address, which is known at once.
+    fn resolve(&mut self, actor: usize) {
+        self.change(actor, |machine, now| machine.resolved(Ok(1), now.instant));
+    }
+    fn stop_resolving(&mut self, actor: usize) {
+        self.resolve(actor);
+    }
+    fn doubt(&mut self, _actor: usize, _line: Option<usize>) {}
+
     fn change<R>(&mut self, actor: usize, change: impl FnOnce(&mut Machine<usize>, Now) -> R) -> R {
         let now = self.time(actor);
         let result = change(self.machine(actor), now);
@@ -53,17 +62,28 @@ pub trait Driver {
                 }
                 Action::Join(join) => self.join(actor, &join),
                 Action::Call(line, attempt, call) => self.call(actor, line, attempt, call),
-                Action::Diagnose { error, .. } => Input::Diagnosed(error, None),
-                // The server has one address, which is known at once.
-                Action::Resolve | Action::StopResolving => {
-                    self.change(actor, |machine, now| machine.resolved(Ok(1), now.instant));
+                Action::Diagnose { error, connection, doubts_topology, .. } => {
+                    if doubts_topology {
+                        self.doubt(actor, connection);
+                    }
+                    Input::Diagnosed(error, None)
+                }
+                Action::Resolve => {
+                    self.resolve(actor);
+                    Input::Woken
+                }
+                Action::StopResolving => {
+                    self.stop_resolving(actor);
                     Input::Woken
                 }
                 Action::Discard(line) => {
                     self.discard(actor, line);
                     Input::Woken
                 }
-                Action::Distrust(_) => Input::Woken,
+                Action::Distrust(line) => {
+                    self.doubt(actor, line);
+                    Input::Woken
+                }
             };
         }
     }

@@ -12,6 +12,7 @@
 //! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`echoes`], [`operator`], [`sharing`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
+//! * [`routing`]: the way to the server, through DNS, sentinels or a cluster.
 
 mod acts;
 mod agenda;
@@ -37,6 +38,7 @@ mod recipes;
 mod reconnect;
 mod refusals;
 mod resp;
+mod routing;
 mod scenarios;
 mod scripts;
 mod setup;

@@ -1,0 +1,356 @@
+//! One client with its router, its lock objects and their connections to several servers.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portalock::protocol::{Mode, Mutant, Names};
+use portalock::simulation::{
+    Address, Arrival, HoldId, Input, Job, Join, Machine, Need, Notice, Now, Release, Router,
+    SentinelRoutes, Session, Settings, Topology,
+};
+use portalock::{LockOptions, Wait};
+
+use super::deployment::{
+    Deployment, Health, MASTERS, SENTINELS, SERVERS, location, passing_error, server_at,
+};
+use super::workers::{News, Workers};
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::clock::Clock;
+use crate::dice::Dice;
+use crate::driver::{Driver, Progress};
+use crate::net::{Lane, Packet, Plug, Socket};
+use crate::node::Node;
+
+/// Time goes in these steps.
+pub const TICK: Moment = 5 * MS;
+const CONNECT_TIMEOUT: Moment = 10 * SECOND;
+
+struct Connection {
+    address: Address,
+    session: Session<Plug>,
+    socket: Rc<RefCell<Socket>>,
+    replies: Lane,
+    /// The lock that has used it last.
+    lock: usize,
+    is_pooled: bool,
+}
+
+/// In a cluster, the number of a lock is its slot.
+pub struct Lock {
+    machine: Machine<usize>,
+    pub job: Option<Job>,
+    /// The router's latest answer.
+    route: Option<Address>,
+    server: usize,
+    /// The server at which it is held.
+    pub held_at: Option<usize>,
+}
+
+pub struct World {
+    pub dice: Dice,
+    pub now: Moment,
+    pub deployment: Deployment,
+    pub workers: Workers,
+    pub locks: Vec<Lock>,
+    pub keeps_connections: bool,
+    /// The servers that the router has named to callers without a lock. `None` stands for an error.
+    pub routes: Vec<Option<usize>>,
+    clock: Clock,
+    nodes: [Node; SERVERS],
+    connections: BTreeMap<usize, Connection>,
+    serial: usize,
+}
+
+impl World {
+    pub fn new(topology: Topology, seed: u64, mutant: Option<Mutant>) -> Self {
+        let (mut dice, clock) = (Dice::with_seed(seed), Clock::default());
+        let router = match topology {
+            Topology::Single => Router::for_server(location(0)),
+            Topology::Sentinels => {
+                let (name, label) = ("main".to_owned(), "the master".to_owned());
+                Router::for_sentinels(SentinelRoutes::new(
+                    name,
+                    label,
+                    SENTINELS,
+                    false,
+                    mutant.into(),
+                ))
+            }
+            Topology::Cluster => {
+                let mut seeds: Vec<_> = (0..MASTERS).map(location).collect();
+                dice.shuffle(&mut seeds);
+                seeds.truncate(1 + dice.index(MASTERS));
+                Router::for_cluster("the cluster".to_owned(), seeds, mutant.into())
+            }
+        };
+        let lock = |number| {
+            let names = Arc::new(Names::new(&format!("lock-{number}")).unwrap());
+            let settings = Settings::new(names, &LockOptions::new(), span(CONNECT_TIMEOUT));
+            Lock {
+                machine: Machine::new(settings),
+                job: None,
+                route: None,
+                server: 0,
+                held_at: None,
+            }
+        };
+        Self {
+            now: 0,
+            deployment: Deployment::new(dice.between(1, 4) * TICK),
+            workers: Workers::new(router, clock),
+            locks: (0..MASTERS).map(lock).collect(),
+            keeps_connections: true,
+            routes: Vec::new(),
+            nodes: Default::default(),
+            connections: BTreeMap::new(),
+            serial: 0,
+            clock,
+            dice,
+        }
+    }
+
+    pub fn start_acquire(&mut self, lock: usize, timeout: Moment) {
+        self.serial += 1;
+        let (hold, random) = (HoldId(self.serial as u64), self.dice.word());
+        let (wait, arrival) = (Wait::For(span(timeout)), Arrival::of(span(self.now)));
+        self.change(lock, |machine, now| {
+            machine.acquire(hold, Mode::Exclusive, wait, arrival, random, now.instant)
+        })
+        .expect("the lock object is not in use");
+        self.locks[lock].job = Some(Job::Acquire(hold));
+    }
+
+    /// Returns the server that has granted the lock.
+    pub fn acquire(&mut self, lock: usize, timeout: Moment) -> Option<usize> {
+        self.start_acquire(lock, timeout);
+        self.finish(lock);
+        self.locks[lock].held_at
+    }
+
+    pub fn release(&mut self, lock: usize) {
+        let job = self.change(lock, |machine, now| machine.release(None, Release::Plain, now));
+        self.locks[lock].job = job.expect("the lock is held");
+        self.finish(lock);
+    }
+
+    fn finish(&mut self, lock: usize) {
+        assert!(self.reaches(2 * CONNECT_TIMEOUT, |world| world.locks[lock].job.is_none()));
+    }
+
+    /// Asks the router as an observer does, or a lock with reservations.
+    pub fn request(&mut self, slot: Option<u16>, reserves: bool) {
+        self.workers.request(Need { slot, reserves, login: 0 }, None);
+    }
+
+    pub fn close(&mut self) {
+        if let Some(sentinels) = self.workers.router.sentinels() {
+            sentinels.close(self.clock.instant(self.now));
+        }
+        self.step();
+    }
+
+    pub fn run_for(&mut self, time: Moment) {
+        self.reaches(time, |_| false);
+    }
+
+    pub fn run_for_up_to(&mut self, time: Moment) {
+        let time = self.dice.below(time);
+        self.run_for(time);
+    }
+
+    /// Runs until the condition is true. Returns `false` if that takes more than this time.
+    pub fn reaches(&mut self, within: Moment, condition: impl Fn(&Self) -> bool) -> bool {
+        let end = self.now + within;
+        while !condition(self) && self.now < end {
+            self.step();
+        }
+        condition(self)
+    }
+
+    fn step(&mut self) {
+        self.now += TICK;
+        self.route();
+        for id in Vec::from_iter(self.connections.keys().copied()) {
+            self.carry(id);
+        }
+        for lock in 0..self.locks.len() {
+            if let Some(job) = self.locks[lock].job
+                && let Progress::Ended(_) = self.drive(lock, job)
+            {
+                self.locks[lock].job = None;
+            }
+        }
+    }
+
+    /// Passes the router's answers on, and ends connections as `src/keepalive/master_monitor.rs` does.
+    fn route(&mut self) {
+        let now = self.clock.instant(self.now);
+        while let Some(news) = self.workers.poll(&self.deployment, self.now) {
+            match news {
+                News::Route(None, found) => {
+                    self.routes.push(found.ok().map(|all| server_at(&all[0])))
+                }
+                News::Route(Some(lock), found) => {
+                    if let Ok(addresses) = &found {
+                        self.locks[lock].route = addresses.first().cloned();
+                    }
+                    self.change(lock, |machine, _| {
+                        machine.resolved(found.map(|all| all.len()), now)
+                    });
+                }
+                News::MasterNamed => {
+                    self.abort(|router, to| router.leads_to(None, to, now) == Some(false))
+                }
+                News::CutOff => self.abort(|_, _| true),
+            }
+        }
+        let lapse = self.workers.router.sentinels().and_then(|sentinels| sentinels.lapse());
+        if lapse.is_some_and(|lapse| lapse <= now) {
+            self.abort(|_, _| true);
+        }
+    }
+
+    fn abort(&mut self, is_wrong: impl Fn(&Router<u64>, &Address) -> bool) {
+        for Connection { address, session, .. } in self.connections.values_mut() {
+            if session.is_open() && is_wrong(&self.workers.router, address) {
+                session.distrust();
+            }
+        }
+    }
+
+    /// Moves the bytes of a connection, and lets its session read them.
+    fn carry(&mut self, id: usize) {
+        let Connection { address, session, socket, replies, .. } =
+            self.connections.get_mut(&id).unwrap();
+        let (server, now) = (server_at(address), self.clock.instant(self.now));
+        let node = &mut self.nodes[server];
+        if self.deployment.servers[server] == Health::Up && !socket.borrow().outbox.is_empty() {
+            node.feed(id, &take(&mut socket.borrow_mut().outbox));
+        }
+        if let Some(output) = node.output(id).filter(|output| !output.is_empty()) {
+            replies.push(self.now + self.deployment.round_trip - TICK, Packet::Data(take(output)));
+        }
+        while let Some(Packet::Data(bytes)) = replies.pop(self.now) {
+            socket.borrow_mut().inbox.extend(bytes);
+        }
+        let has_news = !session.is_logged_in() || socket.borrow().is_readable();
+        if has_news || session.next_timer().is_some_and(|at| at <= now) {
+            session.process(now);
+        }
+        let is_closed = socket.borrow().closed;
+        self.hear(id);
+        // A failed acquire still needs the address.
+        if is_closed && self.locks[self.connections[&id].lock].job.is_none() {
+            self.connections.remove(&id);
+        }
+        if is_closed {
+            self.nodes[server].drop_client(id);
+        }
+    }
+
+    fn hear(&mut self, id: usize) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let lock = connection.lock;
+        for (attempt, event) in connection.session.take_events() {
+            self.change(lock, |machine, now| machine.notify(attempt, event, now));
+        }
+    }
+
+    fn connect(&mut self, lock: usize) -> usize {
+        let address = self.locks[lock].route.clone().expect("the router has answered");
+        let socket = Socket { connected: true, room: usize::MAX / 2, ..Socket::default() };
+        let (socket, now) = (Rc::new(RefCell::new(socket)), self.clock.at(self.now));
+        let (plugs, timeout) = ((Plug(socket.clone()), None), span(CONNECT_TIMEOUT));
+        let mut session =
+            Session::new(plugs, "redis://server", Arc::default(), timeout, now.instant).unwrap();
+        session.note_uptime(now.instant, now.uptime);
+        self.serial += 1;
+        self.nodes[server_at(&address)].accept(self.serial);
+        let replies = Lane::default();
+        let connection = Connection { address, session, socket, replies, lock, is_pooled: false };
+        self.connections.insert(self.serial, connection);
+        if let Some(sentinels) = self.workers.router.sentinels() {
+            sentinels.watch(now.instant);
+        }
+        self.serial
+    }
+}
+
+impl Driver for World {
+    fn machine(&mut self, lock: usize) -> &mut Machine<usize> {
+        &mut self.locks[lock].machine
+    }
+
+    fn time(&self, _: usize) -> Now {
+        self.clock.at(self.now)
+    }
+
+    fn notice(&mut self, lock: usize, notice: Notice) {
+        let lock = &mut self.locks[lock];
+        match notice {
+            Notice::Granted { .. } => lock.held_at = Some(lock.server),
+            Notice::Unheld => lock.held_at = None,
+            _ => {}
+        }
+    }
+
+    fn resolve(&mut self, lock: usize) {
+        self.workers
+            .request(Need { slot: Some(lock as u16), reserves: false, login: 0 }, Some(lock));
+    }
+
+    fn stop_resolving(&mut self, lock: usize) {
+        let error = passing_error();
+        self.change(lock, |machine, now| machine.resolved(Err(error), now.instant));
+    }
+
+    fn doubt(&mut self, lock: usize, id: Option<usize>) {
+        let address = id.map(|id| &self.connections[&id].address);
+        self.workers.router.doubt(Some(lock as u16), address, self.clock.instant(self.now));
+    }
+
+    fn join(&mut self, lock: usize, join: &Join) -> Input {
+        let (now, router) = (self.clock.instant(self.now), &self.workers.router);
+        let pooled = self.connections.iter().find_map(|(id, connection)| {
+            let leads_there =
+                router.leads_to(Some(lock as u16), &connection.address, now) == Some(true);
+            (connection.is_pooled && connection.session.is_open() && leads_there).then_some(*id)
+        });
+        if pooled.is_none() && join.connect_within.is_none() {
+            return Input::NoConnection;
+        }
+        let id = pooled.unwrap_or_else(|| self.connect(lock));
+        let connection = self.connections.get_mut(&id).unwrap();
+        (connection.lock, connection.is_pooled) = (lock, false);
+        let Lock { machine, server, .. } = &mut self.locks[lock];
+        *server = server_at(&connection.address);
+        machine.joins_on(join, id);
+        let no_entry = |_, _| unreachable!("no lock has the option reconnect");
+        let arrival = Arrival::of(span(self.now));
+        let added = connection.session.add(join, machine.settings(), no_entry, arrival, now);
+        self.hear(id);
+        added.map_or_else(Input::NotJoined, |_| Input::Joined { is_new: pooled.is_none() })
+    }
+
+    fn on_line(
+        &mut self,
+        _: usize,
+        id: usize,
+        call: impl FnOnce(Option<&mut Session<Plug>>) -> Input,
+    ) -> Input {
+        let answer = call(self.connections.get_mut(&id).map(|connection| &mut connection.session));
+        self.hear(id);
+        answer
+    }
+
+    fn give_back(&mut self, _: usize, id: usize) {
+        match self.connections.get_mut(&id) {
+            Some(connection) if self.keeps_connections => connection.is_pooled = true,
+            Some(connection) => connection.session.close(),
+            None => {}
+        }
+    }
+}
