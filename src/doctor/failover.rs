@@ -48,8 +48,8 @@ fn plain_url(sentinels: i64) -> String {
 /// A finding for locks without `reconnect`, if sentinels watch the server behind a plain URL.
 pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
     let why = "after a failover the old master keeps running for a few seconds, and two clients can hold a lock";
-    let fix = "use redis-sentinel://HOST:PORT,…/NAME, or reconnect with the URL parameter reservation_time: \
-               see portalock doctor --reconnect";
+    let fix =
+        "use redis-sentinel://HOST:PORT,…/NAME, or reconnect: see portalock doctor --reconnect";
     (sentinels > 0).then(|| {
         if target.least_reservation_time().is_zero() {
             Finding::warning("sentinels", plain_url(sentinels), why, fix)
@@ -76,6 +76,14 @@ pub(super) fn of_reservation_time(
             return Finding::fine(NAME, found);
         }
         let seconds = (longest.max(OF_COMMAND) + DEMOTED_WITHIN).as_millis().div_ceil(1_000);
+        if set.is_zero() {
+            let found = format!(
+                "sentinels watch this server, so {} are added, which covers a failover, but not a network partition; \
+                 with clients of 0.5.0 or earlier, add reservation_time={seconds} to the URL of all clients",
+                span(DEMOTED_WITHIN)
+            );
+            return Finding::fine(NAME, found);
+        }
         Finding::danger(
             NAME,
             format!("sentinels: {}", plain_url(sentinels)),

@@ -1,4 +1,4 @@
-//! Says how long an acquire with `reconnect` would wait for a new master. A pause passes, so it is no problem.
+//! Says how long an acquire with `reconnect` would wait for a new master, now and after the next failover. A pause passes, so it is no problem.
 
 use std::time::{Duration, Instant};
 
@@ -9,30 +9,88 @@ use crate::base::options::LockOptions;
 use crate::observe::Pause;
 use crate::protocol::Names;
 use crate::routing::Target;
-use crate::server::Dialogue;
+use crate::server::{DEMOTED_WITHIN, Dialogue};
 
 /// The default session timeout of the command, and also its grace.
 const OF_COMMAND: Duration = Duration::from_secs(10);
 
-/// The wait of the next acquire. The target has to know the times of its failovers.
+/// The failover times that follow from 5000 ms as `down-after-milliseconds`, and as `cluster-node-timeout`.
+const QUICK_SENTINELS: Duration = Duration::from_secs(8);
+const QUICK_CLUSTER: Duration = Duration::from_millis(10_500);
+
+/// The whole pause of a new master.
+pub(super) struct Lengths {
+    own: Duration,
+    of_command: Duration,
+    /// Whether sentinels behind a plain URL have made it longer.
+    is_extended: bool,
+}
+
+impl Lengths {
+    /// The target has to know the times of its failovers.
+    pub(super) fn new(
+        target: &Target,
+        options: &LockOptions,
+        hidden_sentinels: i64,
+    ) -> Result<Self> {
+        let least = target.least_reservation_time();
+        let is_extended = hidden_sentinels > 0 && least.is_zero();
+        let length = |options: &mut LockOptions| {
+            let options = options.reconnect(true);
+            let needed = target.needed_life(target.terms(options), options);
+            if is_extended { needed + DEMOTED_WITHIN } else { needed.max(least) }
+        };
+        let of_command =
+            length(options.clone().least_session_timeout(OF_COMMAND).grace(OF_COMMAND)?);
+        Ok(Self { own: length(&mut options.clone()), of_command, is_extended })
+    }
+}
+
+/// What the next failover costs, and what would shorten that.
+pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
+    let mut remedies = Vec::new();
+    if lengths.is_extended {
+        remedies.push("use redis-sentinel:// with down-after-milliseconds 5000");
+    }
+    if target.sentinels().is_some() {
+        if target.failover_time() > QUICK_SENTINELS {
+            remedies.push("set down-after-milliseconds to 5000");
+        }
+        if !target.counts_majority() {
+            remedies.push("name all sentinels in the URL");
+        }
+    } else if target.failover_time() > QUICK_CLUSTER {
+        remedies.push("set cluster-node-timeout to 5000");
+    }
+    let advice = if lengths.own == target.least_reservation_time() {
+        "reservation_time in the URL asks for that".to_owned()
+    } else if remedies.is_empty() {
+        "it grows with session_timeout and grace".to_owned()
+    } else {
+        format!("to shorten it, {}", remedies.join(", and "))
+    };
+    let found = format!(
+        "a new master will grant no lock with reconnect for {}, and for {} to portalock run with its default grace; {advice}",
+        span(lengths.own),
+        span(lengths.of_command)
+    );
+    Finding::fine("next failover", found)
+}
+
+/// The wait of the next acquire.
 pub(super) fn of_master(
     dialogue: &mut Dialogue,
     target: &Target,
     names: &Names,
-    options: &LockOptions,
+    lengths: &Lengths,
 ) -> Result<Option<Finding>> {
     let quorum = target
         .router
         .sentinels(|routes| routes.ballot.quorum(&routes.whereabouts(), Instant::now()))
         .flatten();
     let Some(age) = dialogue.age_of_master(names, quorum)? else { return Ok(None) };
-    let wait = |options: &mut LockOptions| {
-        let options = options.reconnect(true);
-        let life = target.needed_life(target.terms(options), options);
-        life.max(target.least_reservation_time()).saturating_sub(age)
-    };
-    let own = wait(&mut options.clone());
-    let of_command = wait(options.clone().least_session_timeout(OF_COMMAND).grace(OF_COMMAND)?);
+    let [own, of_command] =
+        [lengths.own, lengths.of_command].map(|length| length.saturating_sub(age));
     let says = |wait: Duration| match wait.is_zero() {
         true => "does not wait".to_owned(),
         false => format!("waits up to {}", span(wait)),

@@ -65,7 +65,7 @@ impl Client {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let (named, name) = (name.is_some(), name.unwrap_or("portalock-doctor"));
         let (names, target) = (self.names_of(name)?, self.target());
-        let (mut findings, has_rights, holders) =
+        let (mut findings, has_rights, holders, sentinels) =
             self.converse(names.slot(), timeout, |dialogue| {
                 let missing =
                     missing_rules(dialogue, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
@@ -83,7 +83,7 @@ impl Client {
                 if missing.is_empty() {
                     findings.extend(fixed_server::offer(dialogue, target, sentinels)?);
                 }
-                Ok((findings, missing.is_empty(), holders))
+                Ok((findings, missing.is_empty(), holders, sentinels))
             })?;
         // Without a right, the scripts could leave a key behind.
         if has_rights {
@@ -97,10 +97,13 @@ impl Client {
             findings.push(failover::of_session(target, options, &holders));
             findings.extend(failover::of_majority(target));
         }
+        let lengths = pause::Lengths::new(target, options, sentinels)?;
+        findings.push(pause::of_next_failover(target, &lengths));
         // An error needs no finding here. If the server cannot be used, another finding says so.
         let left = || until.saturating_duration_since(Instant::now());
         if has_rights {
-            let ask = |dialogue: &mut Dialogue| pause::of_master(dialogue, target, &names, options);
+            let ask =
+                |dialogue: &mut Dialogue| pause::of_master(dialogue, target, &names, &lengths);
             findings.extend(self.converse(names.slot(), left(), ask).ok().flatten());
         }
         let found = named.then(|| self.pause(name, left()).ok()).flatten().flatten();

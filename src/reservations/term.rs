@@ -53,6 +53,7 @@ pub(crate) struct Outcome {
     pub(crate) verdict: Verdict,
     pub(crate) term: String,
     pub(crate) age: Duration,
+    pub(crate) is_in_pause: bool,
     /// The pause is over, but the votes may be from before its end. The verdict has the time until all such votes have expired.
     pub(crate) is_unvouched: bool,
 }

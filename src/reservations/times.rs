@@ -57,16 +57,21 @@ impl ReservationTimes {
     /// For how long a new master must not make this entry.
     pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
         let of_objects = lock(&self.own).longest(name_of(names)).unwrap_or_default();
-        self.longest_met(names, own).unwrap_or(own.life).max(of_objects)
+        self.longest_met(names, own).unwrap_or(own.life).max(of_objects + self.extension(own))
+    }
+
+    /// What sentinels behind a plain URL have added to this entry. They add the same to those of all other members.
+    /// The parameter of the URL is meant to cover all members, so nothing is added to it.
+    fn extension(&self, own: &Entry) -> Duration {
+        if self.least().is_zero() { own.life.saturating_sub(own.needed) } else { Duration::ZERO }
     }
 
     /// The reservation time of the members that it has met, if that is longer than the life of this entry.
     fn longest_met(&self, names: &Names, own: &Entry) -> Option<Duration> {
         let announced = *lock(&self.longest).get(name_of(names))?;
         let more = announced.checked_sub(announced_in(own.id.0)?)?;
-        // The parameter of the URL is meant to cover all members, so nothing is added to it.
-        let longer =
-            Some(own.needed + more + drift_in(more)).filter(|longer| *longer > own.life)?;
+        let longer = Some(own.needed + self.extension(own) + more + drift_in(more))
+            .filter(|longer| *longer > own.life)?;
         if self.warning.set(()).is_ok() {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();

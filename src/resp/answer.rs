@@ -149,7 +149,12 @@ pub(crate) enum LookPart {
 /// The commands of a claim, in their order. Most claims have only the first and the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClaimPart {
-    Script,
+    /// The number of sentinels that watch a server at a plain URL.
+    Sentinels,
+    /// `is_extended` says that the entry lives longer than the member's own times and its topology need.
+    Script {
+        is_extended: bool,
+    },
     Uptime,
     /// Whether the node has stood for election.
     Elections,

@@ -535,8 +535,8 @@ impl Commands {
     }
 
     /// Counts the sentinels that watch the server.
-    pub(crate) fn count_sentinels(&mut self) {
-        self.push(Expect::Sentinels, words!["PUBSUB", "NUMSUB", SENTINELS_CHANNEL]);
+    pub(crate) fn count_sentinels(&mut self, expect: Expect) {
+        self.push(expect, words!["PUBSUB", "NUMSUB", SENTINELS_CHANNEL]);
     }
 
     /// Sends a harmless command with a key of the lock, which the usual rules of a user allow.

@@ -190,7 +190,11 @@ pub(crate) fn claim_outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)
     };
     let (term, age) = term_and_age(master)?;
     let announced = u128::try_from(*announcement).ok().and_then(announced_by);
-    Some((Outcome { verdict, term, age, is_unvouched: result == "unvouched" }, announced))
+    let is_in_pause = *wait != Value::Int(0);
+    Some((
+        Outcome { verdict, term, age, is_in_pause, is_unvouched: result == "unvouched" },
+        announced,
+    ))
 }
 
 pub(crate) fn term_and_age(values: &[Value]) -> Option<(String, Duration)> {

@@ -18,6 +18,11 @@ const PASSING: [&str; 9] = [
     "TRYAGAIN",
 ];
 
+/// Whether `min-replicas-to-write` has stopped a script.
+pub(crate) fn lacks_replicas(error: &ServerError) -> bool {
+    refusal::shown(error).contains("NOREPLICAS")
+}
+
 /// Describes the error of a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
 pub(crate) fn failure(what: &str, error: &ServerError, keys: &str, in_cluster: bool) -> Error {
     let shown = refusal::shown(error);

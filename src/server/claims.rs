@@ -8,15 +8,17 @@ use std::time::{Duration, Instant};
 use redis::{ServerError, Value};
 
 use super::fixed_server::{FixedServer, has_replicas, never_followed, was_replica};
+use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::look::Looking;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
 use super::server::{Kind, Server};
 use crate::base::error::{Error, Result, Status};
-use crate::protocol::{Claim, HolderId, Mutant, Names, Verdict};
+use crate::protocol::{Claim, Entry, HolderId, Mutant, Names, Verdict};
 use crate::reservations::{
     ANCHOR, AgeSource, MasterTerm, RESERVE, RESERVE_HASH, Replication, Unusable, clock_key,
 };
+use crate::resp::reply::members_of;
 use crate::resp::writer::Word;
 use crate::resp::{
     Answer, ClaimArguments, ClaimPart, Commands, Expect, claim_outcome, field, refusal, rule,
@@ -46,6 +48,12 @@ pub(crate) struct Claims {
     needs_run_id: Arc<AtomicBool>,
     /// The reply to [`ClaimPart::RunId`], until the end of its claim.
     run_id: Option<Box<str>>,
+    /// `None` unless [`Server::extends_reservations`].
+    hidden_sentinels: Option<Arc<HiddenSentinels>>,
+    /// The reply to [`ClaimPart::Sentinels`], until that of its script.
+    sentinels: Option<u64>,
+    /// Since when the server refuses claims because it has too few replicas.
+    lacks_replicas_since: Option<Instant>,
 }
 
 /// How the next claim names [`RESERVE`].
@@ -80,7 +88,26 @@ impl Claims {
             asked_setting: None,
             needs_run_id: server.access.needs_run_id.clone(),
             run_id: None,
+            hidden_sentinels: server
+                .extends_reservations()
+                .then(|| server.access.hidden_sentinels.clone()),
+            sentinels: None,
+            lacks_replicas_since: None,
         }
+    }
+
+    /// Lets an entry outlive a master that sentinels have replaced, if the client has seen some behind its plain URL.
+    pub(crate) fn extend(&self, entry: &mut Entry) {
+        if self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.are_seen()) {
+            entry.life = entry.needed + DEMOTED_WITHIN;
+        }
+    }
+
+    /// Whether the address may lead to a new master by now, because this one has lacked replicas for `span`. With other URLs
+    /// the address is fixed, or sentinels or the cluster report the failover.
+    pub(crate) fn may_be_replaced(&self, span: Duration, now: Instant) -> bool {
+        matches!(self.term.source(), AgeSource::Nothing)
+            && self.lacks_replicas_since.is_some_and(|since| since + span <= now)
     }
 
     /// Asks whether the server evicts keys, unless the client knows that. It goes before the first entry.
@@ -111,7 +138,11 @@ impl Claims {
         let common = &run.entry.master_key;
         let clock = self.way.as_ref().map(|way| clock_key(way, common, self.term.mutation));
         let keys = (clock.as_deref().unwrap_or(common), self.declares_all);
-        commands.reserve(expect(ClaimPart::Script), script, run, &assumed, keys);
+        if !is_renewal && self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.need_count()) {
+            commands.count_sentinels(expect(ClaimPart::Sentinels));
+        }
+        let is_extended = run.entry.life > run.entry.needed;
+        commands.reserve(expect(ClaimPart::Script { is_extended }), script, run, &assumed, keys);
         let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
         if assumed.asks_age {
             let question: &[Word<'_>] = match self.term.source() {
@@ -173,14 +204,30 @@ impl Claims {
     ) -> Result<Answer> {
         let info = || text_of(reply).unwrap_or_default();
         match (part, reply) {
-            (ClaimPart::Script, Value::ServerError(error)) => {
+            (ClaimPart::Sentinels, Value::ServerError(error)) if !refusal::is_forbidden(error) => {}
+            (ClaimPart::Sentinels, _) => self.sentinels = Some(members_of(reply).unwrap_or(0)),
+            (ClaimPart::Script { .. }, Value::ServerError(error)) => {
+                self.sentinels = None;
+                if script::lacks_replicas(error) {
+                    self.lacks_replicas_since.get_or_insert(now);
+                }
                 return Ok(Answer::Claimed(id, Ok(self.refused(error)?)));
             }
-            (ClaimPart::Script, _) => {
+            (ClaimPart::Script { is_extended }, _) => {
                 let strange = || {
                     Error::new(Status::Unsupported, "the server has changed the reply of a script")
                 };
-                let (outcome, announced) = claim_outcome(reply).ok_or_else(strange)?;
+                let (mut outcome, announced) = claim_outcome(reply).ok_or_else(strange)?;
+                if outcome.verdict == Verdict::Kept {
+                    self.lacks_replicas_since = None;
+                }
+                if let Some(hidden) = &self.hidden_sentinels {
+                    hidden.note_claim(self.sentinels.take(), outcome.is_in_pause);
+                    // The script has gone by times that are too short.
+                    if hidden.are_seen() && !is_extended {
+                        outcome.verdict = Verdict::Void;
+                    }
+                }
                 self.term.script_returned(outcome);
                 return Ok(announced.map_or(Answer::Nothing, Answer::Met));
             }

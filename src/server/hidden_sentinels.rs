@@ -1,4 +1,4 @@
-//! Warns of sentinels that watch a server which the URL names by its address. After their failover the old master goes on
+//! Notices sentinels that watch a server which the URL names by its address. After their failover the old master goes on
 //! for some seconds, and a proxy that checks for `role:master` sends clients to both.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,24 +7,56 @@ use std::time::Duration;
 /// For how long after a failover a master may go on before the sentinels make it a replica.
 pub(crate) const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
 
-/// Whether a client has had the count of that channel. It asks no second time, also after a refusal.
+/// What a client has learned from counting the subscribers of the sentinels' channel.
 #[derive(Debug, Default)]
 pub(crate) struct HiddenSentinels {
-    is_known: AtomicBool,
+    /// Whether a lock that only warns has had a count. It asks no second time, also after a refusal.
+    is_warning_decided: AtomicBool,
+    /// Whether a claim has seen sentinels. This is never reset, because each failover disconnects them for a moment.
+    are_seen: AtomicBool,
+    /// Whether a claim has counted them since the latest pause.
+    are_counted: AtomicBool,
 }
 
 impl HiddenSentinels {
-    pub(super) fn is_known(&self) -> bool {
-        self.is_known.load(Ordering::Relaxed)
+    pub(super) fn is_warning_decided(&self) -> bool {
+        self.is_warning_decided.load(Ordering::Relaxed)
     }
 
-    pub(super) fn read(&self, sentinels: u64) {
-        if !self.is_known.swap(true, Ordering::Relaxed) && sentinels > 0 {
+    /// Takes the count of a lock that has no reservation, or too short a `reservation_time`.
+    pub(super) fn warn(&self, sentinels: u64) {
+        if !self.is_warning_decided.swap(true, Ordering::Relaxed) && sentinels > 0 {
             log::warn!(
                 target: "portalock::setup", sentinels;
                 "sentinels watch this server, but the URL does not name them, so two clients can hold a lock after a failover: \
                  use redis-sentinel://, or reconnect with the reservation_time that portalock doctor --reconnect names"
             );
+        }
+    }
+
+    pub(super) fn are_seen(&self) -> bool {
+        self.are_seen.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn need_count(&self) -> bool {
+        !self.are_seen() && !self.are_counted.load(Ordering::Relaxed)
+    }
+
+    /// Takes the result of a claim, and its count if it had one. A count of zero proves nothing in a pause: the sentinels
+    /// may have just promoted the server, which closes their connections.
+    pub(super) fn note_claim(&self, count: Option<u64>, is_in_pause: bool) {
+        if let Some(sentinels @ 1..) = count
+            && !self.are_seen.swap(true, Ordering::Relaxed)
+        {
+            log::warn!(
+                target: "portalock::setup", sentinels;
+                "sentinels watch this server, but the URL does not name them, so locks with reconnect wait {} s longer after a \
+                 failover or a holder's crash: use redis-sentinel://, or override this with reservation_time in the URL",
+                DEMOTED_WITHIN.as_secs()
+            );
+        }
+        if is_in_pause || count.is_some() {
+            self.are_counted.store(!is_in_pause, Ordering::Relaxed);
         }
     }
 }

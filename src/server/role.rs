@@ -84,10 +84,12 @@ impl RoleWatch {
     /// Lets the next questions count the sentinels, unless the lock's reservation outlasts their failover.
     pub(super) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
         let access = &server.access;
-        let outlasts =
-            |time: Duration| access.reservation_time >= time.saturating_add(DEMOTED_WITHIN);
+        let outlasts = |time: Duration| {
+            server.extends_reservations()
+                || access.reservation_time >= time.saturating_add(DEMOTED_WITHIN)
+        };
         if matches!(self.sentinels, Sentinels::Unasked)
-            && !access.hidden_sentinels.is_known()
+            && !access.hidden_sentinels.is_warning_decided()
             && server.may_hide_sentinels()
             && !reserved_for.is_some_and(outlasts)
         {
@@ -133,7 +135,7 @@ impl RoleWatch {
         }
         if let Sentinels::Due(hidden) = &self.sentinels {
             self.sentinels = Sentinels::Asked(hidden.clone());
-            commands.count_sentinels();
+            commands.count_sentinels(Expect::Sentinels);
         }
     }
 
@@ -154,7 +156,7 @@ impl RoleWatch {
             (Expect::ClusterInfo, Some(node)) => node.read_info(reply),
             (Expect::Sentinels, _) => {
                 if let Sentinels::Asked(hidden) = &self.sentinels {
-                    hidden.read(reply::members_of(reply).unwrap_or(0));
+                    hidden.warn(reply::members_of(reply).unwrap_or(0));
                 }
                 Ok(())
             }

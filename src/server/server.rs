@@ -142,6 +142,11 @@ impl Server {
         !self.was_found() && !matches!(self.location, Location::Local(_))
     }
 
+    /// Whether reservations last longer if there are such sentinels. A `reservation_time` in the URL overrides that.
+    pub(super) fn extends_reservations(&self) -> bool {
+        self.may_hide_sentinels() && self.access.reservation_time.is_zero()
+    }
+
     /// Whether sentinels or a cluster have named the server.
     pub(super) fn was_found(&self) -> bool {
         !matches!(self.kind, Kind::Named)

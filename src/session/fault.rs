@@ -16,7 +16,7 @@ impl Fault {
         Self { reason: LossReason::Protocol, error: Box::new(Error::new(Status::NotRedis, why)) }
     }
 
-    /// A hold has ended. The other locks of the connection come back on another one.
+    /// A hold has ended, or needs a new connection. The other locks of the connection come back on another one.
     pub(super) fn of_hold(reason: LossReason, why: String) -> Self {
         Self { reason, error: Box::new(Error::new(Status::Disconnected, why)) }
     }

@@ -374,17 +374,18 @@ impl Request {
     }
 
     fn claim<T: Transport>(
-        &self,
+        &mut self,
         claim: Claim,
         member: &Member<'_>,
         commands: &mut Commands,
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
-        let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref() else { return };
-        let (names, pause) = (member.names, self.observer.pause(entry));
         let pong = &self.pong(member, now, stream.database());
+        let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref_mut() else { return };
         let claims = &mut stream.reservations;
+        claims.extend(entry);
+        let (names, pause) = (member.names, self.observer.pause(entry));
         claims.term.mutation = member.contender.mutation();
         claims.ask_memory_policy(commands);
         claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, now);

@@ -192,6 +192,7 @@ impl<P: Transport> Session<P> {
         let server = Target::parse(url, &ClientOptions::new())?.single();
         let mut server =
             server.ok_or_else(|| Error::new(Status::Invalid, "more than one server"))?;
+        times.set_least(server.access.reservation_time);
         server.kind = match topology {
             Topology::Single => Kind::Named,
             Topology::Sentinels => Kind::Master(String::new()),

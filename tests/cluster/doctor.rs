@@ -228,3 +228,17 @@ fn the_certificate_of_every_node_is_checked() {
         assert_eq!(finding.severity, Severity::Warning);
     }
 }
+
+#[test]
+fn the_cost_of_the_next_failover_follows_the_node_timeout() {
+    let cluster = Cluster::start();
+    for (timeout, pause, is_long) in [("15000", "58.7 s", true), ("5000", "23.0 s", false)] {
+        for node in &cluster.nodes {
+            node.run::<()>(&["CONFIG", "SET", "cluster-node-timeout", timeout]);
+        }
+        let all = client(&cluster.url()).examine_reconnect(None, LONG).unwrap();
+        let cost = all.iter().find(|finding| finding.subject == "next failover").unwrap();
+        assert!(cost.severity == Severity::Fine && cost.found.contains(pause), "{cost:?}");
+        assert_eq!(cost.found.contains("cluster-node-timeout to 5000"), is_long, "{cost:?}");
+    }
+}

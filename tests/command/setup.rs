@@ -112,6 +112,7 @@ fn sentinels_behind_a_plain_url_are_reported_once_unless_reservations_outlast_th
     };
     assert_eq!(warnings("protocol=3", &[]), 1);
     assert_eq!(warnings("protocol=2&reservation_time=60", &[]), 1);
+    assert_eq!(warnings("protocol=3", &["--reconnect"]), 1);
     assert_eq!(warnings("reservation_time=30", &["--reconnect"]), 1);
     assert_eq!(warnings("reservation_time=60", &["--reconnect"]), 0);
 }

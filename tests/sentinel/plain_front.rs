@@ -4,15 +4,17 @@ use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use portalock::{Finding, Severity, Wait};
 
 use crate::LONG;
 use crate::support::locks::{client, problems};
-use crate::support::reconnect::holds::Hold;
-use crate::support::reconnect::{options, settle};
+use crate::support::reconnect::holds::{Hold, patient};
+use crate::support::reconnect::{options, settle, settled};
 use crate::support::relay::forward;
-use crate::support::sentinel::Estate;
+use crate::support::sentinel::{Estate, MASTER};
+use crate::support::{Server, wait_until};
 
 /// Returns a URL that leads each new connection to the port in `behind`.
 fn front(behind: Arc<AtomicU16>) -> String {
@@ -38,16 +40,92 @@ fn problems_of_reconnect(url: &str) -> Vec<Finding> {
     found
 }
 
+fn next_failover(url: &str) -> String {
+    let all = client(url).examine_reconnect(None, LONG).unwrap();
+    let finding = all.into_iter().find(|finding| finding.subject == "next failover").unwrap();
+    assert_eq!(finding.severity, Severity::Fine);
+    finding.found
+}
+
 #[test]
 fn with_the_parameter_that_the_doctor_names_two_never_hold_in_a_failover() {
+    holds_outlive_a_failover(&Estate::start(), |url| {
+        assert!(
+            problems(url, None).iter().any(|finding| finding.fix.contains("redis-sentinel://"))
+        );
+        let [danger] =
+            problems_of_reconnect(&format!("{url}?reservation_time=1")).try_into().unwrap();
+        assert_eq!(danger.severity, Severity::Danger);
+        let parameter = danger.fix.split(' ').find(|word| word.starts_with("reservation_time="));
+        format!("{url}?{}", parameter.unwrap())
+    });
+}
+
+#[test]
+fn without_a_parameter_two_never_hold_in_a_failover() {
+    holds_outlive_a_failover(&Estate::start(), str::to_owned);
+}
+
+#[test]
+fn sentinels_extend_the_first_reservation_unless_the_url_has_a_time() {
+    let (estate, unwatched) = (Estate::start(), settled());
+    settle(&estate.servers[0]);
+    let life = |server: &Server, query: &str| {
+        let url = format!("redis://127.0.0.1:{}{query}", server.port());
+        let lock = client(&url).lock("job", options()).unwrap();
+        lock.try_acquire().unwrap();
+        let left = Duration::from_millis(server.run(&["PTTL", "job-lock-hold"]));
+        lock.release_wait(LONG).unwrap();
+        left.as_secs()
+    };
+    assert!((25..28).contains(&life(&estate.servers[0], "")));
+    assert!(life(&estate.servers[0], "?reservation_time=1") < 3);
+    assert!(life(&unwatched, "") < 3);
+}
+
+#[test]
+fn holders_follow_the_address_when_the_old_master_has_no_replicas() {
+    needs!(ScriptsAwaitReplicas);
+    let (old, new) = (settled(), Server::with(&[]));
+    let behind = Arc::new(AtomicU16::new(old.port()));
+    let holds = Hold::all(&front(behind.clone()), "jobs", &patient());
+    // The address moves only after a holder has dialled it in vain.
+    let subscriptions = || old.command_counts()["subscribe"];
+    let before = subscriptions();
+    old.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    assert!(wait_until(LONG, || subscriptions() > before));
+    behind.store(new.port(), Ordering::SeqCst);
+    holds.iter().for_each(|hold| hold.has_returned(1));
+}
+
+#[test]
+fn the_doctor_says_what_the_next_failover_costs_and_what_shortens_it() {
     let estate = Estate::start();
+    let says = |url: &str, time: &str, advice: &str| {
+        let found = next_failover(url);
+        assert!(found.contains(time) && found.ends_with(advice), "{found}");
+    };
+    let set_down_after = |millis| {
+        for sentinel in &estate.sentinels {
+            sentinel
+                .ask::<()>(&["SENTINEL", "SET", MASTER, "down-after-milliseconds", millis])
+                .unwrap();
+        }
+    };
+    set_down_after("60000");
+    says(&estate.url_of(&[0]), "151.1 s", "to 5000, and name all sentinels in the URL");
+    says(&estate.url(), "88.8 s", "set down-after-milliseconds to 5000");
+    set_down_after("5000");
+    says(&estate.url(), "14.3 s", "session_timeout and grace");
+    let plain = format!("redis://127.0.0.1:{}", estate.servers[0].port());
+    says(&plain, "29.6 s", "use redis-sentinel:// with down-after-milliseconds 5000");
+    says(&format!("{plain}?reservation_time=45"), "45.0 s", "in the URL asks for that");
+}
+
+/// `configure` makes the clients' URL from that of the front.
+fn holds_outlive_a_failover(estate: &Estate, configure: impl Fn(&str) -> String) {
     let behind = Arc::new(AtomicU16::new(estate.servers[0].port()));
-    let url = front(behind.clone());
-    assert!(problems(&url, None).iter().any(|finding| finding.fix.contains("redis-sentinel://")));
-    let [danger] = problems_of_reconnect(&url).try_into().unwrap();
-    assert_eq!(danger.severity, Severity::Danger);
-    let parameter = danger.fix.split(' ').find(|word| word.starts_with("reservation_time="));
-    let url = format!("{url}?{}", parameter.unwrap());
+    let url = configure(&front(behind.clone()));
     assert_eq!(problems_of_reconnect(&url), []);
 
     settle(&estate.servers[0]);

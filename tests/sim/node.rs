@@ -98,6 +98,10 @@ pub struct Node {
     pub order: Option<CommandOrder>,
     pub refusals: Refusals,
     pub refuses_claims: bool,
+    /// Whether `min-replicas-to-write` stops its scripts.
+    pub lacks_replicas: bool,
+    /// The number of sentinels that are connected to it.
+    pub sentinels: i64,
     /// Whether it reads its data from the disk. Channels work meanwhile, but no keys.
     pub is_loading: bool,
     /// The client whose next message is refused.
@@ -221,6 +225,10 @@ impl Node {
             self.reply(conn, |out| out.extend(b"-ERR refused\r\n"));
         } else if self.refusals.refuses(conn, &words) {
             self.reply(conn, |out| out.extend(b"-BUSY Redis is busy running a script.\r\n"));
+        } else if self.lacks_replicas && words[0].starts_with(b"EVAL") {
+            self.reply(conn, |out| {
+                out.extend(b"-NOREPLICAS Not enough good replicas to write.\r\n")
+            });
         } else if self.is_loading && USE_KEYS.contains(&words[0]) {
             self.reply(conn, |out| {
                 out.extend(b"-LOADING Redis is loading the dataset in memory\r\n")
@@ -374,6 +382,9 @@ impl Node {
 
     fn counted(&self, channel: &[u8]) -> i64 {
         self.counted.set(self.counted.get() + 1);
+        if channel == b"__sentinel__:hello" {
+            return self.sentinels;
+        }
         let count = self.channels.get(channel).map_or(0, BTreeSet::len);
         if self.miscounts.contains(&count) { 139_858_620_478_471 } else { count as i64 }
     }

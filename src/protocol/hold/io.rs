@@ -35,7 +35,7 @@ pub struct Entry {
     pub mode: Mode,
     /// How long the entry lives after a claim.
     pub life: Time,
-    /// The part of that which the member's own times and the topology need. The URL may have asked for more.
+    /// The part of that which the member's own times and the topology need. The URL, or sentinels behind a plain one, may ask for more.
     pub needed: Time,
     /// The key that says since when the server is the master.
     pub master_key: String,

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::{Membership, priority};
 use crate::base::error::Error;
+use crate::base::loss::LossReason;
 use crate::protocol;
 use crate::protocol::hold::{Evidence, Input, Look};
 use crate::protocol::{
@@ -12,8 +13,13 @@ use crate::protocol::{
 use crate::resp::Commands;
 use crate::server::RespStream;
 use crate::session::events::RequestEvent;
+use crate::session::fault::Fault;
 use crate::session::request::{Member, Request};
 use crate::transport::Transport;
+
+/// For which part of its session a holder keeps asking a master without replicas, before it dials the address again. A brief
+/// refusal thus costs no connection, and a lasting one fewer than this many.
+const REDIAL_PART: u32 = 8;
 
 impl Membership {
     /// Passes an input to the hold of a request, by default its own, and sends the commands.
@@ -174,6 +180,11 @@ impl Membership {
         }
         if let Err(refusal) = &verdict {
             request.notify(RequestEvent::Refused(Error::clone(refusal)));
+            let is_holder = request.hold.is_held() || request.hold.is_returning();
+            let patience = self.terms().certain_for() / REDIAL_PART;
+            if is_holder && stream.reservations.may_be_replaced(patience, now) {
+                self.fail(Fault::of_hold(LossReason::Protocol, refusal.to_string()));
+            }
         }
         self.tell(other, Input::Claimed(verdict.unwrap_or(Verdict::Refused)), now, stream);
         if let Some(ahead) = self.request.take_untold_place() {

@@ -2,10 +2,11 @@
 //!
 //! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its network.
 //! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
-//! * [`judge`], [`periods`], [`operator`]: the checks.
+//! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`]: planned failovers, step by step.
 
 mod jobs;
 mod judge;
+mod maintenance;
 mod masters;
 mod operator;
 mod periods;

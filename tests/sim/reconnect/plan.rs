@@ -94,6 +94,8 @@ pub struct Plan {
     pub is_resp2: bool,
     /// Whether the URL has `fixed_server=yes`.
     pub is_fixed: bool,
+    /// The parameter of the URL, in seconds. Zero for none.
+    pub reservation_time: u64,
     pub hides_replication_id: bool,
     pub topology: Topology,
     pub sentinels: usize,
@@ -214,6 +216,7 @@ impl Plan {
             longest_section: dice.pick(&[100 * MS, SECOND, 4 * SECOND, 10 * SECOND]),
             is_resp2,
             is_fixed: !changes_server && seed.is_multiple_of(2),
+            reservation_time: 0,
             hides_replication_id: seed % 4 == 1,
             slip,
             engine: match slip {

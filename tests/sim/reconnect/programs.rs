@@ -316,7 +316,10 @@ impl World {
         let protocol = if self.plan.is_resp2 { "resp2" } else { "resp3" };
         let fixed = if self.plan.is_fixed { "yes" } else { "no" };
         let address = location(self.masters.all[master].address);
-        let url = format!("redis://{address}?protocol={protocol}&fixed_server={fixed}");
+        let least = self.plan.reservation_time;
+        let url = format!(
+            "redis://{address}?protocol={protocol}&fixed_server={fixed}&reservation_time={least}"
+        );
         let Process { times, ballot, .. } = &self.processes[host];
         let now = clock.instant(self.now);
         let mut session = Session::of_client(
@@ -365,12 +368,13 @@ impl Driver for World {
         }
         let at = open.unwrap_or_else(|| self.open(host, usage));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
-        let life = reservation_life(terms, span(overlap));
+        let needed = reservation_life(terms, span(overlap));
+        let life = needed.max(Duration::from_secs(self.plan.reservation_time));
         let entry = |id, mode| Entry {
             id,
             mode,
             life,
-            needed: life,
+            needed,
             master_key: Names::master_key(None),
             term: EntryTerm::None,
         };
