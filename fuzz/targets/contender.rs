@@ -483,6 +483,9 @@ impl Watch {
             | Output::FindMembers
             | Output::Queued { .. }
             | Output::Unqueued
+            | Output::AskHolder(_)
+            | Output::StopAskingHolder(_)
+            | Output::MetCrowd(_)
             | Output::MetLine(_) => {}
         }
         assert_eq!(self.over, phase == Phase::Gone && self.over);

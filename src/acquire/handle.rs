@@ -110,6 +110,10 @@ impl Handle {
         Self { whole: Some(self.clone()), ..part }
     }
 
+    pub(super) fn is_part(&self) -> bool {
+        self.whole.is_some()
+    }
+
     /// Counts what the program sees. That is nothing of a part.
     pub(super) fn count(&self, count: impl FnOnce(&Tally)) {
         if self.whole.is_none() {

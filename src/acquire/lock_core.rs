@@ -14,7 +14,7 @@ use super::holder_info;
 use super::process_holds::ProcessHold;
 use super::tally::Tally;
 use super::wait_reason::WaitReason;
-use crate::base::error::Error;
+use crate::base::error::{Error, Status};
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime, wake};
 use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, pause_hint};
@@ -258,7 +258,12 @@ impl LockCore {
         match notice {
             Notice::Trouble(error) => handle.report(EventKind::Trouble(error)),
             Notice::Reaped(whom) => handle.report(EventKind::Reaped(whom.map(|id| id.to_string()))),
-            Notice::Failed(error, _) => handle.acquired(Err(error)),
+            Notice::Failed(error, _) => {
+                if error.status() == Status::Timeout {
+                    self.pool.busy_locks.note_timeout(self.names.channel(), uptime());
+                }
+                handle.acquired(Err(error));
+            }
             Notice::Granted { .. } => {
                 let list = |on: &Arc<Connection>| {
                     ProcessHold::new(self.names.channel(), handle.latest_hold(), on.address())
@@ -327,9 +332,7 @@ impl RequestObserver for LockCore {
         if let RequestEvent::Reaped(_) = event {
             self.pool.counters().reaped(1);
         }
-        if let RequestEvent::MetLine(has_line) = event {
-            self.pool.busy_locks.note(self.names.channel(), has_line);
-        }
+        self.pool.busy_locks.note(self.names.channel(), &event, uptime);
         if let RequestEvent::Granted { .. }
         | RequestEvent::Queued(_)
         | RequestEvent::Blocked(_)

@@ -33,9 +33,10 @@ impl LockCore {
             ((self.pool.target().learned(), self.pool.credentials().begin()), random());
         let mut inner = self.inner();
         let hold = self.handle.begin(wait, |hold, wait| {
-            if self.pool.busy_locks.has_line(self.names.channel()) {
-                inner.machine.expect_line();
-            }
+            let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
+            // Recipes rely on meeting their rivals on the lock channel.
+            contention.crowd &= !self.handle.is_part();
+            inner.machine.expect(contention);
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
         })?;
         inner.login = login;

@@ -10,7 +10,6 @@
 //! Start with `Connection::serve` in `connection/caller.rs` and `Connection::attend` in `connection/polling.rs`.
 
 mod awaiting;
-mod busy_locks;
 mod churn;
 mod connection;
 mod connector;

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use super::busy_locks::BusyLocks;
 use super::connection::Connection;
 use super::connection::caller::Reader;
 use super::connector::Connector;
@@ -23,7 +22,7 @@ use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::protocol::Terms;
 use crate::routing::Target;
-use crate::session::{Membership, RequestObserver, Usage};
+use crate::session::{BusyLocks, Membership, RequestObserver, Usage};
 use crate::transport::Address;
 
 /// How often an acquire or a query immediately tries another node, if the cluster redirects it.

@@ -37,6 +37,7 @@ pub(super) enum Purpose {
 pub(super) struct Expected {
     pub(super) line: bool,
     pub(super) timed_out: bool,
+    pub(super) crowd: bool,
     /// Whether foreign members take turns.
     pub(super) turn: bool,
 }
@@ -102,6 +103,7 @@ impl Expected {
             (true, false) => contender.expecting_line(),
             (true, true) => contender.expecting_long_line(),
         };
+        let contender = if self.crowd { contender.expecting_crowd() } else { contender };
         if self.turn { contender.expecting_turn() } else { contender }
     }
 }

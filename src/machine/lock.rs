@@ -20,7 +20,7 @@ use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
 use crate::protocol::hold::Deadline;
 use crate::protocol::{Entry, HolderId, Mode, Mutant, Terms};
-use crate::session::{AttemptId, Comeback, Orphan, RequestEvent, Usage};
+use crate::session::{AttemptId, Comeback, Contention, Orphan, RequestEvent, Usage};
 
 /// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
 /// every few seconds.
@@ -184,9 +184,12 @@ impl<C: Clone> Machine<C> {
         !self.is_latest(Some(hold)) || self.acquiring().is_none_or(Acquire::has_news)
     }
 
-    /// Lets the next acquire go straight into the line.
-    pub fn expect_line(&mut self) {
-        self.expected.line = true;
+    /// Tells the next acquire what other lock objects of the client have just met.
+    pub fn expect(&mut self, Contention { line, timeout, crowd }: Contention) {
+        self.expected.line |= line;
+        self.expected.timed_out |= timeout;
+        // Only a member learns of a new master's pause, and of the end of a period.
+        self.expected.crowd = crowd && !self.settings.reconnects() && !self.settings.has_periods;
     }
 
     /// Begins [`Job::Acquire`]. `random` has to differ from that of all other acquires.

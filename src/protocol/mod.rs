@@ -12,6 +12,7 @@ mod contender;
 pub mod eviction;
 mod health_checks;
 pub mod hold;
+mod holder_query;
 mod id;
 mod message;
 mod mutant;

@@ -144,6 +144,8 @@ pub enum Mutant {
     ReapAbsent,
     /// Leaves no note about a silent member for later waiters.
     NeverNote,
+    /// Refuses a try at a crowded lock because the lock channel has a subscriber.
+    RefuseByCount,
     /// Does not remove the note about itself.
     KeepNote,
     /// Leaves the reap scan to the waiters ahead, even if the acquire ends before its own turn.

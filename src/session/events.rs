@@ -39,6 +39,8 @@ pub enum RequestEvent {
     Unqueued,
     /// Whether the acquire has found a line of waiters off the lock channel.
     MetLine(bool),
+    /// Whether a try has found the lock crowded.
+    MetCrowd(bool),
     /// Other members do not answer. The request waits for them.
     Unanswered,
     /// Whether it searches for silent members now.

@@ -11,6 +11,7 @@
 //! in [`attempts`].
 
 mod attempts;
+mod busy_locks;
 mod channel;
 mod channels;
 mod directory;
@@ -32,6 +33,7 @@ mod timers;
 mod usage;
 
 pub use attempts::Ask;
+pub use busy_locks::{BusyLocks, Contention};
 pub use channel::Stopped;
 pub(crate) use directory::{Directory, SharedDirectory};
 pub use events::{AttemptId, Obstacle, Orphan, RequestEvent};

@@ -39,7 +39,9 @@ pub use crate::routing::router::{
 };
 use crate::server::{Kind, RespVersion};
 use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
-pub use crate::session::{AttemptId, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage};
+pub use crate::session::{
+    AttemptId, BusyLocks, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage,
+};
 pub use crate::transport::{Address, Found, Location, Transport};
 
 /// What leads a client to its server.

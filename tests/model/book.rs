@@ -507,11 +507,15 @@ impl<'a> Book<'a> {
                 };
                 Effect::Answer { to, stale, state }
             }
+            Output::AskHolder(_) | Output::StopAskingHolder(_) => {
+                unreachable!("no member expects a crowd")
+            }
             Output::Granted => Effect::Granted,
             Output::Queued { .. }
             | Output::Unqueued
             | Output::BackOff { .. }
             | Output::MetLine(_)
+            | Output::MetCrowd(_)
             | Output::OfferTurn => {
                 return None;
             }

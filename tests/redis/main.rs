@@ -74,6 +74,7 @@ mod storm;
 mod timeouts;
 #[cfg(feature = "tls")]
 mod tls;
+mod tries;
 mod trouble;
 mod unusable;
 mod verify;

@@ -102,6 +102,7 @@ impl World {
         let mode = if self.dice.below(8) < role.reads { Mode::Shared } else { Mode::Exclusive };
         self.holds += 1;
         let (hold, arrival, random) = (HoldId(self.holds), self.arrival(actor), self.dice.word());
+        self.expect_contention(actor);
         self.change(actor, |machine, now| {
             machine.acquire(hold, mode, wait, arrival, random, now.instant)
         })
@@ -207,6 +208,7 @@ impl World {
         let is_its = |actor: &&usize| self.actors[**actor].attempt == attempt;
         let Some(actor) = self.hosts[host].actors.iter().find(is_its).copied() else { return };
         self.trace(|| format!("actor {actor} is told {what:?}"));
+        self.note_contention(actor, &what);
         if let RequestEvent::Failed(_) = what {
             self.has_failed(actor);
         }
@@ -221,6 +223,7 @@ impl World {
             true => self.stats.timeouts += 1,
             false => self.stats.failures += 1,
         }
+        self.judge_failure(actor, status);
         self.judge.ended(actor, self.now);
         self.rest(actor);
     }

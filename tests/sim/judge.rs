@@ -91,7 +91,7 @@ pub struct Judge {
     /// The longest time for which no actor held a lock while one attempt waited.
     pub longest_idle: Moment,
     /// When the latest hold ended.
-    freed_at: Moment,
+    pub freed_at: Moment,
 }
 
 impl Judge {

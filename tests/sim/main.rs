@@ -17,6 +17,7 @@
 mod acts;
 mod agenda;
 mod clock;
+mod contention;
 mod counters;
 #[path = "../support/dice.rs"]
 mod dice;

@@ -8,6 +8,7 @@ use portalock::simulation::Directory;
 
 use crate::agenda::{Agenda, Event, MS, Moment, SECOND};
 use crate::clock::Clock;
+use crate::contention::ContentionMemory;
 use crate::dice::Dice;
 use crate::faults::ALL_FAULTS;
 use crate::host::{Actor, Doing, Host};
@@ -58,6 +59,7 @@ pub struct World {
     /// The number of the latest acquire of all.
     pub holds: u64,
     pub judge: Judge,
+    pub contention: Option<ContentionMemory>,
     pub beliefs: Vec<Belief>,
     pub stats: Stats,
     trace: Option<Box<dyn FnMut(String)>>,
@@ -116,6 +118,7 @@ impl World {
             names,
             holds: 0,
             judge: Judge::new(&setup),
+            contention: None,
             beliefs: Vec::new(),
             stats: Stats::default(),
             trace: None,

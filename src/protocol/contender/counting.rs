@@ -69,6 +69,7 @@ impl Contender {
     pub(super) fn on_counted(&mut self, now: Time, members: u64, audience: Audience) {
         self.counting = false;
         match &mut self.stage {
+            Stage::AskingHolder { query: None, .. } => self.ask_holder(now, members),
             Stage::BackedOff(absence) => {
                 absence.counted_at = now;
                 let lasts = absence.turn.as_mut().is_some_and(|turn| turn.lasts(now, members));

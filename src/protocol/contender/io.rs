@@ -29,6 +29,8 @@ pub enum Input {
     Counter(Counter),
     /// A member on the lock channel has answered [`Output::AskAlive`].
     Alive,
+    /// A member has answered [`Output::AskHolder`] that it holds the lock.
+    HolderAnswered,
     /// The reply to [`Output::Call`]. It is `None` if the server refuses the call.
     Called(Option<Front>),
     /// A ping on the lock channel. The own pings come back, too.
@@ -148,6 +150,10 @@ pub enum Output {
     /// Ask the members on the lock channel for a sign of life, as an observer does. The answers come
     /// to the channel of the own ticket.
     AskAlive,
+    /// Subscribe to the response channel with this token, and ping the lock channel as an observer does.
+    AskHolder(u128),
+    /// Unsubscribe from that channel.
+    StopAskingHolder(u128),
     /// Publish a ping, and count its receivers.
     Ask {
         /// The number of the ping. Each ping has its own response channel
@@ -206,6 +212,8 @@ pub enum Output {
     /// Remember whether there is a line. The next acquire of this lock object has to use
     /// [`expecting_line`](super::Contender::expecting_line) if there is one.
     MetLine(bool),
+    /// Remember whether the client's next tries have to use [`expecting_crowd`](super::Contender::expecting_crowd).
+    MetCrowd(bool),
     /// Send a message to the own response channel. It has to come back.
     Verify {
         /// The number of the verification.
@@ -245,7 +253,7 @@ pub enum Phase {
     Waiting,
     /// The contender is leaving the lock channel, and goes into the line.
     EnteringLine,
-    /// The contender is off the lock channel, and waits for its ticket.
+    /// The contender is off the lock channel, and waits for its ticket, or as a try for the holder's answer.
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,

@@ -27,6 +27,8 @@ const LOOK_EACH: Time = Time::from_millis(20);
 const LOOK_EVERY: Time = Time::from_secs(1);
 /// A line with more waiters is long. They can rely on each other to notice a fault.
 const SHORT: u32 = 32;
+/// In a line with more waiters, short acquires that follow a timeout may give up their places early.
+const OVERLOADED: u32 = 2 * SHORT;
 /// A line of unknown length counts as long, but not as so long that a waiter gives up.
 const LEAST_GUESS: u32 = 40;
 /// Each call that passes over waiters goes to twice as many as the one before, up to this number.
@@ -86,6 +88,8 @@ pub(super) struct Waiter {
 #[derive(Clone, Debug)]
 struct Standing {
     waiter: Waiter,
+    /// Whether its timeout is short, and an acquire of its client has just timed out.
+    expects_overload: bool,
     since: Time,
     /// The number of waiters ahead that the acquire was told. Until then it does not time out.
     told: Option<usize>,
@@ -166,8 +170,8 @@ impl Line {
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
         // Of short acquires that time out again and again, a few are enough to find dead members.
         let follows_timeout = self.has_counted() && self.call.seats == 0;
-        let is_spare =
-            waiter.is_hasty() && follows_timeout && !waiter.jitter.is_multiple_of(SAMPLE);
+        let expects_overload = waiter.is_hasty() && follows_timeout;
+        let is_spare = expects_overload && !waiter.jitter.is_multiple_of(SAMPLE);
         if is_spare && self.is_hopeless(now, waiter) {
             let ahead = self.length as usize;
             self.place = Place::OutOfTime { ahead };
@@ -178,7 +182,8 @@ impl Line {
         } else {
             Question::Unasked
         };
-        let standing = Standing { waiter, since: now, told: None, seated: (0, 0), question };
+        let standing =
+            Standing { waiter, expects_overload, since: now, told: None, seated: (0, 0), question };
         self.place = Place::Standing(Box::new(standing));
         out.push_back(Output::EnterLine);
         self.call(now, Cause::Entered, out);
@@ -200,7 +205,7 @@ impl Line {
     /// Waiters that all time out would only slow down the server, until nobody is served.
     fn is_hopeless(&self, now: Time, waiter: Waiter) -> bool {
         let needed = now.saturating_mul(self.length.saturating_mul(2));
-        self.length > 2 * SHORT && waiter.gives_up_at.is_some_and(|end| end < needed)
+        self.length > 2 * OVERLOADED && waiter.gives_up_at.is_some_and(|end| end < needed)
     }
 
     /// Leaves the line for a seat. Returns the id after which the contender has to join. Then it has to
@@ -449,6 +454,10 @@ impl Line {
             // arrives. So they leave first, and follow a call that crosses their leaving.
             (Timer::OutOfTime, _) => {
                 let end = told.and(waiter.gives_up_at).filter(|end| !end.is_zero())?;
+                // Otherwise each waiter would reach the front just before its timeout, and waste a seat.
+                if self.length > OVERLOADED && self.standing()?.expects_overload {
+                    return Some(end / 2);
+                }
                 return Some(end.saturating_sub(self.slowest.saturating_mul(3).min(end / 8)));
             }
             _ => return None,

@@ -16,10 +16,12 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod trying;
 
 use std::collections::VecDeque;
 
 use super::Time;
+use super::holder_query::HolderQuery;
 use super::id::{HolderId, MemberId, ReplyTo};
 use super::message::{Answer, Asker, Audience, Event, Mode, Ping, Standing, State};
 use super::mutant::Mutant;
@@ -60,6 +62,7 @@ impl Contender {
             Input::Follows(id) => self.line.note_member(id),
             Input::Counter(counter) => self.on_counter(now, counter),
             Input::Alive => self.line.on_alive(now, &mut self.outputs),
+            Input::HolderAnswered => self.on_holder_answered(),
             Input::Called(front) => {
                 let come = self.line.on_reply(now, front, &mut self.outputs);
                 come.into_iter().for_each(|come| self.come(now, come));
@@ -118,6 +121,9 @@ impl Contender {
             self.round_trip = now.saturating_sub(self.begun_at);
         }
         let is_alone = members == 1 && (!heard_ping || self.is_mutant(Mutant::AloneDespitePing));
+        if self.is_trying_writer() && (members > 2 || line > 0) {
+            self.outputs.push_back(Output::MetCrowd(true));
+        }
         match self.finds_a_line(writers, line) {
             true => self.go_to_line(heard_ping),
             false if is_alone => self.grant(now),
@@ -140,7 +146,13 @@ impl Contender {
                     self.line.note_member(id);
                 }
             }
-            Asker::Observer => {}
+            Asker::Observer => {
+                if let ReplyTo::Token(token) = ping.reply_to
+                    && HolderQuery::of_token(token).is_some_and(|query| !self.answers(query))
+                {
+                    return;
+                }
+            }
             Asker::Foreign => {
                 self.waiting_mut().into_iter().for_each(|waiting| waiting.needs_new_ping = true)
             }
@@ -209,7 +221,10 @@ impl Contender {
             Stage::EnteringLine { .. } => (State::Leaving, None),
             // Only observers ask in the line.
             Stage::InLine => (State::Waiting, None),
-            Stage::DrawingTicket | Stage::BackedOff(_) | Stage::Gone => return None,
+            Stage::AskingHolder { .. }
+            | Stage::DrawingTicket
+            | Stage::BackedOff(_)
+            | Stage::Gone => return None,
         };
         Some(if foreign {
             self.answer_to_foreign(state, holds)
@@ -284,6 +299,10 @@ impl Contender {
 
     fn leave(&mut self, now: Time) {
         match self.stage {
+            Stage::AskingHolder { .. } => {
+                self.outputs.extend(self.holder_query().map(Output::StopAskingHolder));
+                return self.gone();
+            }
             Stage::Held(_) => self.leave_channel(Some(self.wants)),
             Stage::Joining { .. } | Stage::Waiting(_) => self.leave_channel(None),
             // The lock channel is being left already.

@@ -5,12 +5,20 @@ use std::hash::{Hash, Hasher};
 use super::io::Phase;
 use super::reap_scan::{ReapScan, Trial};
 use crate::protocol::Time;
+use crate::protocol::holder_query::HolderQuery;
 use crate::protocol::id::{HolderId, MemberId};
 use crate::protocol::message::Mode;
 use crate::protocol::probe::Probe;
 
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
+    /// A try has not joined yet, and asks whether a member holds the lock.
+    AskingHolder {
+        /// `None` until the server has counted the members.
+        query: Option<HolderQuery>,
+        /// When it stops waiting for the answer.
+        joins_at: Option<Time>,
+    },
     /// The join pipeline is under way.
     Joining {
         /// Whether a ping has come since the subscription.
@@ -197,7 +205,7 @@ impl Stage {
             Self::Joining { .. } => Phase::Joining,
             Self::Waiting(_) => Phase::Waiting,
             Self::EnteringLine { .. } => Phase::EnteringLine,
-            Self::DrawingTicket => Phase::DrawingTicket,
+            Self::AskingHolder { .. } | Self::DrawingTicket => Phase::DrawingTicket,
             Self::InLine => Phase::InLine,
             Self::BackingOff(_) => Phase::BackingOff,
             Self::BackedOff(_) => Phase::BackedOff,
@@ -213,6 +221,7 @@ impl Hash for Stage {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.phase().hash(hasher);
         match self {
+            Self::AskingHolder { query, joins_at } => (query, joins_at.is_some()).hash(hasher),
             Self::Joining { heard_ping } => heard_ping.hash(hasher),
             Self::Waiting(waiting) => {
                 (waiting.needs_new_ping, &waiting.probe, &waiting.reap_scan).hash(hasher);

@@ -105,7 +105,7 @@ impl Contender {
     }
 
     /// Like [`expecting_line`](Self::expecting_line), but the acquire stays out of a line that is far
-    /// too long for its timeout. Use this if the previous acquire of the lock object has timed out.
+    /// too long for its timeout. Use this if an acquire of the lock has just timed out.
     #[must_use]
     pub fn expecting_long_line(mut self) -> Self {
         self = self.expecting_line();
@@ -141,7 +141,10 @@ impl Contender {
 
     /// Moves the contender to a shared connection. Call this before any input.
     pub fn move_to_shared_connection(&mut self, shared_id: SharedConnectionId) {
-        if !matches!(self.stage, Stage::Joining { .. } | Stage::Held(_)) {
+        if !matches!(
+            self.stage,
+            Stage::Joining { .. } | Stage::Held(_) | Stage::AskingHolder { .. }
+        ) {
             // Waiters of one client wait for each other first.
             (self.counting, self.line) = (false, Line::new(self.timing.seats()));
             self.join_first();

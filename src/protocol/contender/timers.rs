@@ -21,6 +21,7 @@ impl Contender {
     pub fn due(&self, timer: Timer) -> Option<Time> {
         match &self.stage {
             Stage::Waiting(waiting) => self.due_waiting(waiting, timer),
+            Stage::AskingHolder { joins_at, .. } if timer == Timer::Rejoin => *joins_at,
             Stage::InLine => self.due_in_line(timer),
             Stage::BackedOff(absence) => self.due_backed_off(absence, timer),
             Stage::Held(holding) => self.due_held(holding, timer),
@@ -118,6 +119,7 @@ impl Contender {
             Timer::Count => self.count(),
             Timer::Recheck if self.is_held() => self.forget_members(),
             Timer::Recheck => self.recheck(now),
+            Timer::Rejoin if self.holder_query().is_some() => self.join_unrefused(now),
             Timer::Rejoin => self.come_back(now),
             Timer::Look | Timer::LivenessCheck | Timer::OutOfTime | Timer::Call => {
                 let come = self.line.on_timer(now, timer, &mut self.outputs);

@@ -263,6 +263,9 @@ impl Membership {
         let ReplyTo::Token(token) = names.reply_to(std::str::from_utf8(channel).ok()?) else {
             return None;
         };
+        if self.contender.holder_query() == Some(token) {
+            return is_of_holder(payload).then_some(Input::HolderAnswered);
+        }
         if Names::is_of_writers(token) {
             let event = || wire::read_event(payload).map(Input::Event);
             return wire::read_ping(names, payload).map(Input::Ping).or_else(event);
@@ -295,6 +298,12 @@ impl Membership {
         databases::compare(names.channel(), self.database, holder_info.db);
         Some(Input::Pong { number, record })
     }
+}
+
+/// Whether this answer shows that its sender holds the lock. A foreign member can give the same answer while it waits.
+fn is_of_holder(payload: &[u8]) -> bool {
+    let standing = wire::read_pong(payload, 0).record.standing;
+    matches!(standing, Standing::Queue { state: State::Held, .. }) && !wire::is_withheld(payload)
 }
 
 /// Whether this answer shows that a member on the lock channel is alive and stays there.

@@ -135,6 +135,11 @@ impl Membership {
             Output::LeaveLine { confirm } => commands.leave_line(&self.line_channels(), confirm),
             Output::Call(call) => commands.call(names, self.contender.ticket(), call),
             Output::AskAlive => self.ask_alive_channel(commands),
+            Output::AskHolder(token) => {
+                commands.open_response(names.token_channel(token));
+                self.ask_as_observer(token, commands);
+            }
+            Output::StopAskingHolder(token) => commands.drop_response(names.token_channel(token)),
             Output::Ask { number, exact, subscribe, drop, audience } => {
                 self.ask(number, exact, subscribe, audience, commands);
                 self.needs_role = !commands.role_age.is_zero();
@@ -178,6 +183,7 @@ impl Membership {
                 self.request.unqueue();
             }
             Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
+            Output::MetCrowd(crowd) => self.request.notify(RequestEvent::MetCrowd(crowd)),
             Output::Leave => {
                 self.leave(is_silent, commands);
                 self.marks_turn |= self.contender.gives_turn();
@@ -251,10 +257,18 @@ impl Membership {
 
     /// Asks the members on the lock channel as an observer. The answers come to the channel of the own ticket.
     fn ask_alive_channel(&self, commands: &mut Commands) {
+        if let Some(ticket) = self.contender.ticket() {
+            self.ask_as_observer(Names::ticket_token(ticket), commands);
+        }
+    }
+
+    fn ask_as_observer(&self, token: u128, commands: &mut Commands) {
         let names = &self.owner.names;
-        let Some(ticket) = self.contender.ticket() else { return };
-        let (reply_to, asker) = (ReplyTo::Token(Names::ticket_token(ticket)), Asker::Observer);
-        let ping = Ping { reply_to, asker, audience: Audience::All };
+        let ping = Ping {
+            reply_to: ReplyTo::Token(token),
+            asker: Asker::Observer,
+            audience: Audience::All,
+        };
         commands.ask_members(names.channel(), &wire::write_ping(names, &ping));
     }
 

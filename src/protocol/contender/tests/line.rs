@@ -26,7 +26,8 @@ fn writer(timeout: Option<Time>) -> Bench {
 pub(super) fn in_line(timeout: Option<Time>) -> Bench {
     let mut bench = writer(timeout);
     let leaves = [Output::MetLine(true), Output::LeaveForLine { known: false }, Output::DrawTicket];
-    assert_eq!(bench.on(joined(5, 7)), leaves);
+    let of_try = bench.contender.timing().non_blocking.then_some(Output::MetCrowd(true));
+    assert_eq!(bench.on(joined(5, 7)), [of_try.as_slice(), &leaves].concat());
     assert_eq!(bench.on(Input::Unsubscribed), []);
     assert_eq!(bench.on(Input::Drawn(Some(OWN))), [Output::EnterLine, calls_as(Cause::Entered, 4)]);
     bench

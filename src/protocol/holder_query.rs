@@ -1,0 +1,37 @@
+//! An observer's ping that only holders need to answer. The token of its response channel marks it, so members of earlier
+//! versions answer it like any other.
+
+use super::id::HolderId;
+
+/// The bits of a token above the sample. No other ping has them, because its token begins with the time.
+const MARK: u128 = 1 << 7;
+/// Of many readers, at least this many are expected to answer.
+const SAMPLE: u64 = 6;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct HolderQuery {
+    /// One reader in two to this power answers.
+    sample_bits: u8,
+    random: u64,
+}
+
+impl HolderQuery {
+    pub(super) fn new(asker: HolderId, members: u64) -> Self {
+        let sample_bits = (members / SAMPLE).clamp(1, 1 << 15).ilog2() as u8;
+        Self { sample_bits, random: (asker.0 ^ asker.0 >> 64) as u64 }
+    }
+
+    pub(super) fn token(self) -> u128 {
+        MARK << 72 | u128::from(self.sample_bits) << 64 | u128::from(self.random)
+    }
+
+    pub(super) fn of_token(token: u128) -> Option<Self> {
+        (token >> 72 == MARK)
+            .then_some(Self { sample_bits: (token >> 64) as u8 & 15, random: token as u64 })
+    }
+
+    /// Whether a reader with this random number is in the sample.
+    pub(super) fn picks(self, reader: u32) -> bool {
+        (self.random ^ u64::from(reader)).trailing_zeros() >= self.sample_bits.into()
+    }
+}

@@ -1,0 +1,103 @@
+//! The locks at which a client has just met contention. Most programs make a new lock object for each acquire, which would have
+//! to find that out anew. All times are uptimes.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::events::RequestEvent;
+
+/// How many locks are remembered at most. A wrong answer costs only round trips.
+const PLACES: usize = 32;
+/// The bits of a mark that have the time, in eighths of a second. The others have a hash of the lock channel.
+const TIME: u64 = 0xffff_ffff;
+/// For how many eighths of a second a mark counts. After that, one acquire joins the lock channel to look again.
+const REMEMBERED: u64 = 16;
+
+/// What the recent acquires of one lock have met.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Contention<T = bool> {
+    /// One has found a line.
+    pub line: T,
+    /// One has timed out.
+    pub timeout: T,
+    /// One that did not wait has found several members.
+    pub crowd: T,
+}
+
+/// The table of one client.
+#[derive(Default)]
+pub struct BusyLocks([Contention<AtomicU64>; PLACES]);
+
+impl BusyLocks {
+    /// Notes an event of an attempt, if it is about contention.
+    pub fn note(&self, channel: &str, event: &RequestEvent, clock: impl Fn() -> Duration) {
+        match *event {
+            RequestEvent::MetLine(is_met) => {
+                self.mark(channel, |place| &place.line, is_met.then(clock))
+            }
+            RequestEvent::MetCrowd(is_met) => {
+                self.mark(channel, |place| &place.crowd, is_met.then(clock))
+            }
+            _ => {}
+        }
+    }
+
+    /// Notes that an acquire has timed out.
+    pub fn note_timeout(&self, channel: &str, now: Duration) {
+        self.mark(channel, |place| &place.timeout, Some(now));
+    }
+
+    /// Sets a mark, or removes it without a time.
+    fn mark(
+        &self,
+        channel: &str,
+        which: fn(&Contention<AtomicU64>) -> &AtomicU64,
+        at: Option<Duration>,
+    ) {
+        let (place, hash) = self.find(channel);
+        let mark = which(place);
+        if at.is_some() || mark.load(Ordering::Relaxed) & !TIME == hash {
+            mark.store(at.map_or(0, |at| hash | ticks(at)), Ordering::Relaxed);
+        }
+    }
+
+    /// What the next acquire has to expect. It reads the clock only for a lock with a mark.
+    pub fn contention(&self, channel: &str, clock: impl Fn() -> Duration) -> Contention {
+        let (place, hash) = self.find(channel);
+        let counts = |mark: &AtomicU64| {
+            let mark = mark.load(Ordering::Relaxed);
+            mark & !TIME == hash && ticks(clock()).wrapping_sub(mark & TIME) < REMEMBERED
+        };
+        Contention {
+            line: counts(&place.line),
+            timeout: counts(&place.timeout),
+            crowd: counts(&place.crowd),
+        }
+    }
+
+    fn find(&self, channel: &str) -> (&Contention<AtomicU64>, u64) {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(channel);
+        (&self.0[hash as usize % PLACES], hash & !TIME)
+    }
+}
+
+fn ticks(uptime: Duration) -> u64 {
+    (uptime.as_millis() / 125) as u64 & TIME
+}
+
+#[test]
+fn a_line_is_remembered_for_its_lock_until_it_is_gone() {
+    let busy = BusyLocks::default();
+    let note = |channel: &str, is_met| {
+        busy.note(channel, &RequestEvent::MetLine(is_met), Duration::default)
+    };
+    let has_line =
+        |channel: &str, second| busy.contention(channel, || Duration::from_secs(second)).line;
+    note("jobs", true);
+    let others = (0..1_000).map(|number| format!("job-{number}"));
+    assert!(others.inspect(|other| note(other, false)).all(|other| !has_line(&other, 0)));
+    assert!(has_line("jobs", 1) && !has_line("jobs", 2));
+    note("jobs", false);
+    assert!(!has_line("jobs", 0));
+}

@@ -1,0 +1,133 @@
+//! Tries and short timeouts at a popular lock, in processes that remember contention as a client does.
+
+use portalock::protocol::Mutant;
+use portalock::simulation::{BusyLocks, RequestEvent};
+use portalock::{Status, Wait};
+
+use crate::agenda::{MS, Moment, SECOND, span};
+use crate::dice::Dice;
+use crate::setup::{Role, Setup};
+use crate::world::{Outcome, World};
+
+/// What the scenes of this file add to a world with one lock.
+pub struct ContentionMemory {
+    of_hosts: Vec<BusyLocks>,
+    /// When the latest acquire has ended without the lock.
+    failed_at: Moment,
+}
+
+impl World {
+    fn busy_locks(&self, actor: usize) -> Option<&BusyLocks> {
+        Some(&self.contention.as_ref()?.of_hosts[self.setup.actors[actor].host])
+    }
+
+    pub fn expect_contention(&mut self, actor: usize) {
+        let Some(busy) = self.busy_locks(actor) else { return };
+        let contention = busy.contention("", || span(self.now));
+        self.actors[actor].machine.expect(contention);
+    }
+
+    pub fn note_contention(&self, actor: usize, event: &RequestEvent) {
+        if let Some(busy) = self.busy_locks(actor) {
+            busy.note("", event, || span(self.now));
+        }
+    }
+
+    /// A refusal is true only if another actor has held or wanted the lock during the try.
+    pub fn judge_failure(&mut self, actor: usize, status: Status) {
+        let Some(memory) = &mut self.contention else { return };
+        let last_rival =
+            std::mem::replace(&mut memory.failed_at, self.now).max(self.judge.freed_at);
+        let is_alone = self.judge.holds.is_empty() && self.judge.waits.len() == 1;
+        if status == Status::Timeout {
+            memory.of_hosts[self.setup.actors[actor].host].note_timeout("", span(self.now));
+        } else if is_alone && last_rival < self.judge.waits[&actor].begun.at {
+            self.judge.violates(format!("actor {actor} is refused a free lock"));
+        }
+    }
+}
+
+fn role(wait: Wait, section: Moment, think: Moment) -> Role {
+    Role {
+        host: 0,
+        lock: 0,
+        reads: 0,
+        waits: [wait; 2],
+        section: (section, section),
+        think: (0, think),
+        starts: 0,
+        session: None,
+        health_every: 60 * SECOND,
+        fencing: false,
+        cancels: 0,
+    }
+}
+
+fn run(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup)) -> Outcome {
+    let mut dice = Dice::with_seed(seed);
+    let mut setup = Setup {
+        hosts,
+        locks: 1,
+        actors: roles
+            .into_iter()
+            .enumerate()
+            .map(|(n, role)| Role { host: n % hosts, ..role })
+            .collect(),
+        latency: (9 * MS, 10 * MS),
+        spike: None,
+        unavailable: vec![SECOND],
+        skew: 0,
+        faults: Vec::new(),
+        faults_until: 0,
+        acquires_until: 10 * SECOND,
+        channel_waiters: 3,
+        shares: vec![false; hosts],
+        ..Setup::draw(&mut dice)
+    };
+    change(&mut setup);
+    let mut world = World::new(setup, dice);
+    let of_hosts = (0..hosts).map(|_| BusyLocks::default()).collect();
+    world.contention = Some(ContentionMemory { of_hosts, failed_at: 0 });
+    world.run()
+}
+
+fn tries_beside_late_releases(seed: u64, mutant: Option<Mutant>) -> Option<String> {
+    let roles = vec![role(Wait::Once, 300 * MS, SECOND); 6];
+    let change = |setup: &mut Setup| {
+        (setup.latency, setup.mutant, setup.is_resp2) =
+            ((MS, 30 * MS), mutant, seed.is_multiple_of(3));
+        (setup.shares[0], setup.acquires_until) = (true, 30 * SECOND);
+    };
+    run(seed, 3, roles, change).violation
+}
+
+#[test]
+fn a_try_after_the_last_release_is_not_refused() {
+    for seed in 1..=40 {
+        assert_eq!(tries_beside_late_releases(seed, None), None, "seed {seed}");
+    }
+    assert!(
+        (1..=200)
+            .any(|seed| tries_beside_late_releases(seed, Some(Mutant::RefuseByCount)).is_some())
+    );
+}
+
+#[test]
+fn a_refused_try_costs_few_commands_behind_a_writer_and_behind_many_readers() {
+    for (holders, reads, most) in [(1, 0, 8), (100, 8, 30)] {
+        let mut roles = vec![Role { reads, ..role(Wait::Forever, 11 * SECOND, 0) }; holders];
+        roles.extend(vec![Role { starts: SECOND, ..role(Wait::Once, 0, 200 * MS) }; 16]);
+        let Outcome { violation, stats, .. } = run(1, 16, roles, |_| ());
+        assert_eq!(violation, None);
+        assert!(stats.timeouts > 500 && stats.commands <= most * stats.timeouts, "{stats:?}");
+    }
+}
+
+#[test]
+fn short_timeouts_under_overload_keep_the_lock_busy() {
+    let roles = vec![role(Wait::For(span(700 * MS)), 20 * MS, 400 * MS); 256];
+    let Outcome { violation, stats, .. } = run(1, 8, roles, |_| ());
+    assert_eq!(violation, None);
+    // A hold and a hand-over take 40 ms, so 250 are possible.
+    assert!(stats.sections >= 200, "{stats:?}");
+}
