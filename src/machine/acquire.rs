@@ -505,7 +505,7 @@ impl<C: Clone> Acquire<C> {
     }
 }
 
-/// Whether an attempt can fail like this because the lock has moved. A doubt is costly: no lock of the client joins in a cluster
+/// Whether an attempt can fail like this because the lock has moved. A doubt is costly: no lock of the client joins at that node
 /// until a new connection has asked for the slots.
 fn doubts_topology(status: Status) -> bool {
     use Status::*;

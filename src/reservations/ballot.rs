@@ -74,9 +74,11 @@ impl Ballot {
         Self { votes: vec![None; named], believed: None, accepts_minority, mutation }
     }
 
-    /// Records the answer from the address with this index.
+    /// Records the answer from the address with this index, unless a later one has overtaken it.
     pub fn record(&mut self, at: usize, vote: Vote) {
-        self.votes[at] = Some(vote);
+        if self.votes[at].as_ref().is_none_or(|known| known.asked <= vote.asked) {
+            self.votes[at] = Some(vote);
+        }
     }
 
     /// Records the answer by which the client has found the master.

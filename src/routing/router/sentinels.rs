@@ -25,6 +25,8 @@ const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
 const DEFAULT_TRUST: Duration = Duration::from_secs(10);
 /// How much later than after its limit for silence a sentinel notices that it is cut off: the time between two pings.
 const NOTICES_LATE: Duration = Duration::from_secs(1);
+/// For how long caches may give the old address of a name that a new process has taken. Kubernetes keeps answers for 30 s.
+const DNS_SETTLES: Duration = Duration::from_secs(60);
 
 /// What the sentinels of a URL have said.
 #[derive(Default)]
@@ -58,6 +60,8 @@ struct Master {
     found: Found<Address>,
     /// When the latest question was asked that any sentinel has answered with this master.
     confirmed: Instant,
+    /// When a sentinel has first reported the present process under the name of an earlier one.
+    replaced: Option<Instant>,
 }
 
 /// What follows from one reply.
@@ -286,6 +290,9 @@ impl SentinelRoutes {
     /// without DNS. A new process may have the old name at a new address.
     pub(super) fn addresses_for(&self, report: &MasterReport) -> Option<Found<Address>> {
         let master = self.master.as_ref().filter(|master| master.report.agrees_with(report))?;
+        if master.replaced.is_some_and(|at| master.found.asked < at + DNS_SETTLES) {
+            return None;
+        }
         let is_same_process = report.run_id.is_some() && report.run_id == master.report.run_id
             || self.mutation.is(Mutant::ConfirmAnyProcess);
         (is_same_process && !self.mutation.is(Mutant::ConfirmOnlyByDns))
@@ -330,11 +337,15 @@ impl SentinelRoutes {
             Some(master) if is_current && master.report.agrees_with(&report) => {
                 master.confirmed = master.confirmed.max(report.asked);
                 if names_master {
+                    if master.report.run_id.is_some() && master.report.run_id != report.run_id {
+                        master.replaced = Some(report.asked);
+                    }
                     master.report = report;
                 }
             }
             _ if names_master => {
-                self.master = Some(Master { confirmed: report.asked, report, found })
+                self.master =
+                    Some(Master { confirmed: report.asked, replaced: None, report, found })
             }
             _ => {}
         }

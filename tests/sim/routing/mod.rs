@@ -153,6 +153,18 @@ fn without_dns_a_new_process_under_the_old_name_confirms_no_hold() {
 }
 
 #[test]
+fn a_cached_address_does_not_let_a_new_process_confirm_the_old_one() {
+    check(Sentinels, |world| {
+        hold(world);
+        world.deployment.move_name(0, 1);
+        world.deployment.records[0] = 0;
+        assert!(!world.reaches(2 * POLL, is_lost));
+        world.deployment.dns = world.dice.pick(&[Refusing, Silent]);
+        assert!(world.reaches(DOWN_AFTER, is_lost), "the old process keeps its holder");
+    });
+}
+
+#[test]
 fn without_dns_a_failover_ends_a_hold_one_question_later() {
     check(Sentinels, |world| {
         hold(world);
