@@ -170,14 +170,22 @@ fn the_entries_of_dead_readers_end_although_others_go_on_reading() {
     let server = settled();
     let proxy = Proxy::before(server.port());
     let own = sharing_client(&proxy.url());
-    let dead: Vec<_> = (0..100).map(|_| held(&own, "job", Mode::Shared)).collect();
+    let reader = |client: &Client| {
+        // The first reader has to outlast the set-up on a busy machine.
+        let mut options = options();
+        options.session_timeout(ms(5_000)).unwrap();
+        let lock = client.lock("job", options).unwrap();
+        lock.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
+        lock
+    };
+    let dead: Vec<_> = (0..100).map(|_| reader(&own)).collect();
     server.run::<()>(&[
         "HSET",
         "job-lock-hold-shared",
         "of an earlier master",
         "abc 99999999999999 {}",
     ]);
-    let _alive = held(&client(&server.url()), "job", Mode::Shared);
+    let _alive = reader(&client(&server.url()));
     proxy.hold();
     reset(&server, &dead[0]);
     let entries = || server.run::<u64>(&["HLEN", "job-lock-hold-shared"]);

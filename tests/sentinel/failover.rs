@@ -117,9 +117,20 @@ fn without_a_majority_of_sentinels_locks_are_lost() {
     assert_eq!(error.status(), Status::Unreachable);
     assert!(error.message().contains("majority"), "{error}");
 
-    // Without any sentinel the loss comes after their down-after time, but not before two seconds.
+    // Without any sentinel the loss comes after their down-after time.
     estate.sentinels[0].start();
     estate.sentinels[1].start();
+    // Otherwise the last sentinel could notice that it is alone before it is killed too.
+    for sentinel in &estate.sentinels {
+        let set = [
+            "SENTINEL",
+            "SET",
+            crate::support::sentinel::MASTER,
+            "down-after-milliseconds",
+            "5000",
+        ];
+        assert!(wait_until(LONG, || sentinel.ask::<String>(&set).is_ok()));
+    }
     holder.acquire(wait(LONG)).unwrap();
     estate.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
     let (_, loss) = losses.recv_timeout(LONG).expect("no loss was reported");
