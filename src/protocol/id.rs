@@ -92,6 +92,11 @@ impl fmt::Display for SharedConnectionId {
 pub struct Ticket(pub u64);
 
 impl Ticket {
+    /// Returns what stands for this ticket's block of 16^`level` tickets in the name of a channel.
+    pub fn block(self, level: u64) -> Self {
+        Self(level << 56 | self.0 >> (4 * level))
+    }
+
     /// All tickets are below this limit, because scripts on the server count in floating-point
     /// numbers.
     pub(crate) const LIMIT: u64 = 1 << 52;

@@ -277,8 +277,8 @@ impl Names {
     /// Returns the channels of a waiter in the line: the line, its ticket, and the blocks of 16, 256,
     /// 4,096 and 65,536 tickets that it is in. By the blocks a call finds the lowest ticket in a few
     /// steps, however many waiters have given up.
-    pub fn line_channels(&self, Ticket(number): Ticket) -> [Name<'_>; 6] {
-        let block = |level: u64| self.ticket_channel(Ticket(level << 56 | number >> (4 * level)));
+    pub fn line_channels(&self, ticket: Ticket) -> [Name<'_>; 6] {
+        let block = |level| self.ticket_channel(ticket.block(level));
         [self.line(), block(0), block(1), block(2), block(3), block(4)]
     }
 

@@ -219,7 +219,7 @@ impl World {
         victim.directory = portalock::simulation::Directory::with_connections();
         victim.full_lists.clear();
         for actor in victim.actors.clone() {
-            self.judge.crashed(actor);
+            self.judge.crashed(actor, self.now);
             self.beliefs.retain(|belief| belief.actor != actor);
             self.actors[actor].doing = Doing::Idle(Moment::MAX);
         }

@@ -220,8 +220,8 @@ impl Judge {
         }
     }
 
-    pub fn crashed(&mut self, actor: usize) {
-        self.holds.remove(&actor);
+    pub fn crashed(&mut self, actor: usize, now: Moment) {
+        self.left(actor, now);
         self.waits.remove(&actor);
     }
 

@@ -9,7 +9,7 @@
 //! * [`net`], [`traffic`]: the packets.
 //! * [`host`], [`acts`]: processes, and threads that use locks. [`driver`]: their way to the connections.
 //! * [`faults`], [`refusals`]: the failures. [`judge`], [`verdicts`], [`promise`], [`order`]: the checks.
-//! * [`world`]: one run. [`runs`], [`flow`], [`lists`], [`echoes`], [`operator`], [`sharing`]: many runs.
+//! * [`world`]: one run. [`runs`], [`flow`], [`dead_waiters`], [`lists`], [`echoes`], [`operator`], [`sharing`]: many runs.
 //! * [`recipes`]: a world for semaphores, places and sets.
 //! * [`reconnect`]: a world with several servers, for holds that outlive their connections.
 //! * [`routing`]: the way to the server, through DNS, sentinels or a cluster.
@@ -19,6 +19,7 @@ mod agenda;
 mod clock;
 mod contention;
 mod counters;
+mod dead_waiters;
 #[path = "../support/dice.rs"]
 mod dice;
 mod driver;

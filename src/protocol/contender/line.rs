@@ -13,7 +13,7 @@ use std::hash::{Hash, Hasher};
 use super::io::{Output, Timer};
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, Ticket};
-use crate::protocol::message::{Call, Called, Cause, Come, Counter, Front, Passed};
+use crate::protocol::message::{Audience, Call, Called, Cause, Come, Counter, Front, Passed};
 
 /// How long a called waiter has to come, and the members have to give a sign of life.
 const PATIENCE: Time = Time::from_millis(100);
@@ -25,6 +25,8 @@ const SAMPLE: u32 = 8;
 const LOOK_EACH: Time = Time::from_millis(20);
 /// The longest time between two looks is 1 to 1.5 times this, and twice that in a long line.
 const LOOK_EVERY: Time = Time::from_secs(1);
+/// A waiter goes without a sign of life for `unavailable` and 1 to 1.5 times this at most. All others in the line may be dead.
+const ASK_EVERY: Time = Time::from_secs(4);
 /// A line with more waiters is long. They can rely on each other to notice a fault.
 const SHORT: u32 = 32;
 /// In a line with more waiters, short acquires that follow a timeout may give up their places early.
@@ -95,6 +97,8 @@ struct Standing {
     told: Option<usize>,
     /// The seats that are taken, and how many of them have waiters, by the latest reply.
     seated: (u32, u32),
+    /// The members of the lock channel, by that reply.
+    members: u32,
     question: Question,
 }
 
@@ -182,8 +186,15 @@ impl Line {
         } else {
             Question::Unasked
         };
-        let standing =
-            Standing { waiter, expects_overload, since: now, told: None, seated: (0, 0), question };
+        let standing = Standing {
+            waiter,
+            expects_overload,
+            since: now,
+            told: None,
+            seated: (0, 0),
+            members: 0,
+            question,
+        };
         self.place = Place::Standing(Box::new(standing));
         out.push_back(Output::EnterLine);
         self.call(now, Cause::Entered, out);
@@ -299,6 +310,7 @@ impl Line {
         let asks_at_once = self.first_question() <= PATIENCE;
         let Place::Standing(standing) = &mut self.place else { return None };
         standing.seated = (front.seated, front.seated.min(front.members.saturating_sub(1)));
+        standing.members = front.members;
         if let (true, Question::Closed { is_answered, .. }) = (has_moved, &mut standing.question) {
             *is_answered = true;
         }
@@ -383,6 +395,27 @@ impl Line {
         }
     }
 
+    /// Returns whom the open question asks, and the ticket or the block on whose channel they answer.
+    ///
+    /// After the first moments in the line the answers go to the block. So its sixteen waiters need only one question, and none
+    /// of them relies on another being alive. A crowd of readers is left out then, because each would answer each block.
+    pub(super) fn question(&self) -> Option<(Audience, Ticket)> {
+        let own = self.ticket?;
+        Some(match self.standing() {
+            Some(&Standing {
+                waiter,
+                since,
+                members,
+                question: Question::Open { since: asked },
+                ..
+            }) if asked.saturating_sub(since) >= waiter.unavailable => {
+                let is_crowded = members > self.seats.saturating_mul(2);
+                (if is_crowded { Audience::Writers } else { Audience::All }, own.block(1))
+            }
+            _ => (Audience::All, own),
+        })
+    }
+
     /// Lets the members' time for a sign of life run from this time.
     pub(super) fn time_question_from(&mut self, time: Time) {
         if let Place::Standing(standing) = &mut self.place
@@ -442,7 +475,8 @@ impl Line {
         let Standing { waiter, since, told, question, .. } = *self.standing()?;
         // The times are spread from `unavailable` on, so that one waiter asks soon even if all have come together.
         let spread = waiter.unavailable.saturating_mul(self.length.max(1).saturating_mul(3) - 1);
-        let seldom = waiter.unavailable.saturating_add(waiter.share_of(spread));
+        let longest = ASK_EVERY + waiter.share_of(ASK_EVERY / 2);
+        let seldom = waiter.unavailable.saturating_add(waiter.share_of(spread).min(longest));
         let (from, wait) = match (timer, question) {
             (Timer::Look, _) => (self.called_at, self.look_gap(waiter, since, told.is_some())),
             (Timer::LivenessCheck, Question::Unasked) if !waiter.is_hasty() => {

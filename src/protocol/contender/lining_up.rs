@@ -6,13 +6,18 @@ use super::stage::Stage;
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::id::Ticket;
-use crate::protocol::message::{Come, Counter, Mode};
+use crate::protocol::message::{Audience, Come, Counter, Mode};
 use crate::protocol::mutant::Mutant;
 
 impl Contender {
     /// Returns the own ticket, if the contender has drawn one.
     pub fn ticket(&self) -> Option<Ticket> {
         self.line.ticket()
+    }
+
+    /// Returns whom [`Output::AskAlive`] asks, and the ticket or the block on whose channel they answer.
+    pub fn liveness_check(&self) -> Option<(Audience, Ticket)> {
+        self.line.question()
     }
 
     /// Records when the server has got a liveness check that could not be sent at once. `None` until then.

@@ -278,8 +278,9 @@ impl Membership {
             return (ping.asker == Asker::Observer).then_some(Input::Ping(ping));
         }
         if let Some(ticket) = Names::ticket_of(token) {
-            if self.contender.ticket() != Some(ticket) {
-                return None;
+            let own = self.contender.ticket()?;
+            if ticket != own {
+                return (ticket == own.block(1) && is_alive(payload)).then_some(Input::Alive);
             }
             let come = wire::read_come(payload).map(Input::Come);
             let come = come.or_else(|| wire::read_wait(payload).map(Input::Follows));

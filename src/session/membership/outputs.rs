@@ -137,7 +137,7 @@ impl Membership {
             Output::AskAlive => self.ask_alive_channel(commands),
             Output::AskHolder(token) => {
                 commands.open_response(names.token_channel(token));
-                self.ask_as_observer(token, commands);
+                self.ask_as_observer(Audience::All, token, commands);
             }
             Output::StopAskingHolder(token) => commands.drop_response(names.token_channel(token)),
             Output::Ask { number, exact, subscribe, drop, audience } => {
@@ -255,21 +255,25 @@ impl Membership {
         }
     }
 
-    /// Asks the members on the lock channel as an observer. The answers come to the channel of the own ticket.
+    /// Asks the members on the lock channel as an observer. The answers come to the channel of the own ticket, or of its block.
     fn ask_alive_channel(&self, commands: &mut Commands) {
-        if let Some(ticket) = self.contender.ticket() {
-            self.ask_as_observer(Names::ticket_token(ticket), commands);
+        if let Some((asked, ticket)) = self.contender.liveness_check() {
+            self.ask_as_observer(asked, Names::ticket_token(ticket), commands);
         }
     }
 
-    fn ask_as_observer(&self, token: u128, commands: &mut Commands) {
+    fn ask_as_observer(&self, asked: Audience, token: u128, commands: &mut Commands) {
         let names = &self.owner.names;
         let ping = Ping {
             reply_to: ReplyTo::Token(token),
             asker: Asker::Observer,
             audience: Audience::All,
         };
-        commands.ask_members(names.channel(), &wire::write_ping(names, &ping));
+        let channel = match asked {
+            Audience::All => names.channel(),
+            Audience::Writers => &names.mode_channel(Mode::Exclusive).to_string(),
+        };
+        commands.ask_members(channel, &wire::write_ping(names, &ping));
     }
 
     fn leave(&mut self, is_silent: bool, commands: &mut Commands) {

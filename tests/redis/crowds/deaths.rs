@@ -1,12 +1,16 @@
-//! Processes of a long queue that are killed.
+//! Processes of a long queue that are killed or cut off.
 
 use std::time::Duration;
 
-use super::NAME;
-use crate::support::Server;
+use portalock::{LockOptions, Wait};
+
+use super::{NAME, held, meter};
+use crate::support::cut_off::Topology;
+use crate::support::network::BOTH_WAYS;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
-use crate::{LONG, ms};
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, ms};
 
 /// The longest time to the next grant, on a quiet machine.
 const WORST: Duration = Duration::from_millis(2_500);
@@ -67,4 +71,24 @@ fn killed_neighbours_in_the_line_are_passed_over() {
         alive.retain(|number| *number != holder);
         alive.insert(0, holder);
     }
+}
+
+#[test]
+fn a_waiter_gets_past_a_long_line_of_a_dead_host() {
+    let server = Server::start();
+    let (holder, network) = (held(&server), Topology::of(&server).network());
+    let waiter = |url: &str, ahead| {
+        let lock = client(url).lock(NAME, LockOptions::new()).unwrap();
+        lock.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+        meter(&server).settle(NAME, ahead + 1);
+        lock
+    };
+    let _dead: Vec<_> = (1..=60).map(|ahead| waiter(&network.url, ahead)).collect();
+    let living = waiter(&server.url(), 61);
+    // The host dies after it has answered the newcomer's first liveness check.
+    std::thread::sleep(ms(1_000));
+    network.silence(BOTH_WAYS);
+    holder.release().unwrap();
+    assert!(wait_until(LONG * 2, || living.is_held()));
+    network.mend();
 }

@@ -212,8 +212,23 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
         line.due(Timer::LivenessCheck).unwrap().as_secs_f64()
     };
     assert!(gap(1) < 5.0, "{} s", gap(1));
-    let rate: f64 = (0..WAITERS).map(|number| 1.0 / gap(number)).sum();
+    assert!(gap(WAITERS - 1) <= 7.0, "{} s", gap(WAITERS - 1));
+    // The quickest waiter of each block asks for all sixteen. At worst, the quickest of the line are in different blocks.
+    let rate: f64 = (0..WAITERS.div_ceil(16)).map(|number| 1.0 / gap(number)).sum();
     assert!(rate < 4.0, "{rate} questions a second");
+}
+
+#[test]
+fn later_questions_are_answered_to_the_block_and_spare_a_crowd_of_readers() {
+    for (members, asked) in [(5, Audience::All), (100, Audience::Writers)] {
+        let mut bench = in_line(None);
+        bench.on(Input::Called(Some(Front { length: Some(9), seated: 4, members, called: None })));
+        for check in [(Audience::All, OWN), (asked, OWN.block(1))] {
+            assert_eq!(bench.fire_only(Timer::LivenessCheck), [Output::AskAlive]);
+            assert_eq!(bench.contender.liveness_check(), Some(check));
+            bench.on(Input::Alive);
+        }
+    }
 }
 
 #[test]
