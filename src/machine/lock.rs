@@ -169,9 +169,9 @@ impl<C: Clone> Machine<C> {
         self.acquiring()?.attempt()?.ahead
     }
 
-    /// Whether the current acquire waits for the end of a new master's pause.
-    pub fn is_deferred(&self, now: Instant) -> bool {
-        self.acquiring().and_then(|acquire| acquire.pause_ends(now)).is_some_and(|end| now < end)
+    /// The end of a new master's pause for which the current acquire waits.
+    pub fn deferred_until(&self, now: Instant) -> Option<Instant> {
+        self.acquiring()?.pause_ends(now).filter(|end| now < *end)
     }
 
     /// Whether the current acquire has had to back off, and no server has answered its join since.

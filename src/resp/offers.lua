@@ -1,17 +1,18 @@
 -- Offers the free slots of a semaphore to its first waiters, side by side. An offer is only advice: the locks of the slots
 -- limit the holders. `docs/internals/recipes.md` has the rules.
 --
--- The first key has the queue: its first ticket ever, the first one without an offer, the latest one, and the open offers. The
--- other keys have the entries of the slots that it looks at, from the slot `from` on.
+-- The first key has the queue: its first ticket ever, the first one without an offer, the latest one, the time of the latest
+-- check of the holders, and the open offers. The other keys have the entries of the slots that it looks at, from the slot `from` on.
 --
 -- The step `draw` returns a new ticket. `enter` and `serve` return how many tickets come before the caller's, and 1 if no slot is
--- left for it. They return nothing if the queue does not know that ticket.
+-- left for it, or 2 if a waiter before it is blocked. They return nothing if the queue does not know that ticket.
 local stem, step, own, permits, from = ARGV[1], ARGV[2], ARGV[3] + 0, ARGV[4], ARGV[5] + 0
-local OFFER_MS, KEY_MS, MOST_SKIPPED, WIDEST_GAP = 2000, 86400000, 1024, 16
+local OFFER_MS, CHECK_MS, KEY_MS, MOST_SKIPPED, WIDEST_GAP = 2000, 2000, 86400000, 1024, 16
 local call, format = redis.call, string.format
 
 -- Each waiter follows the channel of its ticket with the size 0. While it takes offers, it also follows that with its own size.
-local ANY_SIZE, own_size = '00000000', format('%08x', permits)
+-- While holders keep it from using the free slots, it follows a third one.
+local ANY_SIZE, BLOCKED, own_size = '00000000', 'ffffffff', format('%08x', permits)
 
 local time, stored = call('TIME'), call('GET', KEYS[1]) or ''
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -34,8 +35,12 @@ else
   return {}
 end
 
+-- The script of version 0.5.0 drops this time, which then starts again.
+local checked, rest = open:match('^(%d+);(.*)')
+checked, open = tonumber(checked or now), rest or open
+
 local function save()
-  local text = format('%.0f %.0f %.0f ', first, head, last) .. open
+  local text = format('%.0f %.0f %.0f %.0f;', first, head, last, checked) .. open
   if text ~= stored then call('SET', KEYS[1], text, 'px', KEY_MS) end
 end
 
@@ -85,7 +90,13 @@ local function free_slot()
   end
 end
 
-local new, is_full, counts, at = {}, false, {}, 1
+local messages, is_full, is_blocked, counts, at = {}, false, false, {}, 1
+
+-- Waiters that get slots quickly never meet a silent holder. So now and then the one that is served has to ask all holders.
+local function order_check(channel)
+  if math.abs(now - checked) >= CHECK_MS then checked, messages[#messages + 1] = now, {channel, 'check'} end
+end
+
 for _ = 1, MOST_SKIPPED do
   if head > last then break end
   if at > #counts then
@@ -98,16 +109,21 @@ for _ = 1, MOST_SKIPPED do
   end
   local channel, ticket = counts[at], counts[at]:sub(-16)
   if counts[at + 1] > 0 then
+    is_blocked = head < own and counts[at + 3] == 0 and count({stem .. BLOCKED .. ticket})[2] > 0
     -- The look is most of the cost, and an arrival frees no slot for those before it.
     if step == 'enter' and head < own then break end
     if not vacant then look() end
     if not has_offer[ticket] then
       -- This waiter needs other slots, or looks for itself. Nobody passes it.
-      if counts[at + 3] == 0 then break end
+      if counts[at + 3] == 0 then
+        order_check(channel)
+        break
+      end
       local slot = free_slot()
       is_full = not slot
       if is_full then break end
-      new[#new + 1], offers[#offers + 1] = {channel, slot}, format('%s%s,%d,%.0f;', own_size, ticket, slot, now)
+      order_check(channel)
+      messages[#messages + 1], offers[#offers + 1] = {channel, slot}, format('%s%s,%d,%.0f;', own_size, ticket, slot, now)
     end
   end
   head, at = head + 1, at + 4
@@ -115,5 +131,5 @@ end
 -- A server that refuses to store the offers must not repeat them with each call.
 open = open .. table.concat(offers)
 save()
-for _, offer in ipairs(new) do call('PUBLISH', unpack(offer)) end
-return is_known and {math.max(own - head, 0), is_full and own >= head and 1 or 0} or {}
+for _, message in ipairs(messages) do call('PUBLISH', unpack(message)) end
+return is_known and {math.max(own - head, 0), is_blocked and 2 or is_full and own >= head and 1 or 0} or {}

@@ -12,6 +12,9 @@ pub(super) const OFFERS: &str = lua!("offers.lua");
 /// The high bits of the tokens of the waiters' channels. No ping and no ticket of a line has them.
 const TOKENS: u128 = 1 << 96;
 
+/// The size in the channel that a blocked waiter follows.
+const BLOCKED: u32 = u32::MAX;
+
 /// What a client does in the queue for offers.
 #[derive(Clone, Copy, Debug)]
 pub enum OfferStep {
@@ -25,6 +28,8 @@ pub enum OfferStep {
     Pass(u32),
     /// It keeps its place, but takes no more offers.
     Refrain(u64),
+    /// It shows whether it waits for holders, so that free slots are of no use to later waiters.
+    Block { ticket: u64, is_blocked: bool },
     /// It gives up its ticket, and its offer.
     Leave(u64),
 }
@@ -53,6 +58,14 @@ impl Commands {
             OfferStep::Serve(ticket) => ("serve", ticket, 0..permits),
             OfferStep::Pass(slot) => ("serve", 0, slot..slot + 1),
             OfferStep::Refrain(ticket) => return self.leave_line(&channels(ticket)[1..], false),
+            OfferStep::Block { ticket, is_blocked } => {
+                let channel = [offer_channel(lobby, ticket, BLOCKED)];
+                return if is_blocked {
+                    self.subscribe(&channel)
+                } else {
+                    self.leave_line(&channel, false)
+                };
+            }
             OfferStep::Leave(ticket) => return self.leave_line(&channels(ticket), false),
         };
         let keys: Vec<_> = slots.clone().map(|slot| Role::Slot(slot).key_under(gate)).collect();
@@ -78,8 +91,10 @@ impl Commands {
 pub enum OfferNews {
     /// Its ticket.
     Drawn(u64),
-    /// About how many waiters come first, and whether no slot is left for this one.
-    Place { ahead: u64, is_full: bool },
+    /// About how many waiters come first, whether no slot is left for this one, and whether the first waiter is blocked.
+    Place { ahead: u64, is_full: bool, is_behind_blocked: bool },
+    /// It is this waiter's turn to ask all holders for a sign of life.
+    Check,
     /// A slot that looks free, and is offered to nobody else.
     Offer(usize),
     /// The queue does not know its ticket, or cannot be used now.
@@ -93,9 +108,11 @@ impl OfferNews {
         match reply {
             Said::Items(items) => match items[..] {
                 [Said::Number(ticket @ 1..)] => Self::Drawn(ticket.unsigned_abs()),
-                [Said::Number(ahead), Said::Number(full)] => {
-                    Self::Place { ahead: ahead.unsigned_abs(), is_full: full == 1 }
-                }
+                [Said::Number(ahead), Said::Number(full)] => Self::Place {
+                    ahead: ahead.unsigned_abs(),
+                    is_full: full == 1,
+                    is_behind_blocked: full == 2,
+                },
                 _ => Self::Unknown,
             },
             Said::Refused { code, .. } if code == "NOPERM" || code == "ERR" => Self::Forbidden,
@@ -105,6 +122,7 @@ impl OfferNews {
 
     pub(crate) fn of_message(payload: &[u8]) -> Option<Self> {
         match str::from_utf8(payload).ok()? {
+            "check" => Some(Self::Check),
             "lost" => Some(Self::Unknown),
             slot => slot.parse().ok().map(Self::Offer),
         }

@@ -44,6 +44,7 @@ impl Question {
         let Self::Offers { step, .. } = self else { return None };
         match *step {
             OfferStep::Enter { ticket, .. }
+            | OfferStep::Block { ticket, .. }
             | OfferStep::Refrain(ticket)
             | OfferStep::Leave(ticket) => Some(ticket),
             OfferStep::Draw | OfferStep::Serve(_) | OfferStep::Pass(_) => None,

@@ -130,8 +130,8 @@ pub struct PartProgress {
     pub(crate) is_queued: bool,
     /// How many waiters come first, as far as it knows.
     pub(crate) ahead: usize,
-    /// It waits for the end of a new master's pause.
-    pub(crate) is_deferred: bool,
+    /// The end of a new master's pause for which it waits.
+    pub(crate) pause_ends: Option<Instant>,
     /// It cannot use its server, and goes on trying.
     pub(crate) is_stalled: bool,
 }
@@ -142,13 +142,13 @@ impl PartProgress {
         Self {
             is_queued: machine.is_queued(),
             ahead: machine.ahead().unwrap_or(0),
-            is_deferred: machine.is_deferred(now),
+            pause_ends: machine.deferred_until(now),
             is_stalled: machine.is_stalled(),
         }
     }
 
     pub(crate) fn is_blocked(self) -> bool {
-        self.is_queued || self.is_deferred
+        self.is_queued || self.pause_ends.is_some()
     }
 }
 

@@ -45,7 +45,7 @@ impl Gathering {
                     Ok(false)
                         if parts_of(slot, demand).any(|part| parts.progress(part).is_blocked()) =>
                     {
-                        is_paused |= parts.progress(SLOTS + slot).is_deferred;
+                        is_paused |= parts.progress(SLOTS + slot).pause_ends.is_some();
                     }
                     Ok(false) => {
                         expected += usize::from(expected_by.is_some_and(|time| !parts.is_due(time)))
@@ -82,6 +82,12 @@ impl Gathering {
                 return Ok(None);
             }
         }
+    }
+
+    /// Returns at how many slots it knows that it waits for a holder.
+    pub(super) fn queued(&self, parts: &dyn Parts) -> usize {
+        let progress = self.open.iter().map(|open| parts.progress(SLOTS + open.slot));
+        progress.filter(|slot| slot.is_queued && slot.pause_ends.is_none()).count()
     }
 
     fn candidates(&self) -> usize {

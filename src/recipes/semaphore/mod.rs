@@ -3,8 +3,10 @@
 mod census;
 mod demand;
 mod gathering;
+mod holder_check;
 mod lobby;
 mod offers;
+mod pauses;
 pub(crate) mod places;
 mod queue;
 pub(crate) mod recipe;

@@ -52,7 +52,7 @@ impl OfferQueue {
         Question::Offers { lobby: self.lobby.clone(), permits: demand.shape.slots(), step }
     }
 
-    fn tell(&self, step: OfferStep, demand: &Demand, parts: &mut dyn Parts) {
+    pub(super) fn tell(&self, step: OfferStep, demand: &Demand, parts: &mut dyn Parts) {
         let question = self.question(step, demand);
         parts.send(
             self.connection,
@@ -75,6 +75,8 @@ pub(super) struct Offers {
     calls_left: usize,
     /// How many offers it could not use.
     declined: u32,
+    /// Whether the server has chosen it to check the holders.
+    pub(super) has_to_check: bool,
 }
 
 /// A ticket lasts as long as its connection.
@@ -93,6 +95,9 @@ struct Ticket {
     /// How many calls have found it at that place.
     stays: u32,
     is_full: bool,
+    is_behind_blocked: bool,
+    /// Whether it shows later waiters that it is blocked itself.
+    is_blocked: bool,
 }
 
 impl Offers {
@@ -108,6 +113,7 @@ impl Offers {
             draws_at: now,
             calls_left: demand.permits().min(FIRST_CALLS),
             declined: 0,
+            has_to_check: false,
         }
     }
 
@@ -163,7 +169,9 @@ impl Offers {
                     (ticket.number, ticket.answered_at, ticket.enters_at) =
                         (Some(number), Some(now), Some(now));
                 }
-                Response::Offers(OfferNews::Place { ahead, is_full }) => {
+                Response::Offers(OfferNews::Check) => self.has_to_check = true,
+                Response::Offers(OfferNews::Place { ahead, is_full, is_behind_blocked }) => {
+                    ticket.is_behind_blocked = is_behind_blocked;
                     ticket.stays = if ahead == ticket.ahead {
                         MOST_DOUBLINGS.min(ticket.stays + 1)
                     } else {
@@ -206,6 +214,26 @@ impl Offers {
         self.ticket.as_ref().is_some_and(|ticket| ticket.is_full)
     }
 
+    /// Whether an earlier waiter was waiting for holders at its latest call. Nobody may pass that one.
+    pub(super) fn is_behind_blocked(&self) -> bool {
+        self.ticket.as_ref().is_some_and(|ticket| ticket.is_behind_blocked)
+    }
+
+    /// Shows later waiters whether it waits for holders.
+    pub(super) fn show_blocked(
+        &mut self,
+        is_blocked: bool,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+    ) {
+        if let Some(Ticket { queue, number: Some(ticket), is_blocked: shown, .. }) =
+            &mut self.ticket
+            && std::mem::replace(shown, is_blocked) != is_blocked
+        {
+            queue.tell(OfferStep::Block { ticket: *ticket, is_blocked }, demand, parts);
+        }
+    }
+
     /// Whether the holder of the gate had better wait for an offer than look for itself.
     pub(super) fn is_promising(&self) -> bool {
         let may_hear = |ticket: &Ticket| {
@@ -234,6 +262,7 @@ impl Offers {
 
     /// Gives up the ticket. If it `has_blocked` slots or later waiters, the free slots are offered to those.
     pub(super) fn leave(&mut self, has_blocked: bool, demand: &Demand, parts: &mut dyn Parts) {
+        self.show_blocked(false, demand, parts);
         let Some(Ticket { queue, number: Some(number), .. }) = self.ticket.take() else { return };
         queue.tell(OfferStep::Leave(number), demand, parts);
         if has_blocked {
@@ -262,6 +291,8 @@ impl Ticket {
             ahead: u64::MAX,
             stays: 0,
             is_full: false,
+            is_behind_blocked: false,
+            is_blocked: false,
         };
         ticket.call(OfferStep::Draw, demand, parts);
         Some(ticket)

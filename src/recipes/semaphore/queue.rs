@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use super::census::{Census, Counting, Scope};
-use super::demand::{BUSY_GATE, Demand, PLAIN, SIZE};
+use super::demand::{BUSY_GATE, Demand, PLAIN, SIZE, SLOTS};
 use super::gathering::Gathering;
 use super::offers::Offers;
 use super::reservations::Reservations;
@@ -40,6 +40,8 @@ pub(super) struct Queue {
     /// Until when it waits for an offer as the holder of the gate.
     offered_by: Option<Instant>,
     size: SizeCheck,
+    /// Whether the holders of all slots have answered it.
+    has_met_holders: bool,
 }
 
 enum Step {
@@ -71,6 +73,7 @@ impl Queue {
             reservations: demand.options.reconnect.then(Reservations::default),
             offered_by: None,
             size: SizeCheck::Joining,
+            has_met_holders: false,
         }
     }
 
@@ -102,6 +105,17 @@ impl Queue {
         parts.give_up(self.gate());
     }
 
+    /// Whether it has to check the holders of the other slots, now that it has its own.
+    pub(super) fn has_to_check(&self) -> bool {
+        self.offers.has_to_check && !self.has_met_holders
+    }
+
+    /// The end of a new master's pause that it has met.
+    pub(super) fn pause_ends(&self, demand: &Demand, parts: &dyn Parts) -> Option<Instant> {
+        let at_gate = self.reservations.as_ref()?.pause_ends();
+        (0..demand.permits()).find_map(|slot| parts.progress(SLOTS + slot).pause_ends).or(at_gate)
+    }
+
     fn gate(&self) -> usize {
         if self.turn.is_some() { BUSY_GATE } else { PLAIN }
     }
@@ -125,6 +139,7 @@ impl Queue {
             // The census at the gate decides who is wrong.
             (_, SizeCheck::Disputed) => {
                 parts.give_up_from(SIZE);
+                self.offers.show_blocked(false, demand, parts);
                 self.size = SizeCheck::Joining;
                 Some(Step::Waiting)
             }
@@ -148,7 +163,14 @@ impl Queue {
                 None => None,
             },
             (Step::Gathering(gathering), _) => {
-                gathering.advance(demand, parts, limit)?.map(Step::Seated)
+                let slots = gathering.advance(demand, parts, limit)?;
+                let left = demand.permits() - gathering.queued(parts);
+                self.has_met_holders |= left == 0;
+                // Otherwise later waiters see by a count that no slot is free.
+                if demand.take() > 1 || demand.options.resizable {
+                    self.offers.show_blocked(left < demand.take(), demand, parts);
+                }
+                slots.map(Step::Seated)
             }
             // The gate stays shut until the next one there can see the number of permits.
             (Step::Seated(_), SizeCheck::Joining) | (Step::Done(_), _) => None,
@@ -180,9 +202,7 @@ impl Queue {
             reservations.attend(gate, demand, parts);
         }
         let has_to_wait = match &mut self.turn {
-            Some(turn) => {
-                turn.wait(self.offers.is_full(), self.reservations.as_mut(), demand, parts)?
-            }
+            Some(turn) => turn.wait(&self.offers, self.reservations.as_mut(), demand, parts)?,
             None => parts.progress(gate).is_queued,
         };
         let draws_now = has_to_wait && !std::mem::replace(&mut self.needs_ticket, true);

@@ -5,17 +5,22 @@
 //! sees another number.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::demand::{Demand, LOBBY};
+use super::holder_check::HolderCheck;
 use super::lobby::{Exit, Lobby};
 use super::offers::OfferQueue;
+use super::pauses::Pauses;
 use super::queue::{Entrance, Queue};
 use crate::acquire::{Granted, Limit, Parts, Plan, Recipe, Refusals};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result};
 use crate::base::options::LockOptions;
+use crate::machine::is_passing;
 use crate::protocol::Names;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
+use crate::resp::OfferStep;
 
 impl Client {
     /// Makes a lock object for one permit of a semaphore with 1 to [`MAX_PERMITS`](crate::MAX_PERMITS). Sends nothing to the server. At
@@ -48,45 +53,54 @@ pub fn plan(
     let demand = Demand::new(name, Shape::Semaphore(permits), gate, options, refusals)?;
     Role::Size(Shape::Semaphore(MAX_PERMITS)).under(&demand.plain).map_err(Error::invalid)?;
     demand.options.check_fencing()?;
-    let recipe = Semaphore { demand: demand.clone(), step: Step::Idle };
+    let recipe = Semaphore { demand: demand.clone(), step: Step::Idle, pauses: Pauses::default() };
     Ok(Plan::new(recipe, move |part| demand.part(part)))
 }
 
 struct Semaphore {
     demand: Arc<Demand>,
     step: Step,
+    pauses: Pauses,
 }
 
 enum Step {
     Idle,
     Lobby(Lobby),
     Queue(Box<Queue>),
+    /// It has these slots.
+    Checking(Box<HolderCheck>, Vec<usize>),
+    /// A single attempt begins again at this time.
+    Resting(Instant),
     /// It holds after a wait. So others probably wait too, and its release has its slot offered to them.
     Holding(OfferQueue, u32),
 }
 
 impl Recipe for Semaphore {
     fn restart(&mut self, parts: &mut dyn Parts) {
-        if let Step::Queue(mut queue) = std::mem::replace(&mut self.step, Step::Idle) {
-            queue.leave(&self.demand, parts);
-        }
+        self.leave(parts);
+        self.pauses = Pauses::default();
     }
 
     fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
-        let slots =
-            self.search(parts, limit).map_err(|error| self.demand.fail(error, parts.now()))?;
+        let found = self.search(parts, limit);
+        if limit == Limit::Once && self.retries(found.as_ref().err(), parts) {
+            return Ok(None);
+        }
+        let slots = found.map_err(|error| self.demand.fail(error, parts.now()))?;
         let Some(slots) = slots else { return Ok(None) };
         let main = self.demand.main_part(slots[0]);
         parts.give_up(LOBBY);
-        if let Step::Queue(mut queue) = std::mem::replace(&mut self.step, Step::Idle) {
-            queue.leave(&self.demand, parts);
-            // On the connection of the slot, the call cannot overtake the release.
-            if queue.had_ticket
-                && let Some(connection) = parts.connection(main)
-            {
-                self.step = OfferQueue::new(&self.demand, connection)
-                    .map_or(Step::Idle, |offers| Step::Holding(offers, slots[0] as u32));
+        let has_checked = matches!(self.step, Step::Checking(..));
+        // On the connection of the slot, the call cannot overtake the release.
+        if (self.leave(parts) || has_checked)
+            && let Some(connection) = parts.connection(main)
+            && let Some(offers) = OfferQueue::new(&self.demand, connection)
+        {
+            // Slots that were released during the check have not looked free.
+            if has_checked {
+                offers.tell(OfferStep::Serve(0), &self.demand, parts);
             }
+            self.step = Step::Holding(offers, slots[0] as u32);
         }
         Ok(Some(Granted {
             main: Some(main),
@@ -102,6 +116,32 @@ impl Recipe for Semaphore {
 }
 
 impl Semaphore {
+    /// Ends the present step. Returns whether it has had a ticket there.
+    fn leave(&mut self, parts: &mut dyn Parts) -> bool {
+        let Step::Queue(mut queue) = std::mem::replace(&mut self.step, Step::Idle) else {
+            return false;
+        };
+        queue.leave(&self.demand, parts);
+        queue.had_ticket
+    }
+
+    /// Lets a single attempt begin again if the server fails it around a pause. Returns whether it does.
+    fn retries(&mut self, error: Option<&Error>, parts: &mut dyn Parts) -> bool {
+        if let Step::Queue(queue) = &self.step {
+            self.pauses.note(queue.pause_ends(&self.demand, parts));
+        }
+        let Some(time) = self.pauses.retry_at(&self.demand, parts.now()) else { return false };
+        let has_failed =
+            parts.loss().is_some() || error.is_some_and(|error| is_passing(error.status()));
+        if has_failed {
+            parts.give_up_from(0);
+            self.leave(parts);
+            self.step = Step::Resting(time);
+            parts.wake_at(time);
+        }
+        has_failed
+    }
+
     fn search(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Vec<usize>>> {
         let (demand, now) = (&*self.demand, parts.now());
         let queue = |entrance| Step::Queue(Box::new(Queue::new(entrance, demand, limit, now)));
@@ -115,7 +155,20 @@ impl Semaphore {
                         queue(entrance)
                     }
                 },
-                Step::Queue(queue) => return queue.advance(demand, parts, limit),
+                Step::Queue(queue) => match queue.advance(demand, parts, limit)? {
+                    Some(slots) if queue.has_to_check() && !demand.is_try(limit) => {
+                        queue.leave(demand, parts);
+                        Step::Checking(
+                            Box::new(HolderCheck::new(&slots, demand, limit, now)),
+                            slots,
+                        )
+                    }
+                    slots => return Ok(slots),
+                },
+                Step::Checking(check, slots) => {
+                    return Ok(check.advance(demand, parts).then(|| slots.clone()));
+                }
+                Step::Resting(until) if !parts.is_due(*until) => return Ok(None),
                 _ if demand.take() > 1 => queue(Entrance::WithoutOffers),
                 _ => Step::Lobby(Lobby::new()),
             };

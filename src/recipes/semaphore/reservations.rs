@@ -94,9 +94,13 @@ impl Reservations {
         })
     }
 
+    pub(super) fn pause_ends(&self) -> Option<Instant> {
+        self.latest.filter(|answer| !answer.is_full)?.pause_ends
+    }
+
     /// The error for the pause, while that is the reason for the wait.
     pub(super) fn pause(&self, gate: usize, parts: &mut dyn Parts) -> Option<Error> {
-        let end = self.latest.filter(|answer| !answer.is_full)?.pause_ends?;
+        let end = self.pause_ends()?;
         (parts.now() < end).then(|| parts.report_pause(gate, end))
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::census::{Counting, Scope};
 use super::demand::{BUSY_GATE, Demand};
+use super::offers::Offers;
 use super::reservations::Reservations;
 use crate::acquire::{Limit, Parts};
 use crate::base::error::{Error, Result, Status};
@@ -36,16 +37,16 @@ impl Turn {
         Self { counting, counts_at, seen: None, moved: counts_at, ahead: 0 }
     }
 
-    /// Goes on waiting at the gate. `is_full` says that the free slots are offered to others. Fails if the acquire has to end,
-    /// and returns `true` once a count has let it stay.
+    /// Goes on waiting at the gate. Fails if the acquire has to end, and returns `true` once a count has let it stay.
     pub(super) fn wait(
         &mut self,
-        is_full: bool,
+        offers: &Offers,
         reservations: Option<&mut Reservations>,
         demand: &Demand,
         parts: &mut dyn Parts,
     ) -> Result<bool> {
-        if is_full && reservations.is_none() {
+        let is_full = offers.is_full();
+        if is_full && reservations.is_none() || offers.is_behind_blocked() {
             return Err(others_wait());
         }
         if parts.is_due(self.counts_at)

@@ -77,7 +77,7 @@ fn killed_neighbours_in_the_line_are_passed_over() {
 fn a_waiter_gets_past_a_long_line_of_a_dead_host() {
     let server = Server::start();
     let (holder, network) = (held(&server), Topology::of(&server).network());
-    let waiter = |url: &str, ahead| {
+    let waiter = |url: &str, ahead: usize| {
         let lock = client(url).lock(NAME, LockOptions::new()).unwrap();
         lock.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
         meter(&server).settle(NAME, ahead + 1);

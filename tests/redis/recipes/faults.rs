@@ -1,5 +1,6 @@
 //! Recipes with users that lack rights, with other programs on the server, and on a bad network.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::thread::sleep;
 use std::time::Instant;
@@ -48,6 +49,30 @@ fn a_silent_holder_of_a_permit_has_its_grace_and_exclusion_holds() {
     network.silence(BOTH_WAYS);
     far.stops_before(GRACE, || granted(&next));
     assert_eq!((next.slot(), near.slot()), (Some(0), Some(1)));
+}
+
+#[test]
+fn a_busy_semaphore_gets_back_the_permit_of_a_silent_holder() {
+    let server = Server::start();
+    let network = Topology::of(&server).network();
+    let quick = options("far").session_timeout(ms(2_000)).unwrap().clone();
+    let far = held(client(&network.url).semaphore("gpu", 4, quick));
+    let (slot, is_back) = (far.slot(), AtomicBool::new(false));
+    network.silence(BOTH_WAYS);
+    let work = || {
+        let (permit, begun) = (semaphore(&client(&server.url()), "gpu", 4), Instant::now());
+        while !is_back.load(Ordering::Relaxed) {
+            assert!(begun.elapsed() < LONG * 2, "the silent holder keeps its permit");
+            permit.acquire(Wait::For(LONG)).unwrap();
+            if permit.slot() == slot {
+                assert!(!far.is_held());
+                is_back.store(true, Ordering::Relaxed);
+            }
+            sleep(ms(20));
+            permit.release().unwrap();
+        }
+    };
+    std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(work))));
 }
 
 #[test]

@@ -48,6 +48,21 @@ fn a_large_request_is_served_in_its_turn() {
 }
 
 #[test]
+fn an_attempt_behind_a_large_waiter_is_refused_without_waiting_for_the_queue() {
+    let server = Server::start();
+    let request = |take| client(&server.url()).semaphore("gpu", 4, taking(take));
+    let blocked =
+        || server.run::<Vec<String>>(&["PUBSUB", "CHANNELS", "*-00000001ffffffff*"]).len();
+    let (holder, large, small) = (held(request(3)), waiting(request(2)), request(1).unwrap());
+    assert!(wait_until(LONG, || blocked() == 1));
+    let error = failure(small.try_acquire());
+    assert!(error.status() == Status::Locked && error.message().contains("others wait"), "{error}");
+    holder.release().unwrap();
+    assert!(wait_until(LONG, || large.is_held() && blocked() == 0));
+    small.try_acquire().unwrap();
+}
+
+#[test]
 fn the_end_of_a_large_waiter_frees_what_it_has_gathered() {
     let server = Server::start();
     let own = client(&server.url());

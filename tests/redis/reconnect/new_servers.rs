@@ -115,6 +115,9 @@ fn a_single_attempt_waits_through_an_outage_and_a_second_pause() {
     let locks = [
         own.lock("job", options.clone()).unwrap(),
         own.places("report", 2, options.clone()).unwrap(),
+        // One of these holds the gate, and the other waits there.
+        own.semaphore("gpu", 2, options.clone()).unwrap(),
+        own.semaphore("gpu", 2, options.clone()).unwrap(),
         own.lock_set([("a", Mode::Exclusive), ("b", Mode::Shared)], options).unwrap(),
     ];
     std::thread::scope(|scope| {

@@ -1,11 +1,15 @@
 //! The promises of semaphores, places and sets. A *unit* is a slot, or one lock of a set.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use portalock::{Error, Status, Wait};
 
 use super::plan::{Fault, Kind, Plan};
-use crate::agenda::{MS, Moment};
+use crate::agenda::{MS, Moment, SECOND};
+
+/// For how long a unit may stay with a holder that has stopped, while others wait for it all the time.
+const WITH_THE_DEAD: Moment = 10 * SECOND;
 
 struct Acquire {
     begun: Moment,
@@ -31,6 +35,8 @@ pub struct Judge {
     periods: BTreeMap<u32, Moment>,
     /// The threads that were refused beside free units, and when. Another acquire has to get those soon.
     doubtful: Vec<(usize, Moment)>,
+    /// The units whose holders have stopped: since when others have wanted each, and when its holder goes on.
+    pub with_the_dead: BTreeMap<u32, Range<Moment>>,
     pub grants: Vec<Grant>,
     pub refusals: u64,
     /// How many units were held in each millisecond.
@@ -49,6 +55,7 @@ impl Judge {
             periods,
             doubtful,
             grants,
+            with_the_dead: BTreeMap::new(),
             refusals: 0,
             in_use,
         }
@@ -130,6 +137,7 @@ impl Judge {
             ));
         }
         for unit in units {
+            self.with_the_dead.remove(&unit);
             let period_ends = self.periods.insert(unit, now + self.plan.period);
             let is_in_period = self.plan.faults.is_empty() && period_ends > Some(now + MS);
             if self.holders.insert(unit, thread).is_some() || is_in_period {
@@ -170,7 +178,26 @@ impl Judge {
         self.acquires.remove(&thread);
     }
 
+    pub fn stopped(&mut self, host: usize, time: Range<Moment>) {
+        let held = self.holders.iter().filter(|(_, holder)| self.plan.roles[**holder].host == host);
+        self.with_the_dead.extend(held.map(|(unit, _)| (*unit, time.clone())));
+    }
+
+    fn look_at_the_dead(&mut self, now: Moment) {
+        self.with_the_dead.retain(|_, time| now < time.end);
+        for (unit, time) in &mut self.with_the_dead {
+            if self.acquires.is_empty() {
+                time.start = now;
+            } else if time.start + WITH_THE_DEAD < now {
+                let what =
+                    format!("dead: unit {unit} is with a stopped holder since {}", time.start);
+                self.violation.get_or_insert(what);
+            }
+        }
+    }
+
     pub fn look(&mut self, now: Moment) {
+        self.look_at_the_dead(now);
         self.in_use.push(self.holders.len());
         self.held_until.extend(self.holders.keys().map(|unit| (*unit, now)));
         if self.is_calm()

@@ -1,7 +1,7 @@
 //! Semaphores, places and sets, with the library's recipes and its Lua script for offers.
 //!
-//! [`plan`] says what is simulated, [`world`] and [`threads`] run it, and [`judge`] checks the limit, the order, progress, and
-//! that each refusal was true.
+//! [`plan`] says what is simulated, [`world`] and [`threads`] run it, and [`judge`] checks the limit, the order, progress,
+//! that each refusal was true, and for how long permits stay with the dead.
 
 mod judge;
 mod plan;
@@ -120,6 +120,90 @@ fn a_waiter_that_dies_or_stalls_delays_one_slot() {
             let used = in_use(&world, 1_500 * MS..2_500 * MS);
             assert!(used > 11.0, "{fault:?} at {at} ms: {used}");
         }
+    }
+}
+
+/// Hosts 6 and 7 hold some permits, and stop for good. The other hosts keep the rest busy.
+fn dead_holders(seed: u64, permits: u32, dead: usize, work: Moment) -> Plan {
+    let holders = (0..dead).map(|number| Role::busy(6 + number % 2, permits, 600 * SECOND));
+    let others = (0..permits as usize + 3)
+        .map(|number| Role { starts: SECOND, ..Role::busy(number % 6, permits, work) });
+    let death = 2 * SECOND + seed * 530 * MS;
+    Plan {
+        seed,
+        faults: [6, 7].map(|host| (death, Fault::Stop(host, 600 * SECOND))).into(),
+        reconnects: seed % 4 == 3,
+        ..Plan::calm(holders.chain(others), death + 11 * SECOND)
+    }
+}
+
+#[test]
+fn a_busy_semaphore_gets_back_the_permits_of_the_dead() {
+    let scenes = [(2, 1, 80), (8, 4, 300), (16, 12, 300), (8, 6, 80), (4, 2, 5), (8, 4, 3_000)];
+    for (seed, (permits, dead, work)) in (0..).zip(scenes) {
+        let mut world = World::new(dead_holders(seed, permits, dead, work * MS));
+        let death = world.plan.faults[0].0;
+        world.run_until(death + MS);
+        assert_eq!(world.judge.with_the_dead.len(), dead);
+        while !world.judge.with_the_dead.is_empty() {
+            world.run_until(world.now + 100 * MS);
+            assert_eq!(world.judge.violation, None, "seed {seed}");
+        }
+        println!("{permits} permits, work of {work} ms: {} ms", (world.now - death) / MS);
+    }
+}
+
+#[test]
+fn the_judge_finds_permits_that_stay_with_the_dead() {
+    let engine = Engine::Mutant(">= CHECK_MS", "< 0");
+    let mut world = World::new(Plan { engine, ..dead_holders(0, 8, 4, 5 * MS) });
+    world.run_until(world.plan.end);
+    assert!(world.judge.violation.is_some_and(|what| what.starts_with("dead")));
+}
+
+/// The waiters of one process have one place at the gate. So the dead are threads of few processes, or of one each.
+#[test]
+fn free_permits_do_not_stay_with_any_number_of_dead_waiters() {
+    for (seed, (dead, processes)) in
+        (0..).zip([(30, 1), (30, 30), (100, 100), (100, 100), (1_000, 200)])
+    {
+        let once = |host, starts| Role { starts, think: 1 << 50, ..Role::busy(host, 2, MS) };
+        let waiters =
+            (0..dead).map(|number| once(2 + number % processes, 500 * MS + number as u64 * MS));
+        let roles = [once(1, 3 * SECOND), once(0, 0), once(0, 0)].into_iter().chain(waiters);
+        let (death, reconnects) = (4 * SECOND, seed == 3);
+        // With `reconnect`, the first waiter has a second connection at the slots, which is reaped after that at the gate.
+        let limit = if reconnects { 20 * SECOND } else { 15 * SECOND };
+        let stops = (2..2 + processes).map(|host| (death, Fault::Stop(host, 600 * SECOND)));
+        let world = run(Plan {
+            seed,
+            distances: vec![MS; 2 + processes],
+            faults: stops.chain([(0, Fault::StallWork(death))]).collect(),
+            reconnects,
+            ..Plan::calm(roles, death + limit)
+        });
+        let grant = world.judge.grants.iter().find(|grant| grant.thread == 0);
+        println!("{dead} dead: {:?} ms", grant.map(|grant| (grant.at - death) / MS));
+        assert!(grant.is_some_and(|grant| grant.at > death), "seed {seed}");
+    }
+}
+
+/// Two of four permits are held, and a waiter needs three. It may share the holder's connection.
+#[test]
+fn an_attempt_behind_a_waiter_that_needs_more_is_refused_promptly() {
+    for (host, take, reconnects) in
+        [(0, 1, false), (1, 1, false), (1, 2, false), (0, 1, true), (1, 1, true)]
+    {
+        let role = |host, take, starts| Role {
+            kind: Kind::Semaphore { permits: 4, take },
+            starts,
+            think: 1 << 50,
+            ..Role::busy(host, 4, 60 * SECOND)
+        };
+        let attempt = Role { wait: Wait::Once, ..role(2, take, SECOND) };
+        let roles = [role(0, 2, 0), role(host, 3, 500 * MS), attempt];
+        let world = run(Plan { reconnects, ..Plan::calm(roles, 1_150 * MS) });
+        assert_eq!((world.judge.grants.len(), world.judge.refusals), (1, 1), "{:?}", world.plan);
     }
 }
 

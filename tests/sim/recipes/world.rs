@@ -183,7 +183,10 @@ impl World {
                     self.threads_of(host).into_iter().for_each(|thread| self.judge.ended(thread));
                 }
             }
-            Fault::Stop(host, time) => self.hosts[host].stopped_until = self.now + time,
+            Fault::Stop(host, time) => {
+                self.hosts[host].stopped_until = self.now + time;
+                self.judge.stopped(host, self.now..self.now + time);
+            }
             Fault::StallServer(time) => self.server_resumes_at = self.now + time,
             Fault::StallWork(time) => self.work_resumes_at = self.now + time,
             Fault::LoseQueue => {

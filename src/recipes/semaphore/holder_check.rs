@@ -1,0 +1,53 @@
+//! Asks the holders of all slots for a sign of life, for the whole queue. A client does that with its own slots in hand.
+//!
+//! It waits at each used slot until the holder answers. At a silent one that begins a reap scan, whose note on the server lets a
+//! later check end the holder.
+
+use std::time::Instant;
+
+use super::census::{Counting, Scope};
+use super::demand::{Demand, SIZE, SLOTS};
+use crate::acquire::{Limit, Parts};
+
+pub(super) struct HolderCheck {
+    /// `None` once it knows which slots are used. Joining a free one would spoil its offer.
+    counting: Option<Counting>,
+    unanswered: Vec<usize>,
+    ends_at: Instant,
+}
+
+impl HolderCheck {
+    pub(super) fn new(own: &[usize], demand: &Demand, limit: Limit, now: Instant) -> Self {
+        // A holder without a session timeout gets no note, so one check has to outlast its `unavailable_timeout`.
+        let time = limit.bounded(now + demand.patience() * 3).saturating_duration_since(now) / 2;
+        Self {
+            counting: Some(Counting::new(SIZE, Scope { slots: true, ..Scope::default() })),
+            unanswered: (0..demand.permits()).filter(|slot| !own.contains(slot)).collect(),
+            ends_at: now + time,
+        }
+    }
+
+    /// Goes on, and returns `true` when it has left all other slots. No failure here may cost the acquire its permit.
+    pub(super) fn advance(&mut self, demand: &Demand, parts: &mut dyn Parts) -> bool {
+        let (limit, is_over) = (Limit::Until(self.ends_at), parts.is_due(self.ends_at));
+        if let Some(counting) = &mut self.counting {
+            match counting.advance(demand, parts, limit) {
+                Ok(Some(census)) => self.unanswered.retain(|slot| !census.free.contains(slot)),
+                Ok(None) => return is_over,
+                Err(_) => return true,
+            }
+            self.counting = None;
+        }
+        self.unanswered.retain(|slot| {
+            let part = SLOTS + slot;
+            let stays = !is_over
+                && matches!(limit.acquire(parts, part), Ok(false))
+                && !parts.progress(part).is_blocked();
+            if !stays {
+                parts.give_up(part);
+            }
+            stays
+        });
+        self.unanswered.is_empty()
+    }
+}
