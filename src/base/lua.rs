@@ -1,5 +1,42 @@
 //! Loads Lua scripts.
 
+use once_cell::race::OnceBox;
+
+/// A Lua script of the library. Its cells take no lock, which a forked child could wait for in vain.
+#[derive(Debug)]
+pub(crate) struct Script {
+    pub(crate) text: &'static str,
+    hash: OnceBox<String>,
+    sharded_text: OnceBox<String>,
+    sharded: OnceBox<Self>,
+}
+
+impl Script {
+    pub(crate) const fn new(text: &'static str) -> Self {
+        Self { text, hash: OnceBox::new(), sharded_text: OnceBox::new(), sharded: OnceBox::new() }
+    }
+
+    /// The name by which a server knows the script after it has got the text.
+    pub(crate) fn hash(&self) -> &str {
+        self.hash.get_or_init(|| Box::new(redis::Script::new(self.text).get_hash().to_owned()))
+    }
+
+    /// Whether this word of a command is its text or its hash.
+    pub(crate) fn is(&self, word: &[u8]) -> bool {
+        word == self.text.as_bytes() || word == self.hash().as_bytes()
+    }
+
+    /// The same script for the sharded channels of a cluster.
+    pub(crate) fn sharded(&'static self) -> &'static Self {
+        let text = self.sharded_text.get_or_init(|| {
+            Box::new(
+                self.text.replace("'PUBLISH'", "'SPUBLISH'").replace("'NUMSUB'", "'SHARDNUMSUB'"),
+            )
+        });
+        self.sharded.get_or_init(|| Box::new(Self::new(text)))
+    }
+}
+
 /// The text of a Lua file as it travels to the server: a constant of one line, without comments. Two hyphens begin a
 /// comment, also inside a string. With `named_errors`, the script has what `named_errors.lua` offers. Each
 /// file sees the names of those before it.

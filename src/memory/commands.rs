@@ -47,28 +47,28 @@ impl State {
                 Frame::List(found.map(|channel| bulk(channel.clone())).collect())
             }
             (b"INCR", [key]) => Frame::Number(self.draw(key) as usize),
-            (b"EVAL", [script, b"1", key]) if *script == DRAW_TICKET.as_bytes() => {
+            (b"EVAL", [script, b"1", key]) if DRAW_TICKET.is(script) => {
                 Frame::Number(self.draw(key) as usize)
             }
-            (b"EVAL", [script, b"1", key, _]) if *script == DRAW_BY_CLOCK.as_bytes() => {
+            (b"EVAL", [script, b"1", key, _]) if DRAW_BY_CLOCK.is(script) => {
                 let counter = self.counters.entry(key.to_vec()).or_default();
                 *counter = (*counter + 1).max(unix_time().as_micros() as usize);
                 bulk(counter.to_string())
             }
-            (b"EVAL", [script, words @ ..]) if *script == CALL.as_bytes() => {
+            (b"EVAL" | b"EVALSHA", [script, words @ ..]) if CALL.is(script) => {
                 let numbers = run_call(self, words).unwrap_or_default();
                 Frame::List(numbers.into_iter().map(|n| Frame::Number(n as usize)).collect())
             }
-            (b"EVAL", [script, words @ ..]) if *script == CALL_STRAYS.as_bytes() => {
+            (b"EVAL", [script, words @ ..]) if CALL_STRAYS.is(script) => {
                 Frame::Number(run_call_strays(self, words).unwrap_or_default().into())
             }
-            (b"EVAL", [script, b"1", key, span, pong]) if *script == PERIOD.as_bytes() => {
+            (b"EVAL", [script, b"1", key, span, pong]) if PERIOD.is(script) => {
                 let span: u64 = String::from_utf8_lossy(span).parse().unwrap_or_default();
                 let now = unix_time().as_millis() as u64;
                 self.reservations.begin_period(key, now, now + span, pong);
                 Frame::Number(0)
             }
-            (b"EVAL", [script, words @ ..]) => run_ping(self, script, words)
+            (b"EVAL" | b"EVALSHA", [script, words @ ..]) => run_ping(self, script, words)
                 .map_or(Frame::Error("ERR unknown script for a memory server"), Frame::from),
             (b"EXPIRE", [_, _]) => Frame::Number(1),
             (b"CLIENT", [b"SETNAME", name]) => {

@@ -8,11 +8,11 @@ use crate::resp::{EXACT_PING, WRITERS_PING};
 /// Runs a script with the words that follow it in `EVAL`. Returns `None` if it is not one of these.
 pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> Option<Reply> {
     let counted: &[&[u8]] = match *words {
-        [b"0", channel, ping] if script == EXACT_PING.as_bytes() => {
+        [b"0", channel, ping] if EXACT_PING.is(script) => {
             host.send(channel, ping);
             &[channel]
         }
-        [b"0", channel, readers, writers, ping, response] if script == WRITERS_PING.as_bytes() => {
+        [b"0", channel, readers, writers, ping, response] if WRITERS_PING.is(script) => {
             let in_queue = host.subscribers(readers) + host.subscribers(writers);
             let to: &[&[u8]] = if host.subscribers(channel) == in_queue {
                 &[writers, response]

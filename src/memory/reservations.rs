@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::frame::{Frame, bulk};
-use crate::reservations::{REMOVE_FIELD, RESERVE, RESERVE_HASH};
+use crate::reservations::{REMOVE_FIELD, RESERVE};
 
 /// The reply to `INFO replication` of a server that is its only master for ever, and its master's key.
 const REPLICATION: &str = "master_replid:1\r\n";
@@ -116,8 +116,6 @@ impl Reservations {
         now: u64,
         count: impl Fn(&[u8]) -> usize,
     ) -> Option<Reply> {
-        let is_claim =
-            |script: &[u8]| script == RESERVE.as_bytes() || script == RESERVE_HASH.as_bytes();
         Some(match words {
             [b"EXISTS", keys @ ..] => {
                 Reply::Number(keys.iter().filter(|key| self.hash(key, now).is_some()).count() as i64)
@@ -138,14 +136,14 @@ impl Reservations {
                     fields.flat_map(|(id, entry)| [Reply::Text(id), Reply::Text(entry)]).collect(),
                 )
             }
-            [b"EVAL", script, b"1", key, id, holder @ ..] if *script == REMOVE_FIELD.as_bytes() => {
+            [b"EVAL", script, b"1", key, id, holder @ ..] if REMOVE_FIELD.is(script) => {
                 let entry = self.hash(key, now).and_then(|hash| hash.fields.get(*id));
                 let is_of_other = entry.zip(holder.first()).is_some_and(|(entry, holder)| {
                     !String::from_utf8_lossy(entry).contains(&*String::from_utf8_lossy(holder))
                 });
                 Reply::Number((!is_of_other && self.remove_field(key, id, now)).into())
             }
-            [b"EVAL" | b"EVALSHA", script, _, words @ ..] if is_claim(script) => {
+            [b"EVAL" | b"EVALSHA", script, _, words @ ..] if RESERVE.is(script) => {
                 self.claim(words, now, count)?
             }
             _ => return None,

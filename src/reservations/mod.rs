@@ -16,8 +16,6 @@ pub(crate) use ballot::{Quorum, VOTE_EVERY};
 pub use clock::clock_key;
 #[cfg(feature = "simulation")]
 pub use own_times::OwnTime;
-pub(crate) use scripts::{
-    ANCHOR, PAUSE_FIELD, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE, RESERVE_HASH,
-};
+pub(crate) use scripts::{ANCHOR, PAUSE_FIELD, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE};
 pub(crate) use term::{AgeSource, AssumedTerm, MasterTerm, Outcome, Replication, Unusable};
 pub use times::ReservationTimes;

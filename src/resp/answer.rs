@@ -3,6 +3,7 @@
 use redis::Value;
 
 use crate::base::error::Error;
+use crate::base::lua::Script;
 use crate::protocol::hold::Look;
 use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
 
@@ -204,6 +205,8 @@ pub(crate) struct Asked {
     pub(crate) side: Side,
     /// The offset at which its bytes end.
     pub(crate) end: usize,
+    /// The script that it names by its hash.
+    pub(crate) hashed: Option<&'static Script>,
 }
 
 /// The reason for a count of the members.

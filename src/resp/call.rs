@@ -3,15 +3,15 @@
 use super::answer::Expect;
 use super::commands::{Commands, words};
 use super::writer::Word;
-use crate::base::lua::lua;
+use crate::base::lua::{Script, lua};
 use crate::protocol::{Call, Cause, Names, Ticket, wire};
 
 /// Draws a ticket, and lets the counter expire.
-pub const DRAW_TICKET: &str = lua!("tickets.lua", "draw_ticket.lua");
+pub(crate) static DRAW_TICKET: Script = Script::new(lua!("tickets.lua", "draw_ticket.lua"));
 /// Carries out a [`Call`].
-pub const CALL: &str = lua!("tickets.lua", "call.lua");
+pub(crate) static CALL: Script = Script::new(lua!("tickets.lua", "call.lua"));
 /// Tells the line the [`Counter`](crate::protocol::Counter), if it has tickets of another one.
-pub const CALL_STRAYS: &str = lua!("tickets.lua", "call_strays.lua");
+pub(crate) static CALL_STRAYS: Script = Script::new(lua!("tickets.lua", "call_strays.lua"));
 
 /// The first ticket is a reason to look for strays, and then one ticket in this many.
 const TEND_EVERY: u64 = 16;
@@ -19,7 +19,7 @@ const TEND_EVERY: u64 = 16;
 impl Commands {
     /// Draws a ticket.
     pub(crate) fn draw_ticket(&mut self, names: &Names) {
-        self.push(Expect::Ticket, words!["EVAL", DRAW_TICKET, "1", names.ticket_key()]);
+        self.eval(Expect::Ticket, &DRAW_TICKET, words![names.ticket_key()], &[]);
     }
 
     /// Looks for waiters with tickets of another counter, which calls would never reach.
@@ -27,14 +27,13 @@ impl Commands {
         if drawn.0 % TEND_EVERY != 1 {
             return;
         }
-        let (key, script) = (names.ticket_key(), self.script(CALL_STRAYS));
-        let eval = words!["EVAL", &*script, "1", key, names.line(), names.seats(), drawn.0];
-        self.push(Expect::BestEffort, eval);
+        let arguments = words![names.line(), names.seats(), drawn.0];
+        self.eval(Expect::BestEffort, &CALL_STRAYS, words![names.ticket_key()], arguments);
     }
 
     /// Calls the first waiter in the line if a seat is free, in one atomic step.
     pub(crate) fn call(&mut self, names: &Names, own: Option<Ticket>, call: Call) {
-        let (script, come) = (self.script(CALL), wire::write_come(call.come));
+        let come = wire::write_come(call.come);
         let (passed, resume) = call.come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
         let own = own.map_or(0, |ticket| ticket.0);
         let wait = if call.cause == Cause::Joined {
@@ -47,15 +46,13 @@ impl Commands {
         let before =
             Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
         // A cluster refuses a script whose key has left a moving slot, and waiters that are refused leave the line.
-        let keys: &[_] = if own == 0 { words!["1", names.ticket_key()] } else { words!["0"] };
-        let eval = [
-            words!["EVAL", &*script],
-            keys,
+        let keys: &[_] = if own == 0 { words![names.ticket_key()] } else { &[] };
+        let arguments: [&[_]; 4] = [
             words![names.line(), names.seats(), names.channel(), names.ticket_channel(before)],
             words![&*come, &*wait],
             words![u64::from(call.seats), longest, u64::from(call.count)],
             words![own, passed, resume],
         ];
-        self.push(Expect::Called, &eval.concat());
+        self.evalsha(Expect::Called, &CALL, keys, &arguments.concat());
     }
 }

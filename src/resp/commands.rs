@@ -1,6 +1,5 @@
 //! The commands of the protocol, and the reply that each of them expects.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
@@ -8,7 +7,7 @@ use super::hello::Product;
 use super::login::Login;
 use super::usual::Usual;
 use super::writer::{self, Word};
-use crate::base::lua::lua;
+use crate::base::lua::{Script, lua};
 use crate::protocol::{Mode, Name, Names, wire};
 
 /// Turns values into words of a command.
@@ -17,10 +16,10 @@ macro_rules! words {
 }
 pub(super) use words;
 
-pub(crate) const EXACT_PING: &str = lua!("exact_ping.lua");
-pub(crate) const WRITERS_PING: &str = lua!("writers_ping.lua");
-pub(super) const OFFER_TURN: &str = lua!("offer_turn.lua");
-pub(super) const NOTE: &str = lua!("note.lua");
+pub(crate) static EXACT_PING: Script = Script::new(lua!("exact_ping.lua"));
+pub(crate) static WRITERS_PING: Script = Script::new(lua!("writers_ping.lua"));
+pub(super) static OFFER_TURN: Script = Script::new(lua!("offer_turn.lua"));
+pub(super) static NOTE: Script = Script::new(lua!("note.lua"));
 
 /// The least time in seconds between two turns of foreign members.
 const TURNS_EVERY: u64 = 2;
@@ -101,12 +100,9 @@ impl Commands {
         if self.guard.is_some() { sharded } else { plain }
     }
 
-    /// A script. In a cluster, it uses sharded channels, as the commands do.
-    pub(crate) fn script(&self, plain: &'static str) -> Cow<'static, str> {
-        if self.guard.is_none() {
-            return plain.into();
-        }
-        plain.replace("'PUBLISH'", "'SPUBLISH'").replace("'NUMSUB'", "'SHARDNUMSUB'").into()
+    /// In a cluster, a script uses sharded channels, as the commands do.
+    pub(super) fn in_topology(&self, script: &'static Script) -> &'static Script {
+        if self.guard.is_some() { script.sharded() } else { script }
     }
 
     /// In a cluster, requests a write to the slot. Only the slot's master executes it, and only if it sees a majority
@@ -126,7 +122,7 @@ impl Commands {
 
     fn push_to(&mut self, side: Side, expect: Expect, words: &[Word<'_>], names: &[Name<'_>]) {
         writer::command(&mut self.bytes, words, names);
-        self.asked.push(Asked { expect, side, end: self.bytes.len() });
+        self.asked.push(Asked { expect, side, end: self.bytes.len(), hashed: None });
     }
 
     /// Whether there is nothing to send, not even a question for the role.
@@ -277,12 +273,10 @@ impl Commands {
         payload: &[u8],
     ) {
         self.guard();
-        let script = self.script(WRITERS_PING);
         let (readers, writers) =
             (names.mode_channel(Mode::Shared), names.mode_channel(Mode::Exclusive));
-        let eval =
-            words!["EVAL", &*script, "0", names.channel(), readers, writers, payload, response];
-        self.push(Expect::ExactWriters(number), eval);
+        let arguments = words![names.channel(), readers, writers, payload, response];
+        self.eval(Expect::ExactWriters(number), &WRITERS_PING, &[], arguments);
     }
 
     /// Publishes ping `number` of an observer to the waiters in the line, and counts them.
@@ -299,9 +293,8 @@ impl Commands {
     /// Offers foreign members a turn, unless that has happened several times just now. If the server refuses, they get
     /// none.
     pub(crate) fn offer_turn(&mut self, key: Name<'_>, events: &str, turn: &[u8]) {
-        let script = self.script(OFFER_TURN);
-        let eval = words!["EVAL", &*script, "1", key, events, turn, TURNS_EVERY, OFFERS_PER_TURN];
-        self.push(Expect::BestEffort, eval);
+        let arguments = words![events, turn, TURNS_EVERY, OFFERS_PER_TURN];
+        self.eval(Expect::BestEffort, &OFFER_TURN, words![key], arguments);
     }
 
     /// Tells the other members that this one has left.
@@ -388,9 +381,7 @@ impl Commands {
     /// Publishes ping `number` and counts the members in one atomic step.
     pub(crate) fn exact_ping(&mut self, number: u32, channel: &str, payload: &[u8]) {
         self.guard();
-        let script = self.script(EXACT_PING);
-        let eval = words!["EVAL", &*script, "0", channel, payload];
-        self.push(Expect::ExactMembers(number), eval);
+        self.eval(Expect::ExactMembers(number), &EXACT_PING, &[], words![channel, payload]);
     }
 
     /// Lists the connections that have subscriptions.
@@ -449,19 +440,8 @@ impl Commands {
     /// Notes that a connection is silent, and asks whether the note is older than `limit`. `id` is that in its name.
     pub(crate) fn note(&mut self, names: &Names, id: u128, limit: Duration) {
         let left = NOTES_EXPIRE_AFTER.saturating_sub(limit.as_secs() + 1);
-        let (script, key, presence) =
-            (self.script(NOTE), names.note_key(id), names.token_channel(id));
-        let eval = words![
-            "EVAL",
-            &*script,
-            "1",
-            key.as_str(),
-            presence,
-            wire::NOTED,
-            NOTES_EXPIRE_AFTER,
-            left
-        ];
-        self.push(Expect::Noted, eval);
+        let arguments = words![names.token_channel(id), wire::NOTED, NOTES_EXPIRE_AFTER, left];
+        self.eval(Expect::Noted, &NOTE, words![names.note_key(id).as_str()], arguments);
     }
 
     /// Removes the note about a connection. With `reap_after` it is this one, and the removal counts like a pong.

@@ -2,11 +2,11 @@
 
 use super::answer::Expect;
 use super::commands::Commands;
-use crate::base::lua::lua;
+use crate::base::lua::{Script, lua};
 use crate::protocol::{Names, Tokens};
 
-pub(crate) const DRAW_BY_CLOCK: &str = lua!(named_errors, "draw_by_clock.lua");
-pub(super) const RESTORE_TOKEN: &str = lua!("restore_token.lua");
+pub(crate) static DRAW_BY_CLOCK: Script = Script::new(lua!(named_errors, "draw_by_clock.lua"));
+pub(super) static RESTORE_TOKEN: Script = Script::new(lua!("restore_token.lua"));
 
 impl Commands {
     /// Draws a fencing token.
@@ -16,8 +16,7 @@ impl Commands {
             Tokens::Counted => self.push(Expect::Token, &["INCR".into(), key]),
             Tokens::Timed { expiry } => {
                 let expiry = (expiry.as_millis() as u64).into();
-                let eval = ["EVAL".into(), DRAW_BY_CLOCK.into(), "1".into(), key, expiry];
-                self.push(Expect::TimedToken, &eval);
+                self.eval(Expect::TimedToken, &DRAW_BY_CLOCK, &[key], &[expiry]);
             }
         }
     }
@@ -29,8 +28,6 @@ impl Commands {
             Tokens::Timed { expiry } => expiry.as_millis() as u64,
         };
         let key = names.fence_key().into();
-        let eval =
-            ["EVAL".into(), RESTORE_TOKEN.into(), "1".into(), key, token.into(), expiry.into()];
-        self.push(Expect::BestEffort, &eval);
+        self.eval(Expect::BestEffort, &RESTORE_TOKEN, &[key], &[token.into(), expiry.into()]);
     }
 }

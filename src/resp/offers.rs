@@ -3,11 +3,11 @@
 use super::answer::{Expect, Said};
 use super::commands::{Commands, words};
 use super::writer::Word;
-use crate::base::lua::lua;
+use crate::base::lua::{Script, lua};
 use crate::protocol::shape::Role;
 use crate::protocol::{Name, Names};
 
-pub(super) const OFFERS: &str = lua!("offers.lua");
+pub(super) static OFFERS: Script = Script::new(lua!("offers.lua"));
 
 /// The high bits of the tokens of the waiters' channels. No ping and no ticket of a line has them.
 const TOKENS: u128 = 1 << 96;
@@ -68,21 +68,14 @@ impl Commands {
             }
             OfferStep::Leave(ticket) => return self.leave_line(&channels(ticket), false),
         };
-        let keys: Vec<_> = slots.clone().map(|slot| Role::Slot(slot).key_under(gate)).collect();
+        let entries: Vec<_> = slots.clone().map(|slot| Role::Slot(slot).key_under(gate)).collect();
+        let mut keys = vec![Word::from(lobby.ticket_key())];
+        keys.extend(entries.iter().map(|key| Word::from(key.as_str())));
         // The script appends 8 digits for the size, and 16 for the ticket.
-        let (script, channel) = (self.script(OFFERS), offer_channel(lobby, 0, 0).to_string());
-        let eval = [
-            words!["EVAL", &*script, keys.len() as u64 + 1, lobby.ticket_key()],
-            &Vec::from_iter(keys.iter().map(|key| Word::from(key.as_str())))[..],
-            words![
-                &channel[..channel.len() - 24],
-                word,
-                ticket,
-                u64::from(permits),
-                u64::from(slots.start)
-            ],
-        ];
-        self.push(Expect::Offers, &eval.concat());
+        let channel = offer_channel(lobby, 0, 0).to_string();
+        let stem = &channel[..channel.len() - 24];
+        let arguments = words![stem, word, ticket, u64::from(permits), u64::from(slots.start)];
+        self.evalsha(Expect::Offers, &OFFERS, &keys, arguments);
     }
 }
 

@@ -19,7 +19,7 @@ impl Commands {
         pong: &[u8],
     ) {
         let (key, span) = (names.reservation_key(mode), span.as_nanos().div_ceil(1_000_000) as u64);
-        self.push(Expect::Period(hold), words!["EVAL", PERIOD, "1", key, span, pong]);
+        self.eval(Expect::Period(hold), &PERIOD, words![key], words![span, pong]);
     }
 
     /// Takes back the time that renewals have given the key of a period, after the removal of their reservation.

@@ -24,11 +24,11 @@ pub(crate) struct ClaimArguments<'a> {
 }
 
 impl Commands {
-    /// Runs [`RESERVE`], by its text or by its hash.
+    /// Runs [`RESERVE`].
     pub(crate) fn reserve(
         &mut self,
         expect: Expect,
-        [eval, script]: [&str; 2],
+
         run: &ClaimArguments<'_>,
         assumed: &AssumedTerm,
         (clock, declares_all): (&str, bool),
@@ -46,9 +46,6 @@ impl Commands {
         };
         let id = entry.id.hex();
         let mut words: Vec<Word<'_>> = vec![
-            eval.into(),
-            script.into(),
-            if declares_all { "5" } else { "1" }.into(),
             names.reservation_key(entry.mode).into(),
             names.reservation_key(other).into(),
             clock.into(),
@@ -73,7 +70,11 @@ impl Commands {
                 [count.into()].into_iter().chain(channels).map(|name: Name| Word::from(name)),
             );
         }
-        self.push(expect, &words);
+        let (keys, arguments) = words.split_at(if declares_all { 5 } else { 1 });
+        match expect {
+            Expect::Claimed { .. } => self.evalsha(expect, &RESERVE, keys, arguments),
+            _ => self.eval(expect, &RESERVE, keys, arguments),
+        }
     }
 
     /// Removes an entry.
@@ -119,13 +120,8 @@ impl Commands {
         field: impl Into<Word<'a>>,
         holder: Option<&'a str>,
     ) {
-        let (key, field) = (names.reservation_key(mode), field.into());
-        match holder {
-            Some(holder) => {
-                self.push(expect, words!["EVAL", REMOVE_FIELD, "1", key, field, holder])
-            }
-            None => self.push(expect, words!["EVAL", REMOVE_FIELD, "1", key, field]),
-        }
+        let arguments = Vec::from_iter([field.into()].into_iter().chain(holder.map(Word::from)));
+        self.eval(expect, &REMOVE_FIELD, words![names.reservation_key(mode)], &arguments);
     }
 
     /// Runs the scripts of `reconnect` and `fencing_clock` as questions, for a lock that nobody uses. They leave no key.
@@ -154,17 +150,11 @@ impl Commands {
         for entry in &readers {
             let (claim, pause) = (Claim::Early, Duration::ZERO);
             let run = ClaimArguments { names, entry, claim, pong: b"", pause };
-            self.reserve(
-                Expect::Question,
-                ["EVAL", RESERVE],
-                &run,
-                &assumed,
-                (&master_key, declares_all),
-            );
+            self.reserve(Expect::Question, &run, &assumed, (&master_key, declares_all));
         }
         readers.iter().for_each(|entry| self.remove_entry(Expect::Question, names, entry));
         let counter = names.fence_key().to_string();
-        self.question(&["EVAL", DRAW_BY_CLOCK, "1", &counter, "1"]);
+        self.eval(Expect::Question, &DRAW_BY_CLOCK, words![&*counter], words!["1"]);
         self.question(&["PEXPIRE", &counter, "0"]);
         self.question(&["PEXPIRE", &master_key, "0"]);
         self.question(&["INFO", "server"]);

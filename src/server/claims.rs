@@ -15,9 +15,7 @@ use super::node_timeout::NodeTimeout;
 use super::server::{Kind, Server};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Claim, Entry, HolderId, Mutant, Names, Verdict};
-use crate::reservations::{
-    ANCHOR, AgeSource, MasterTerm, RESERVE, RESERVE_HASH, Replication, Unusable, clock_key,
-};
+use crate::reservations::{ANCHOR, AgeSource, MasterTerm, Replication, Unusable, clock_key};
 use crate::resp::reply::members_of;
 use crate::resp::writer::Word;
 use crate::resp::{
@@ -31,7 +29,6 @@ const SETTING_EVERY: Duration = Duration::from_secs(1);
 /// What a connection has learned about reservations at its server.
 #[derive(Debug)]
 pub(crate) struct Claims {
-    script: Sending,
     /// A cluster refuses a command with several keys if they are in different slots, as with a URL for one node, or while
     /// their slot is being moved. It lets a script use them nevertheless.
     declares_all: bool,
@@ -56,17 +53,6 @@ pub(crate) struct Claims {
     lacks_replicas_since: Option<Instant>,
 }
 
-/// How the next claim names [`RESERVE`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Sending {
-    /// By its text, which the server then keeps.
-    #[default]
-    First,
-    ByHash,
-    /// By its text, because the user may not run `EVALSHA`.
-    ByText,
-}
-
 impl Claims {
     pub(super) fn new(server: &Server) -> Self {
         let source = match &server.kind {
@@ -76,7 +62,6 @@ impl Claims {
             Kind::Node(anchors) => AgeSource::Node(anchors.clone()),
         };
         Self {
-            script: Sending::default(),
             declares_all: true,
             looking: Looking::default(),
             term: Box::new(MasterTerm::new(source)),
@@ -124,13 +109,6 @@ impl Claims {
         run: &ClaimArguments<'_>,
         now: Instant,
     ) {
-        let script = match self.script {
-            Sending::ByHash => ["EVALSHA", RESERVE_HASH.as_str()],
-            Sending::First | Sending::ByText => ["EVAL", RESERVE],
-        };
-        if self.script == Sending::First {
-            self.script = Sending::ByHash;
-        }
         let (id, is_renewal) = (run.entry.id, run.claim == Claim::Renewal);
         let expect = |part| Expect::Claimed { id, is_renewal, part };
         let assumed = self.term.assume(now);
@@ -142,7 +120,7 @@ impl Claims {
             commands.count_sentinels(expect(ClaimPart::Sentinels));
         }
         let is_extended = run.entry.life > run.entry.needed;
-        commands.reserve(expect(ClaimPart::Script { is_extended }), script, run, &assumed, keys);
+        commands.reserve(expect(ClaimPart::Script { is_extended }), run, &assumed, keys);
         let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
         if assumed.asks_age {
             let question: &[Word<'_>] = match self.term.source() {
@@ -155,8 +133,8 @@ impl Claims {
             if let AgeSource::Node(anchors) = self.term.source() {
                 commands.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
                 for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
-                    let eval = ["EVAL", ANCHOR, "1", &key, &assumed.term].map(Word::from);
-                    commands.push(expect(ClaimPart::Anchor), &eval);
+                    let (key, term) = (key.as_str().into(), assumed.term.as_str().into());
+                    commands.eval(expect(ClaimPart::Anchor), &ANCHOR, &[key], &[term]);
                 }
             }
         }
@@ -193,6 +171,12 @@ impl Claims {
             }
             _ => None,
         }
+    }
+
+    /// Returns the answer to a claim whose hash the server has refused.
+    pub(super) fn script_not_run(&mut self, id: HolderId) -> Answer {
+        self.sentinels = None;
+        Answer::Claimed(id, Ok(Verdict::Void))
     }
 
     fn claimed(
@@ -294,10 +278,6 @@ impl Claims {
     }
 
     fn refused(&mut self, error: &ServerError) -> Result<Verdict> {
-        if let Some(sending) = other_sending(error) {
-            self.script = sending;
-            return Ok(Verdict::Void);
-        }
         if matches!(error.code(), "CROSSSLOT" | "TRYAGAIN")
             && !refusal::details(error).contains(" @")
         {
@@ -342,13 +322,4 @@ fn without_replication_id(info: &Value) -> Error {
         status,
         format!("the server does not report its replication id, which reconnect needs: {why}"),
     )
-}
-
-/// How to send the script from now on, if the server refuses its hash.
-fn other_sending(error: &ServerError) -> Option<Sending> {
-    let is_of_hash = refusal::details(error).to_ascii_lowercase().contains("'evalsha'");
-    match error.code() {
-        "NOSCRIPT" => Some(Sending::First),
-        _ => (is_of_hash && refusal::is_forbidden(error)).then_some(Sending::ByText),
-    }
 }

@@ -32,6 +32,7 @@ mod resp2;
 mod resp_stream;
 mod role;
 mod route_observer;
+mod script_cache;
 mod send_queue;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod server;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use redis::{PushKind, Value};
 
-use super::batch::Label;
+use super::batch::{Label, Priority};
 use super::claims::Claims;
 use super::connection_error::ConnectionError;
 use super::counting::Counting;
@@ -21,6 +21,7 @@ use super::naming::Naming;
 use super::redirect::{self, Node};
 use super::resp2::CommandSocket;
 use super::role::RoleWatch;
+use super::script_cache::{ScriptCache, SentHash};
 use super::send_queue::SendQueue;
 use super::server::Server;
 use super::timeline::Timeline;
@@ -45,6 +46,7 @@ struct Batch {
     window: usize,
     /// The length of the usual replies, and what they say. `None` if the parser has to read the replies.
     usual: Option<(usize, Outcome)>,
+    hashes: Vec<SentHash>,
 }
 
 /// What matters only until the login has succeeded.
@@ -78,6 +80,7 @@ pub(crate) struct RespStream<T> {
     shared_id: Option<SharedConnectionId>,
     send_queue: SendQueue,
     leaves: Leaves,
+    scripts: ScriptCache,
     expected: VecDeque<Expect>,
     /// When these commands were sent, how many of them together, and by whom.
     asked: VecDeque<Batch>,
@@ -133,6 +136,7 @@ impl<T: Transport> RespStream<T> {
             shared_id: None,
             send_queue: SendQueue::default(),
             leaves: Leaves::default(),
+            scripts: ScriptCache::default(),
             expected: VecDeque::new(),
             asked: VecDeque::new(),
             usual: Vec::new(),
@@ -284,6 +288,11 @@ impl<T: Transport> RespStream<T> {
         self.wants_write() == [false; 2]
             && self.send_queue.is_empty()
             && self.second.as_ref().is_none_or(|second| !second.has_unsent())
+    }
+
+    /// Whether the server may still ask for the text of a script.
+    pub(crate) fn may_repeat_script(&self) -> bool {
+        self.asked.iter().flat_map(|batch| &batch.hashes).any(|sent| sent.copy.is_some())
     }
 
     /// Whether the connection is established and the login has succeeded.
@@ -474,12 +483,36 @@ impl<T: Transport> RespStream<T> {
             return Ok(Frame::SlotRefused { owner, slot_alone, why });
         }
         self.expected.pop_front();
+        if let Some(answer) = self.refused_hash(expect, &value, now) {
+            return Ok(Frame::Answer(answer));
+        }
         let by_push =
             matches!(expect, Expect::Subscribed(_) | Expect::Dropped(_) | Expect::Left(_));
         if by_push && !matches!(value, Value::ServerError(_)) {
             return Err(ConnectionError::Garbage(false));
         }
         self.answered(expect, &value, now)
+    }
+
+    /// Handles a reply if the server needs the text of a script. The script is repeated even if its sender has gone, because
+    /// other waiters depend on it.
+    fn refused_hash(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Answer> {
+        let batch = self.asked.front_mut()?;
+        let sent =
+            batch.hashes.remove(batch.hashes.iter().position(|sent| sent.left == batch.left)?);
+        if !self.scripts.needs_text(&sent, value) {
+            return None;
+        }
+        self.note_answer(now);
+        if let Expect::Claimed { id, .. } = expect {
+            return Some(self.reservations.script_not_run(id));
+        }
+        // The owner gets only the second reply.
+        if let (Some(mut copy), Some(owner)) = (sent.copy, self.answered_to.take()) {
+            copy.send_text(0);
+            self.queue_as(Priority::Urgent, &mut copy, now, &owner);
+        }
+        Some(Answer::Nothing)
     }
 
     /// Handles a reply if the server refuses this leave for now.

@@ -176,9 +176,11 @@ impl<T: Transport> Session<T> {
         self.stream.as_ref().map_or([false; 2], RespStream::wants_write)
     }
 
-    /// Whether all commands are on their way to the server.
+    /// Whether all commands are on their way to the server, and none may have to be repeated.
     pub(crate) fn has_sent_all(&self) -> bool {
-        self.stream.as_ref().map_or(true, RespStream::has_sent_all)
+        self.stream
+            .as_ref()
+            .map_or(true, |stream| stream.has_sent_all() && !stream.may_repeat_script())
     }
 
     /// Since when the server owes the next answer.

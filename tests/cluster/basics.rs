@@ -259,3 +259,15 @@ fn locks_work_on_nodes_without_resp3() {
     holder.acquire(wait(LONG)).unwrap();
     assert_eq!(cluster.members(0, &name), 1);
 }
+
+#[test]
+fn crowds_go_on_after_a_flush_and_without_evalsha() {
+    needs!(ShardedPubsub);
+    let cluster = Cluster::start();
+    let name = cluster.name_at(0, "crowd");
+    crate::support::scripts::crowds_outlast_refused_hashes(
+        &cluster.url(),
+        &cluster.nodes[0],
+        &name,
+    );
+}

@@ -11,7 +11,7 @@ use crate::{LONG, client, ms, seldom_checked_lock, soon};
 
 const NAME: &str = "counted";
 
-/// The commands that `work` causes, without those of the test's own connections.
+/// The commands that `work` causes, without those of the test's own connections. `eval` stands for all scripts.
 fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
     let before = server.command_counts();
     work();
@@ -22,7 +22,11 @@ fn caused(server: &Server, work: impl FnOnce()) -> BTreeMap<String, u64> {
         let name = if name == "pubsub" { "pubsub|numsub".to_owned() } else { name };
         (more > 0 && ours(&name)).then_some((name, more))
     };
-    server.command_counts().into_iter().filter_map(more).collect()
+    let mut caused: BTreeMap<_, _> = server.command_counts().into_iter().filter_map(more).collect();
+    if let Some(by_hash) = caused.remove("evalsha") {
+        *caused.entry("eval".to_owned()).or_default() += by_hash;
+    }
+    caused
 }
 
 /// Returns the commands during a sleep, and for how many seconds they were counted. A busy machine prolongs the sleep.

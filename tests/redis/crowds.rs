@@ -8,6 +8,7 @@ mod deaths;
 mod gaps;
 mod readers;
 mod rush;
+mod scripts;
 
 use portalock::{Lock, Mode, Wait};
 

@@ -121,7 +121,7 @@ fn a_script_may_be_refused_at_any_command() {
     subscriber.subscribe("there").unwrap();
     server.run_acl(&["ACL", "SETUSER", "user", "on", ">secret", "~*", "&*", "+@all"]);
     redis::cmd("AUTH").arg("user").arg("secret").exec(&mut user).unwrap();
-    for (name, script) in portalock::simulation::SCRIPTS {
+    for (name, script) in portalock::simulation::SCRIPTS.iter() {
         for words in writing_runs(name) {
             let mut run_with = |rule: &str| {
                 server.run::<()>(&["ACL", "SETUSER", "user", "+@all", rule]);

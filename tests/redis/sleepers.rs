@@ -213,7 +213,7 @@ fn check_stopped_observer(order: &str, span: u64, answers: &[&str]) {
     observer.expect("ready", "ready");
     let pings = || {
         let counts = server.command_counts();
-        ["publish", "eval"].iter().filter_map(|name| counts.get(*name)).sum::<u64>()
+        ["publish", "eval", "evalsha"].iter().filter_map(|name| counts.get(*name)).sum::<u64>()
     };
     let before = pings();
     observer.tell(order);

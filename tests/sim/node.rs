@@ -13,7 +13,7 @@ use crate::keys::Keys;
 use crate::order::CommandOrder;
 use crate::refusals::Refusals;
 use crate::resp::{any, bulk, int, list, push_message, push_subscription, simple};
-use crate::scripts::{Data, Engine, number};
+use crate::scripts::{Data, Engine, ScriptCache, number};
 
 type Name = Vec<u8>;
 
@@ -86,6 +86,7 @@ pub struct Node {
     pub keys: Keys,
     pub reservations: Reservations,
     pub engine: Engine,
+    pub scripts: ScriptCache,
     pub replication_id: u64,
     /// In seconds.
     pub uptime: u64,
@@ -168,6 +169,7 @@ impl Node {
         self.clients.clear();
         self.channels.clear();
         self.dirty.clear();
+        self.scripts.flush();
         if !keeps {
             self.keys = Keys::default();
         }
@@ -233,6 +235,8 @@ impl Node {
             self.reply(conn, |out| {
                 out.extend(b"-LOADING Redis is loading the dataset in memory\r\n")
             });
+        } else if let Some(error) = self.scripts.refusal(&words) {
+            self.reply(conn, |out| out.extend(error));
         } else {
             self.run(conn, &words);
             // Each command may be the last one of its client.
@@ -248,11 +252,11 @@ impl Node {
 
     fn refuses(&mut self, conn: usize, words: &[&[u8]]) -> bool {
         match words[0] {
-            b"EVAL" => {
-                self.without_offers.contains(&conn)
-                    && matches!(script_of(words[1]), Some(("offers", _)))
-            }
-            b"EVALSHA" => self.refuses_claims,
+            b"EVAL" | b"EVALSHA" => match script_of(words[1]) {
+                Some(("offers", _)) => self.without_offers.contains(&conn),
+                Some(("reserve", _)) => self.refuses_claims && words[0] == b"EVALSHA",
+                _ => false,
+            },
             b"PUBLISH" => self.refuses_message_of.take_if(|of| *of == conn).is_some(),
             _ => false,
         }

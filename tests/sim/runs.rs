@@ -13,7 +13,7 @@ use crate::agenda::SECOND;
 use crate::dice::Dice;
 use crate::faults::ALL_FAULTS;
 use crate::scenarios;
-use crate::scripts::Engine;
+use crate::scripts::{CacheFault, Engine};
 use crate::setup::Setup;
 use crate::world::{Outcome, Stats, World};
 
@@ -26,6 +26,7 @@ pub fn world(seed: u64, mutant: Option<Mutant>) -> World {
     let setup = Setup { mutant, ..scenarios::of(seed)(&mut dice) };
     let mut world = World::new(setup, dice);
     world.node.engine = Engine::of_seed(seed);
+    world.node.scripts.fault = CacheFault::of_seed(seed);
     world
 }
 

@@ -1,12 +1,18 @@
 //! The scripts at the simulated node. Most runs use their Rust versions, which are faster. The others run the library's Lua
 //! files beside those, and compare each reply and each effect.
 
+use std::collections::BTreeSet;
+
 use portalock::simulation::{
     Reply, Reservations, SCRIPTS, ScriptHost, run_call, run_call_strays, run_ping, script_of,
 };
 
+use crate::agenda::{MS, SECOND};
+use crate::dice::Dice;
 use crate::keys::Keys;
 use crate::lua;
+use crate::setup::Setup;
+use crate::world::World;
 
 /// How a node runs scripts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,6 +27,56 @@ pub enum Engine {
 impl Engine {
     pub fn of_seed(seed: u64) -> Self {
         if seed.is_multiple_of(7) { Self::Both } else { Self::Rust }
+    }
+}
+
+/// The scripts that a node knows by their hashes.
+#[derive(Default)]
+pub struct ScriptCache {
+    loaded: BTreeSet<&'static str>,
+    runs: u64,
+    pub fault: Option<CacheFault>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum CacheFault {
+    /// Somebody sends `SCRIPT FLUSH` after every so many scripts.
+    FlushEvery(u64),
+    /// The user may not run `EVALSHA`.
+    Forbidden,
+}
+
+impl CacheFault {
+    pub const ALL: [Self; 4] =
+        [Self::FlushEvery(1), Self::FlushEvery(7), Self::FlushEvery(50), Self::Forbidden];
+
+    pub fn of_seed(seed: u64) -> Option<Self> {
+        Self::ALL.get((seed % 11) as usize).copied()
+    }
+}
+
+impl ScriptCache {
+    pub fn flush(&mut self) {
+        self.loaded.clear();
+    }
+
+    /// Returns the error for a hash that the node does not take.
+    pub fn refusal(&mut self, words: &[&[u8]]) -> Option<&'static [u8]> {
+        let [command @ (b"EVAL" | b"EVALSHA"), script, ..] = *words else { return None };
+        let (name, _) = script_of(script).expect("the script is one of the library");
+        if command == b"EVAL" {
+            self.loaded.insert(name);
+        } else if let Some(CacheFault::Forbidden) = self.fault {
+            return Some(b"-NOPERM this user has no permissions to run the 'evalsha' command\r\n");
+        } else if !self.loaded.contains(name) {
+            return Some(b"-NOSCRIPT No matching script. Please use EVAL.\r\n");
+        }
+        self.runs += 1;
+        if matches!(self.fault, Some(CacheFault::FlushEvery(runs)) if self.runs.is_multiple_of(runs))
+        {
+            self.flush();
+        }
+        None
     }
 }
 
@@ -132,7 +188,7 @@ fn every_lua_file_is_known_here_and_none_calls_info() {
         let is_part = ["named_errors", "term", "tickets"].contains(&&*name);
         assert!(is_part || SCRIPTS.iter().any(|(its, _)| *its == name), "{name} is not in SCRIPTS");
     }
-    for (name, script) in SCRIPTS {
+    for (name, script) in SCRIPTS.iter() {
         assert!(!script.to_lowercase().contains("'info'"), "{name}");
     }
 }
@@ -176,4 +232,39 @@ fn the_scripts_that_no_run_needs_declare_their_keys() {
     );
     (0..3).for_each(|_| drop(run("offer_turn", "1 turns events turn 2 2")));
     assert_eq!(data.published.len(), 2);
+}
+
+#[test]
+fn a_line_keeps_its_pace_and_its_cost_when_hashes_are_refused() {
+    for seed in 1..=2 {
+        let run = |fault| {
+            let mut dice = Dice::with_seed(seed);
+            let mut setup = Setup {
+                faults: Vec::new(),
+                faults_until: 0,
+                acquires_until: SECOND / 2,
+                is_resp2: seed == 2,
+                ..Setup::long_line(&mut dice)
+            };
+            setup.actors.truncate(12);
+            setup.actors.iter_mut().for_each(|role| role.think = (0, MS));
+            let mut world = World::new(setup, dice);
+            world.node.scripts.fault = fault;
+            let outcome = world.run();
+            assert_eq!(outcome.violation, None, "seed {seed}, {fault:?}");
+            (outcome.longest_idle, outcome.stats.commands / outcome.stats.sections)
+        };
+        let (usual_idle, usual_commands) = run(None);
+        for fault in CacheFault::ALL {
+            let (idle, commands) = run(Some(fault));
+            assert!(
+                idle <= usual_idle + 20 * MS,
+                "seed {seed}, {fault:?}: {idle}, not {usual_idle}"
+            );
+            assert!(
+                commands <= usual_commands + 6,
+                "seed {seed}, {fault:?}: {commands}, not {usual_commands}"
+            );
+        }
+    }
 }

@@ -15,10 +15,11 @@ const LONG: Duration = Duration::from_secs(60);
 /// A count from here on is wrong. Valkey 9 gives such counts.
 const MISCOUNT: u64 = 1_000_000;
 /// The commands of the lock protocol.
-const COMMANDS: [&str; 9] = [
+const COMMANDS: [&str; 10] = [
     "client|setname",
     "client|list",
     "eval",
+    "evalsha",
     "expire",
     "incr",
     "publish",

@@ -28,6 +28,7 @@ pub mod recipes;
 pub mod reconnect;
 pub mod relay;
 pub mod ruby;
+pub mod scripts;
 pub mod sentinel;
 pub mod timing;
 pub mod tls;

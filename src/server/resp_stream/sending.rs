@@ -8,6 +8,7 @@ use super::{Batch, RespStream};
 use crate::protocol::{Mutant, Names};
 use crate::resp::{Commands, Expect, Outcome, Owner, Side};
 use crate::server::batch::{Label, Lane, Priority, Unsent};
+use crate::server::script_cache::SentHash;
 use crate::transport::Transport;
 
 impl<T: Transport> RespStream<T> {
@@ -114,6 +115,7 @@ impl<T: Transport> RespStream<T> {
 
     /// Lets a batch into the window.
     fn admit(&mut self, lane: &Lane, label: Label, commands: &mut Commands, now: Instant) {
+        self.scripts.prepare(commands);
         let Some(second) = &mut self.second else {
             self.send_queue.occupy(label.window(commands));
             return self.transmit(label, commands, now);
@@ -169,7 +171,8 @@ impl<T: Transport> RespStream<T> {
         }
         let (sent, left) = (self.timeline.time(now), commands.asked.len());
         let (window, usual) = (label.window(commands), self.expect_usual(commands));
-        self.asked.push_back(Batch { label, sent, left, window, usual });
+        let hashes = SentHash::all_in(commands);
+        self.asked.push_back(Batch { label, sent, left, window, usual, hashes });
         self.expected.extend(commands.asked.iter().map(|asked| asked.expect));
         let framed = match &mut self.second {
             Some(second) if last.side == Side::Rest => &mut second.framed,

@@ -145,12 +145,13 @@ fn many_waiters_with_short_timeouts_do_not_block_the_lock() {
     };
     std::thread::scope(|scope| (0..COUNT).for_each(|_| drop(scope.spawn(work))));
     println!("{} grants in {:?}", served.load(SeqCst), begun.elapsed());
-    // A waiter that leaves calls the next one with `EVAL`, and does not wait for the reply. Only
+    // A waiter that leaves calls the next one with a script, and does not wait for the reply. Only
     // the server's statistics show errors there.
     let stats: String = server.run(&["INFO", "commandstats"]);
-    let eval = stats.lines().find(|line| line.starts_with("cmdstat_eval:"));
-    let failed = eval.and_then(|line| line.split_once("failed_calls="));
-    assert!(failed.is_none_or(|(_, count)| count.starts_with('0')), "{eval:?}");
+    for eval in stats.lines().filter(|line| line.starts_with("cmdstat_eval")) {
+        let failed = eval.split_once("failed_calls=");
+        assert!(failed.is_none_or(|(_, count)| count.starts_with('0')), "{eval}");
+    }
     assert!(served.load(SeqCst) >= 60);
 }
 

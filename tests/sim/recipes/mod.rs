@@ -17,7 +17,7 @@ use self::plan::{Fault, Kind, Plan, Role};
 use self::world::World;
 use crate::agenda::{MS, Moment, SECOND};
 use crate::runs::setting;
-use crate::scripts::Engine;
+use crate::scripts::{CacheFault, Engine};
 
 const SEEDS: u64 = 150;
 const WORK: Moment = 200 * MS;
@@ -204,6 +204,20 @@ fn an_attempt_behind_a_waiter_that_needs_more_is_refused_promptly() {
         let roles = [role(0, 2, 0), role(host, 3, 500 * MS), attempt];
         let world = run(Plan { reconnects, ..Plan::calm(roles, 1_150 * MS) });
         assert_eq!((world.judge.grants.len(), world.judge.refusals), (1, 1), "{:?}", world.plan);
+    }
+}
+
+#[test]
+fn permits_stay_in_use_when_hashes_are_refused() {
+    for fault in CacheFault::ALL {
+        for reconnects in [false, true] {
+            let mut world = World::new(Plan { reconnects, ..Plan::calm(crowd(8, 4), 2 * SECOND) });
+            world.node.scripts.fault = Some(fault);
+            let world = world.run();
+            assert_eq!(world.judge.violation, None, "{fault:?}");
+            let permits = in_use(&world, SECOND..2 * SECOND);
+            assert!(permits > 2.75, "{permits} with {fault:?}, {reconnects}");
+        }
     }
 }
 
