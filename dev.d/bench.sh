@@ -18,11 +18,23 @@ need_etcd() {
     return 0
 }
 
+# Debian keeps the server's programs outside of PATH.
+need_postgres() {
+    command -v initdb >/dev/null && return
+    if ! compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null; then
+        install postgresql || return
+        as_root update-rc.d postgresql disable >/dev/null 2>&1
+        as_root service postgresql stop >/dev/null 2>&1
+    fi
+    local programs=(/usr/lib/postgresql/*/bin/initdb)
+    PATH=$PATH:${programs[-1]%/*}
+}
+
 need_bench() {
-    need_rust && need_redis && need_etcd && need_ruby &&
+    need_rust && need_redis && need_etcd && need_postgres && need_ruby &&
         need node nodejs npm npm go golang-go pkg-config pkg-config strace strace || return
-    need_python "${BENCH_PYTHON%/bin/python}" portalocker,redis,redis_lock \
-        portalocker==4.5.0 redis==8.1.0 python-redis-lock==4.0.1 || return
+    need_python "${BENCH_PYTHON%/bin/python}" portalocker,redis,redis_lock,etcd3gw,psycopg \
+        portalocker==4.5.0 redis==8.1.0 python-redis-lock==4.0.1 etcd3gw==2.7.0 'psycopg[binary]==3.3.9' || return
     if [ ! -d "$BENCH_NODE/node_modules/redlock" ] || [ ! -d "$BENCH_NODE/node_modules/ioredis" ]; then
         echo "dev: installing redlock and ioredis from npm into $BENCH_NODE"
         mkdir -p "$BENCH_NODE" &&

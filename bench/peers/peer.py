@@ -1,8 +1,10 @@
 """Python's locks at the same work as bench/src/work.rs: peer.py WHO WORK URL NAME COUNT HOLD_US."""
 
+import base64
 import json
 import sys
 import time
+from urllib.parse import urlsplit
 
 import redis
 
@@ -12,8 +14,39 @@ now = time.monotonic_ns
 LEASE = 10
 
 
+def advisory_lock(address):
+    import psycopg
+
+    connection = psycopg.connect(
+        host=address.hostname, port=address.port, user="postgres", autocommit=True, prepare_threshold=None
+    )
+    return (
+        lambda: connection.execute("SELECT pg_advisory_lock(1)"),
+        lambda: connection.execute("SELECT pg_advisory_unlock(1)"),
+    )
+
+
+def etcd_lock(address):
+    """etcd's lock service, which queues its waiters. The client's own Lock class only tries once."""
+    import etcd3gw
+
+    client = etcd3gw.client(host=address.hostname, port=address.port, api_path="/v3/")
+    client.session.trust_env = False
+    # Nothing renews the lease, so it has to outlast the run.
+    request = {"name": base64.b64encode(name.encode()).decode(), "lease": client.lease(600).id}
+    keys = []
+    return (
+        lambda: keys.append(client.post(client.get_url("/lock/lock"), json=request)["key"]),
+        lambda: client.post(client.get_url("/lock/unlock"), json={"key": keys.pop()}),
+    )
+
+
 def make():
     """A lock on a connection that is there already, as acquire and release."""
+    if who == "PostgreSQL":
+        return advisory_lock(urlsplit(url))
+    if who == "etcd":
+        return etcd_lock(urlsplit(url))
     client = redis.Redis.from_url(url, socket_timeout=None)
     client.ping()
     if who == "portalocker":

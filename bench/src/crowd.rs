@@ -50,7 +50,7 @@ pub fn wait(url: &str, name: &str, count: usize, shared: bool, gap: Duration) {
     await_line();
 }
 
-/// Starts `count` threads, each with its own lock. Each one acquires with a deadline, holds and
+/// Starts `count` threads. Each one makes a lock object, acquires with a deadline, holds and
 /// releases, again and again. It prints `[grants, timeouts, other failures]` for a time span that
 /// begins half a second after the line on the standard input.
 pub fn deadlines(
@@ -65,8 +65,8 @@ pub fn deadlines(
     let [grants, timeouts, failures] = [const { AtomicU64::new(0) }; 3];
     let over = AtomicBool::new(false);
     let work = || {
-        let lock = client.lock(name, LockOptions::new()).unwrap();
         while !over.load(Ordering::Relaxed) {
+            let lock = client.lock(name, LockOptions::new()).unwrap();
             match lock.acquire(Wait::For(deadline)) {
                 Ok(()) => {
                     std::thread::sleep(hold);

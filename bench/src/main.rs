@@ -12,6 +12,7 @@ mod figures;
 mod meter;
 mod own;
 mod pages;
+mod postgres;
 mod process;
 mod proxy;
 #[allow(dead_code)]

@@ -113,6 +113,12 @@ impl Server {
         signal(&self.child, number);
     }
 
+    /// Lets the server end in order. A killed PostgreSQL would leave its shared memory behind.
+    pub fn shut_down(mut self) {
+        self.signal(libc::SIGINT);
+        self.child.wait().unwrap();
+    }
+
     pub fn connection(&self) -> redis::Connection {
         redis::Client::open(&*self.url).unwrap().get_connection().unwrap()
     }
@@ -160,7 +166,7 @@ impl Worker {
     pub fn start(who: &str, work: &str, url: &str, name: &str, count: usize, hold_us: u64) -> Self {
         let peers = concat!(env!("CARGO_MANIFEST_DIR"), "/peers");
         let mut command = match who {
-            "portalocker" | "redis-py" | "python-redis-lock" => {
+            "portalocker" | "redis-py" | "python-redis-lock" | "etcd" | "PostgreSQL" => {
                 let mut python = Command::new(std::env::var("PORTALOCK_BENCH_PYTHON").unwrap());
                 python.arg(format!("{peers}/peer.py"));
                 python

@@ -14,6 +14,15 @@ const LEASE_SECONDS: &str = "5";
 
 /// Returns the server when it is ready, or `None` if it has ended.
 pub fn launch(port: u16, dir: &Path) -> Option<Child> {
+    launch_with(&[], port, dir)
+}
+
+/// Does the same for a server that does not wait for its disk.
+pub fn launch_without_fsync(port: u16, dir: &Path) -> Option<Child> {
+    launch_with(&["--unsafe-no-fsync"], port, dir)
+}
+
+fn launch_with(options: &[&str], port: u16, dir: &Path) -> Option<Child> {
     // No peer ever comes, so a socket in the folder saves a second port.
     let (clients, peers) = (format!("http://127.0.0.1:{port}"), "unix://localhost:0");
     let mut command = Command::new("etcd");
@@ -21,6 +30,7 @@ pub fn launch(port: u16, dir: &Path) -> Option<Child> {
         .args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients])
         .args(["--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers])
         .args(["--initial-cluster", &format!("default={peers}")])
+        .args(options)
         .current_dir(dir)
         .stderr(Stdio::piped());
     die_with_parent(&mut command);

@@ -6,27 +6,38 @@ use std::time::Duration;
 use portalock::{Client, ClientOptions, LockOptions, Wait};
 
 use super::{Bench, PING, quantile, side_by_side, time};
-use crate::process::Worker;
+use crate::faults::etcd;
+use crate::postgres;
+use crate::process::{Server, Worker};
 use crate::proxy::distant_url;
-use crate::work::{now, peer};
+use crate::work::{RECONNECT, now, peer};
 
 /// How the clients use portalock, and the most round trips for a hand-over.
 #[derive(Clone, Copy)]
 struct Usage {
     name: &'static str,
     fencing: bool,
+    reconnect: bool,
     new_objects: bool,
     shared: bool,
     most: f64,
 }
 
-const PLAIN: Usage =
-    Usage { name: "portalock", fencing: false, new_objects: false, shared: false, most: 1.4 };
-const USAGES: [Usage; 4] = [
+const PLAIN: Usage = Usage {
+    name: "portalock",
+    fencing: false,
+    reconnect: false,
+    new_objects: false,
+    shared: false,
+    most: 1.4,
+};
+const USAGES: [Usage; 6] = [
     PLAIN,
     Usage { name: "with a new lock object for each acquire", new_objects: true, ..PLAIN },
     Usage { name: "on shared connections", shared: true, ..PLAIN },
     Usage { name: "portalock with fencing", fencing: true, most: 2.4, ..PLAIN },
+    Usage { name: RECONNECT, reconnect: true, most: 2.4, ..PLAIN },
+    Usage { name: "portalock with both", fencing: true, reconnect: true, most: 3.4, ..PLAIN },
 ];
 
 /// The time of each grant, and the client that got it.
@@ -36,6 +47,7 @@ impl Bench {
     pub fn distance(&mut self) {
         self.report.table("round trips per hand-over");
         self.report.details(&[PING, USAGES[1].name, USAGES[2].name, "1 ms, 256 clients"]);
+        self.server.settle();
         let (many, samples) = self.pick((256, 150), (20, 10));
         for (ms, clients) in
             self.pick(&[(1, 16), (1, many), (10, 16), (10, many)][..], &[(1, many)])
@@ -49,8 +61,8 @@ impl Bench {
                 let trips = hand_over(&grants[grants.len() - samples..]) / round_trip;
                 self.report.cell(usage.name, &column, format!("{trips:.2}"));
                 if *ms == 10 {
-                    let with = if usage.fencing { " with fencing" } else { "" };
-                    let words = format!("at most {} round trips at 10 ms{with}", usage.most);
+                    let words =
+                        format!("at most {} round trips at 10 ms ({})", usage.most, usage.name);
                     self.report.target(&words, trips <= usage.most);
                 }
             }
@@ -59,6 +71,23 @@ impl Bench {
                 self.report.cell(who, &column, format!("{trips:.2}"));
             }
             self.report.cell(PING, &column, time(round_trip));
+        }
+        self.other_servers();
+    }
+
+    /// Their clients are in Python, whose own time would decide the figures at 1 ms.
+    fn other_servers(&mut self) {
+        let (ms, clients) = self.pick((10, 16), (1, 2));
+        let (delay, column) = (Duration::from_millis(ms), format!("{ms} ms, {clients} clients"));
+        let round_trip = round_trip(&distant_url(&self.server, delay));
+        for (who, row, server) in [
+            ("etcd", "etcd", Server::of(etcd::launch_without_fsync)),
+            ("PostgreSQL", "PostgreSQL's advisory lock", Server::of(postgres::launch)),
+        ] {
+            let trips =
+                hand_over(&processes(who, &distant_url(&server, delay), clients)) / round_trip;
+            self.report.cell(row, &column, format!("{trips:.2}"));
+            server.shut_down();
         }
     }
 }
@@ -86,6 +115,7 @@ fn closed_loop(url: &str, usage: Usage, clients: usize, count: usize) -> Grants 
         let (mut of_client, mut of_lock) = (ClientOptions::new(), LockOptions::new());
         of_client.shared_connection(usage.shared);
         of_lock.fencing(usage.fencing);
+        of_lock.reconnect(usage.reconnect);
         let client = Client::new(url, of_client).unwrap();
         let new = || client.lock("distance", of_lock.clone()).unwrap();
         let mut lock = new();
