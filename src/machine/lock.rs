@@ -454,6 +454,14 @@ impl<C: Clone> Machine<C> {
                 hold.verified = Some(sent);
                 self.outbox.notices.push_back(Notice::Verified);
             }
+            // The deadline has come during a try, which does not know why the earlier connections have ended.
+            (
+                State::Suspended(_, returning),
+                RequestEvent::Lost(Loss { reason: LossReason::Unresponsive, .. }),
+            ) => {
+                let loss = returning.loss();
+                self.lose(loss);
+            }
             (
                 _,
                 RequestEvent::Lost(loss)
