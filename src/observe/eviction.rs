@@ -12,13 +12,15 @@ use super::reap::LONGEST_REAP;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::client_list::{self, Line};
 use crate::protocol::shape::Shape;
-use crate::protocol::{HolderId, MemberId, Mode, Names, eviction};
+use crate::protocol::{HolderId, ListLimit, MemberId, Mode, Names, eviction};
 use crate::resp::{Answer, Commands, Frame, Said, rule};
 
 /// How long members have to answer before the others are told.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// The pause between two looks for witnesses.
+/// The pause between two looks for holders that have left.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The least pause between two lists. The limit allows only two in the first second, so the second must not come too early.
+const RELIST_AFTER: Duration = Duration::from_millis(200);
 /// The time after which a holder without a witness is asked again. It may have a new password by then.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The time after which a holder without a witness is taken to be unable to open one.
@@ -51,6 +53,7 @@ pub(super) struct Eviction<'a, 'b> {
     /// Those that still hold.
     pending: BTreeMap<u128, Pending>,
     evicted: Evicted,
+    lists: ListLimit<Instant>,
 }
 
 /// A holder that was asked, and has not sent its receipt.
@@ -69,9 +72,9 @@ impl<'a, 'b> Eviction<'a, 'b> {
         timeout: Duration,
     ) -> Self {
         let first = observer.ping(names, Reach::Channel);
-        let (asked, pending, evicted) = Default::default();
+        let (asked, pending, evicted, lists) = Default::default();
         let begun = observer.now();
-        Self { observer, names, timeout, begun, first, asked, pending, evicted }
+        Self { observer, names, timeout, begun, first, asked, pending, evicted, lists }
     }
 
     /// Ends the holds, unless the answers at the beginning show that these are not the ones that are meant.
@@ -234,7 +237,9 @@ impl<'a, 'b> Eviction<'a, 'b> {
     /// Asks the holders, and ends their witnesses until each has sent its receipt or has left.
     fn await_receipts(&mut self) -> Result<()> {
         let begun = self.observer.now();
-        let mut asks_at = begun;
+        let (mut asks_at, mut lists_at) = (begun, begun);
+        // One list is exempt from the limit, which would otherwise make a short timeout useless for a slow holder.
+        let mut last_chance = Some(begun + self.observer.time_left() / 3 * 2);
         while !self.pending.is_empty() {
             if self.observer.time_left().is_zero() {
                 return Err(self.unconfirmed());
@@ -249,9 +254,13 @@ impl<'a, 'b> Eviction<'a, 'b> {
                 self.observer.server.send(commands);
             }
             self.read_until(self.observer.now() + LOOK_EVERY)?;
-            if !self.unwitnessed().is_empty() {
-                let is_late = self.observer.now() - begun > NO_WITNESS;
+            let now = self.observer.now();
+            let may_list = last_chance.take_if(|at| *at <= now).is_some()
+                || lists_at <= now && self.lists.allows(now);
+            if may_list && !self.unwitnessed().is_empty() {
+                let is_late = now - begun > NO_WITNESS;
                 let list = self.end_witnesses()?;
+                lists_at = now + RELIST_AFTER;
                 self.forget_leavers()?;
                 if is_late {
                     self.disconnect(&list)?;
@@ -269,7 +278,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
 
     /// Ends the witnesses that are open, and returns the list of connections.
     fn end_witnesses(&mut self) -> Result<String> {
+        let asked_at = self.observer.now();
+        self.lists.note_request(asked_at);
         let list = self.ask(&["CLIENT", "LIST"], rule::LIST)?.text().unwrap_or_default();
+        self.lists.note_reply(self.observer.now() - asked_at, self.observer.now());
         let name = |id| (eviction::witness_name(self.names, id), id);
         let witnesses: BTreeMap<_, _> = self.unwitnessed().into_iter().map(name).collect();
         let open = client_list::lines(&list)

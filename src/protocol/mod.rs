@@ -14,6 +14,7 @@ mod health_checks;
 pub mod hold;
 mod holder_query;
 mod id;
+mod list_limit;
 mod message;
 mod mutant;
 mod name;
@@ -30,6 +31,7 @@ pub use contender::{Contender, Input, KnownBy, Output, Phase, Stop, Suspect, Tim
 pub use health_checks::{Due, HealthChecks, Stake};
 pub use hold::{Claim, Deadline, Entry, Hold, StoredEntry, Verdict, reservation_life};
 pub use id::{HolderId, MemberId, ReplyTo, SharedConnectionId, Ticket};
+pub(crate) use list_limit::ListLimit;
 pub use message::{
     Answer, Asker, Audience, Call, Called, Cause, Come, Count, Counter, Event, ForeignStanding,
     Front, Mode, Passed, Ping, Record, Standing, State,

@@ -150,6 +150,10 @@ pub enum Mutant {
     KeepNote,
     /// Leaves the reap scan to the waiters ahead, even if the acquire ends before its own turn.
     ScanOnlyInTurn,
+    /// Lets each reader scan as if it were the only one.
+    EveryReaderScans,
+    /// Fetches a full list at the first late answer, however much time the acquire has.
+    ListAtOnce,
     /// Does not remember the ids in pings and pongs, so that every reap needs a full list.
     ForgetClientIds,
     /// Never looks in the directory for a counted member that is not on the list.

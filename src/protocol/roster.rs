@@ -150,6 +150,12 @@ impl Roster {
         self.entries.iter().any(|(_, standing)| *standing == held)
     }
 
+    /// Counts the readers of the queue among the [waiters ahead](Self::waiters_ahead).
+    pub(super) fn readers_ahead(&self, me: &MemberId) -> usize {
+        let reader = Standing::Queue { wants: Mode::Shared, state: State::Waiting };
+        self.entries.iter().filter(|(id, standing)| *standing == reader && id < me).count()
+    }
+
     /// Counts the waiters that are served before `me`, without the holders.
     pub(super) fn waiters_ahead(&self, me: &MemberId) -> usize {
         let ahead = |(id, standing): &&(MemberId, Standing)| match standing {

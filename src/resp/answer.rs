@@ -233,6 +233,8 @@ pub(crate) enum Answer {
         writers: u64,
         /// Waiters in the line.
         line: u64,
+        /// For a reader, an estimate of the other readers.
+        other_readers: u32,
     },
     /// A ticket of the line. `None` if the server refuses to count.
     Ticket(Option<Ticket>),
@@ -245,7 +247,7 @@ pub(crate) enum Answer {
     /// The number of members of the lock channel.
     Counted(u64),
     /// The number of members of the lock channel, without readers other than this one.
-    CountedWriters(u64),
+    CountedWriters { members: u64, other_readers: u32 },
     /// The number of waiters that leave the lock channel to foreign members.
     Turn(u64),
     /// The server has executed ping `number`.

@@ -7,7 +7,7 @@ use super::batch::Lane;
 use super::send_queue::WINDOW;
 use crate::protocol::{Audience, Mode, Name};
 use crate::resp::hello::Product;
-use crate::resp::reply::writers_at_most;
+use crate::resp::reply::counted_writers;
 use crate::resp::{Answer, Commands, Expect, Owner};
 
 /// The least time between two commands. Waiters that were counted together are due together, so each is put off only once.
@@ -87,10 +87,7 @@ impl Counting {
             let members = numbers.next()?;
             Some(match audience {
                 Audience::All => (owner, Answer::Counted(members)),
-                Audience::Writers => (
-                    owner,
-                    Answer::CountedWriters(writers_at_most(members, numbers.next()?, product)),
-                ),
+                Audience::Writers => (owner, counted_writers(members, numbers.next()?, product)),
             })
         };
         let answers = self.sent.pop_front()?.into_iter().map(answer).collect();

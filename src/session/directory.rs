@@ -9,13 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::sweeps::Sweeps;
 use crate::protocol::client_list::{Account, ClientList};
-use crate::protocol::{Mutant, Mutation};
+use crate::protocol::{ListLimit, Mutant, Mutation};
 
-/// The average time between two lists. Two may follow each other: on a server that cannot list by id, a short attempt
-/// needs both to get past a dead host.
-const SPACING: Duration = Duration::from_secs(1);
-/// A slow list puts the next one off by the time that it took, up to this.
-const MOST_DELAY: Duration = Duration::from_secs(4);
 /// For how long a list is used, and for how long waiters' connections fetch it after a separate one has failed.
 const MEMORY: Duration = Duration::from_secs(30);
 /// For how long a connection with held locks leaves a list to the others. A long reply can end its connection.
@@ -92,8 +87,10 @@ pub(crate) struct Directory {
     pub(super) sweeps: Sweeps,
     latest: Option<Arc<Edition>>,
     fetch: Option<Fetch>,
-    /// The time up to which the lists so far have used the client's share.
-    spent_until: Option<Instant>,
+    limit: ListLimit<Instant>,
+    /// The earliest time to which a waiter has put off its list. It outlasts that waiter, unless the silent members answer.
+    /// So acquires that have no timeout, but are always cancelled early, still get past a dead host.
+    pub(super) planned_at: Option<Instant>,
     /// When a separate connection last failed, or seemed to reach another server process than the waiters' do.
     pub(super) unreachable_at: Option<Instant>,
     /// Since when a connection with held locks leaves the next list to the others.
@@ -107,7 +104,12 @@ impl Directory {
 
     /// Whether a new directory would behave in the same way.
     pub(crate) fn is_unused(&self, now: Instant) -> bool {
-        self.spent_until.is_none_or(|at| at + MEMORY <= now)
+        self.limit.is_unused_for(MEMORY, now) && self.planned_at.is_none_or(|at| at + MEMORY <= now)
+    }
+
+    /// Notes that a waiter wants a list at `at`. Returns the earliest such time.
+    pub(super) fn plan_fetch(&mut self, at: Instant) -> Instant {
+        *self.planned_at.insert(self.planned_at.map_or(at, |earlier| earlier.min(at)))
     }
 
     /// Returns the connection that has to fetch a list now, if any. `holds` says whether the waiter's has held locks.
@@ -118,8 +120,7 @@ impl Directory {
         mutation: Mutation,
         now: Instant,
     ) -> Option<Via> {
-        let spent_until = self.spent_until.map_or(now, |at| at.max(now));
-        let is_early = spent_until > now + SPACING && !mutation.is(Mutant::ListWithoutLimit);
+        let is_early = !self.limit.allows(now) && !mutation.is(Mutant::ListWithoutLimit);
         if self.fetch.is_some() || is_early {
             return None;
         }
@@ -130,7 +131,7 @@ impl Directory {
             return None;
         }
         self.offered_at = None;
-        self.spent_until = Some(spent_until + SPACING);
+        self.limit.note_request(now);
         self.fetch = Some(Fetch { since: now, via, name: demand.name });
         Some(via)
     }
@@ -145,8 +146,8 @@ impl Directory {
     /// Takes the server's reply.
     pub(super) fn store(&mut self, list: Result<ClientList, String>, now: Instant) {
         let Some(fetch) = self.fetch.take() else { return };
-        let delay = now.saturating_duration_since(fetch.since).min(MOST_DELAY);
-        self.spent_until = self.spent_until.map(|at| (at + delay).max(now + delay));
+        self.limit.note_reply(now.saturating_duration_since(fetch.since), now);
+        self.planned_at = None;
         let number = self.latest.as_ref().map_or(0, |edition| edition.number) + 1;
         self.latest = Some(Arc::new(Edition { fetch, number, list }));
     }
@@ -157,7 +158,7 @@ impl Directory {
             && !was_logged_in
         {
             self.unreachable_at = Some(fetch.since);
-            self.spent_until = self.spent_until.map(|at| at - SPACING);
+            self.limit.refund();
         }
     }
 }

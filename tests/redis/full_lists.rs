@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Instant;
 
-use portalock::{Client, Lock, Wait};
+use portalock::{Client, Lock, LockOptions, Wait};
 
 use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::locks::census;
@@ -163,6 +163,40 @@ fn single_attempts_of_new_clients_get_past_a_dead_host() {
             .is_ok()));
         assert!(!scene.held[0].is_held());
     });
+}
+
+#[test]
+fn acquires_without_a_timeout_that_are_cancelled_early_get_past_a_dead_host() {
+    let (scene, name) = (Scene::new(client), names().next().unwrap());
+    scene.of_holder.silence(BOTH_WAYS);
+    let waiter = client(&scene.of_waiters.url);
+    waiter.event_descriptor().unwrap();
+    let patient = LockOptions::new().session_timeout(LONG).unwrap().clone();
+    assert!(wait_until(LONG, || {
+        let lock = waiter.lock(&name, patient.clone()).unwrap();
+        lock.begin_acquire(None, Wait::Forever).unwrap();
+        wait_until(ms(700), || lock.is_held())
+    }));
+    assert!(!scene.held[0].is_held());
+}
+
+#[test]
+fn an_eviction_that_finds_no_witness_keeps_to_the_limit_on_lists() {
+    needs!(Subcommands);
+    let server = Server::with(&[("requirepass", "old")]);
+    let url = |password| server.tcp_url().replace("://", &format!("://:{password}@"));
+    let holder = lock(&sharing_client(&url("old")), "job");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    let mut admin = server.connection();
+    let mut set = |password| {
+        redis::cmd("CONFIG").arg(&["SET", "requirepass", password]).exec(&mut admin).unwrap()
+    };
+    set("new");
+    let begun = Instant::now();
+    client(&url("new")).evict("job", ms(3_000)).unwrap_err();
+    set("old");
+    let lists = server.command_counts()["client|list"];
+    assert!(lists <= begun.elapsed().as_secs() + 3, "{lists} lists");
 }
 
 #[test]

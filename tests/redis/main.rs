@@ -67,6 +67,7 @@ mod settings;
 mod shared;
 mod sleepers;
 mod stale_connections;
+mod stampede;
 mod standby;
 mod started;
 mod stats;

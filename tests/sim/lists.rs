@@ -9,7 +9,7 @@ use crate::faults::Fault;
 use crate::node::{Ids, Lists};
 use crate::operator::NO_LINE;
 use crate::scenarios::{self, HELD, session, silent_holder};
-use crate::setup::{Role, Setup};
+use crate::setup::{Expected, Role, Setup};
 use crate::world::{Outcome, World};
 
 const SEEDS: u64 = 12;
@@ -95,6 +95,48 @@ fn a_holder_that_has_answered_once_is_reaped_without_a_full_list() {
 #[test]
 fn one_full_list_serves_all_waiters_of_a_client() {
     must_hold(never_met, Lists::default(), 2);
+}
+
+#[test]
+fn few_of_the_processes_that_arrive_during_a_stall_fetch_a_full_list() {
+    const JOBS: usize = 30;
+    fn arrivals(dice: &mut Dice) -> Setup {
+        let mut setup = silent_holder(dice, session(4 * SECOND, 500 * MS), JOBS as u64, HELD, 0);
+        let holder = Role { section: (3 * SECOND, 3 * SECOND), ..setup.actors[0].clone() };
+        let job = Role {
+            think: (MS, 300 * MS),
+            session: Some(session(10 * SECOND, 10 * SECOND)),
+            ..setup.actors[1].clone()
+        };
+        let pair =
+            |lock| [Role { lock, ..holder.clone() }, Role { lock, host: 1 + lock, ..job.clone() }];
+        setup.actors = (0..JOBS).flat_map(pair).collect();
+        Setup {
+            locks: JOBS,
+            unavailable: vec![SECOND; JOBS],
+            planned: vec![(HELD, Fault::Pause, 1_500 * MS)],
+            expected: Expected::NoLoss,
+            acquires_until: SECOND,
+            ..setup
+        }
+    }
+    let most = JOBS as u64 / 3;
+    must_hold(arrivals, Lists::default(), most);
+    let mut hasty = runs(arrivals, Lists::default(), Some(Mutant::ListAtOnce));
+    assert!(hasty.any(|run| run.stats.full_lists > 2 * most));
+}
+
+#[test]
+fn only_a_waiter_with_time_to_spare_puts_off_its_list_and_by_three_seconds_at_most() {
+    fn waiter(dice: &mut Dice, wait: Wait, more: u64) -> Setup {
+        let mut setup = silent_holder(dice, session(4 * SECOND, 500 * MS), 1, HELD, more);
+        (setup.actors[1].waits, setup.actors[1].think) = ([wait; 2], (MS, MS));
+        setup.actors[1].session = setup.actors[0].session;
+        setup
+    }
+    must_hold(|dice| waiter(dice, Wait::For(span(5 * SECOND)), 500 * MS), Lists::default(), 2);
+    must_hold(|dice| waiter(dice, Wait::Forever, 500 * MS), Lists::default(), 2);
+    must_hold(|dice| waiter(dice, Wait::For(span(60 * SECOND)), 3_500 * MS), Lists::default(), 2);
 }
 
 #[test]

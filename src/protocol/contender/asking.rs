@@ -20,11 +20,16 @@ impl Contender {
     /// count them separately. A reap scan asks all members, because the names of the connections do
     /// not say who is a reader.
     pub(super) fn audience(&self) -> Audience {
-        let separates = self.precision != Precision::Refused && !self.miscounted;
-        match self.wants {
-            Mode::Shared if separates && !self.is_scanning() => Audience::Writers,
-            _ => Audience::All,
+        if self.asks_only_writers() && !self.is_scanning() {
+            Audience::Writers
+        } else {
+            Audience::All
         }
+    }
+
+    /// Tells whether it is a reader that asks only the writers, except in a reap scan.
+    pub(super) fn asks_only_writers(&self) -> bool {
+        self.wants == Mode::Shared && self.precision != Precision::Refused && !self.miscounted
     }
 
     /// Tells whether its latest ping is still on its way to the server.
@@ -36,15 +41,17 @@ impl Contender {
 
     /// Handles a ping that has had no answer in time.
     pub(super) fn run_out(&mut self, now: Time) {
-        let Some(Probe::Open(open)) = self.waiting_mut().map(|waiting| &mut waiting.probe) else {
-            return;
-        };
+        let Some(waiting) = self.waiting_mut() else { return };
+        let Probe::Open(open) = &mut waiting.probe else { return };
         // If the server has counted the receivers and the echo has not come since, it has lost the echo.
-        match open.is_delivered() {
-            true => self.ask_again(now),
-            // The server has not even delivered the ping. Another ping would only wait behind it.
-            false => open.at = now,
+        if open.is_delivered() {
+            waiting.late_since.get_or_insert(now);
+            return self.ask_again(now);
         }
+        // The server has not even delivered the ping. Another ping would only wait behind it. The readers' turns to scan
+        // begin anew, because they would all be due when a stalled server resumes.
+        open.at = now;
+        waiting.late_since = None;
     }
 
     /// Returns the time of the next ping if only members that have left are silent. Their `left` is no
@@ -94,7 +101,7 @@ impl Contender {
             self.outputs.push_back(Output::TakeSeat);
         }
         let probe = self.ping(now, self.number, self.number..self.number);
-        self.stage = Stage::Waiting(Box::new(Waiting::new(now, probe)));
+        self.stage = Stage::Waiting(Box::new(Waiting::new(now, probe, self.jitter())));
     }
 
     /// Sends a new ping. Later answers to the one before count only for a reap scan.

@@ -1,6 +1,7 @@
 //! The counts by which a waiter notices a member that has gone without a `left` event (rule 6).
 
 use super::io::Output;
+use super::readers::Readers;
 use super::stage::{Stage, Waiting};
 use super::state::Contender;
 use crate::protocol::Time;
@@ -41,10 +42,21 @@ impl Contender {
         }
     }
 
-    /// Returns the time between two counts of the first waiter.
+    /// Returns the time between two counts of the first waiter. All readers behind a writer are first, so the later
+    /// ones count less often. One that scans does not, because its counts drive the scan.
     pub(super) fn first_waiters_gap(&self, waiting: &Waiting) -> Time {
         let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
-        part.max(self.timing.count_every).min(self.timing.check_interval)
+        let ahead = if self.is_scanning() { 0 } else { self.readers.likely_ahead() };
+        let least = self.timing.count_every.saturating_mul(ahead.saturating_add(1));
+        part.max(least).min(self.timing.check_interval)
+    }
+
+    /// Tells a reader how many other readers the server has counted. Call this before the input with the same count.
+    pub fn note_other_readers(&mut self, others: u32) {
+        match self.stage {
+            Stage::Joining { .. } => self.readers = Readers::at_join(others),
+            _ => self.readers.note(others),
+        }
     }
 
     pub(super) fn count(&mut self) {

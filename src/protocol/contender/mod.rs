@@ -9,8 +9,10 @@ mod io;
 mod line;
 mod lining_up;
 mod order;
+mod readers;
 mod reap_scan;
 mod reaping;
+mod scan_schedule;
 mod stage;
 mod state;
 #[cfg(test)]
@@ -142,6 +144,7 @@ impl Contender {
             Asker::Member { id, wants, shared_id, .. } => {
                 self.note_life(&MemberId::Hex(id), shared_id);
                 self.note_asker(now, id, wants);
+                self.note_scan_of_other(now, wants, ping.audience);
                 if wants == Mode::Exclusive {
                     self.line.note_member(id);
                 }
@@ -246,7 +249,7 @@ impl Contender {
     fn answer_to_foreign(&self, state: State, holds: Option<Mode>) -> Answer {
         let next = state == State::Waiting
             && self.is_resolved()
-            && self.place() == 1
+            && self.waiters_ahead() == 0
             && !self.roster.has_queue_holder();
         match holds {
             None if next => Answer { state, holds, elected: Some(true) },
@@ -376,9 +379,14 @@ impl Contender {
         self.roster.waiters_ahead(&MemberId::Hex(self.id))
     }
 
-    /// Returns the place in the queue, from 1.
+    /// Returns the place in the queue, from 1. A reader that asks only the writers leaves out the readers that it has
+    /// met in a reap scan: it would not hear whether they still watch the writer.
     fn place(&self) -> u32 {
-        u32::try_from(self.waiters_ahead()).unwrap_or(u32::MAX).saturating_add(1)
+        let mut ahead = self.waiters_ahead();
+        if self.asks_only_writers() {
+            ahead -= self.roster.readers_ahead(&MemberId::Hex(self.id));
+        }
+        u32::try_from(ahead).unwrap_or(u32::MAX).saturating_add(1)
     }
 }
 

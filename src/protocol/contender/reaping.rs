@@ -25,23 +25,11 @@ use crate::protocol::probe::{Open, Probe};
 const STALE_LIST: Time = Time::from_secs(1);
 
 impl Contender {
-    /// Returns the time at which the reap scan begins, or at which silent members are ended. The
-    /// first waiter scans for all. Each later waiter scans only if the scans before it have not
-    /// helped. But one near the front does not wait for a turn that comes after its timeout: the
-    /// waiters ahead may be about to give up, too.
+    /// Returns the time at which the reap scan begins, or at which silent members are ended.
     pub(super) fn due_reap_scan(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
         match &waiting.reap_scan {
             None if !open.is_delivered() => None,
-            None => {
-                let turn = self.timing.unavailable.saturating_mul(self.place() - 1);
-                let patience = open.at.saturating_add(open.patience);
-                let turn = waiting.asked_since.saturating_add(turn);
-                let is_near = self.place() - 1 <= self.timing.channel_waiters;
-                let hurries = is_near
-                    && self.gives_up_at.is_some_and(|at| at < turn)
-                    && !self.is_mutant(Mutant::ScanOnlyInTurn);
-                Some(if hurries { patience } else { patience.max(turn) })
-            }
+            None => Some(self.scan_begins_at(waiting, open)),
             Some(scan) if scan.trial == Trial::Waiting => {
                 scan.since.map(|since| since.saturating_add(self.shortest_limit(scan)))
             }

@@ -59,6 +59,12 @@ pub(super) struct Waiting {
     pub(super) since: Time,
     /// The time of the first ping that some members have not answered.
     pub(super) asked_since: Time,
+    /// When the time for the answers to that ping ran out.
+    pub(super) late_since: Option<Time>,
+    /// When another reader last pinged for its reap scan.
+    pub(super) scan_heard_at: Option<Time>,
+    /// A random number below 65,536, which keeps waiters from acting at the same moment.
+    pub(super) lot: u32,
     /// The number of repeated pings since `asked_since`.
     pub(super) repeats: u32,
     /// Whether all members have answered once. Each member of the queue has then told the id of its connection.
@@ -87,11 +93,14 @@ pub(super) struct Waiting {
 
 impl Waiting {
     /// The contender has just sent its first ping.
-    pub(super) fn new(now: Time, probe: Probe) -> Self {
+    pub(super) fn new(now: Time, probe: Probe, lot: u32) -> Self {
         Self {
             probe,
             since: now,
             asked_since: now,
+            late_since: None,
+            scan_heard_at: None,
+            lot,
             repeats: 0,
             has_met_all: false,
             reap_scan: None,
@@ -110,6 +119,7 @@ impl Waiting {
     pub(super) fn resolve(&mut self, now: Time) {
         self.probe = Probe::Resolved { at: now };
         self.has_met_all = true;
+        (self.late_since, self.scan_heard_at) = (None, None);
         (self.reap_scan, self.repeats, self.hurries) = (None, 0, 0);
         (self.counted_at, self.queue_changed_at) = (now, now);
     }

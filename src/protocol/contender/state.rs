@@ -5,6 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use super::io::{Output, Phase, Timing};
 use super::line::Line;
+use super::readers::Readers;
 use super::stage::{Absence, Stage, Waiting};
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, MemberId, SharedConnectionId};
@@ -22,6 +23,7 @@ pub struct Contender {
     pub(super) timing: Timing,
     pub(super) stage: Stage,
     pub(super) roster: Roster,
+    pub(super) readers: Readers,
     /// The number of the latest ping. Right after a join it is the number of the next one.
     pub(super) number: u32,
     /// The earlier pings whose response channels are still subscribed.
@@ -72,6 +74,7 @@ impl Contender {
             timing,
             stage: Stage::Joining { heard_ping: false },
             roster: Roster::new(),
+            readers: Readers::default(),
             number: 0,
             kept_pings: Vec::new(),
             precision: Precision::Plain,

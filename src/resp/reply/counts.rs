@@ -31,6 +31,11 @@ pub(super) fn estimate(count: u64) -> u64 {
     exact(count).unwrap_or(GUESS)
 }
 
+/// The readers beside the one that has counted. No grant may depend on this number.
+pub(super) fn estimate_other_readers(readers: u64) -> u32 {
+    estimate(readers).saturating_sub(1) as u32
+}
+
 /// What a call to the line has found, from the counts of the line, the seats and the lock channel.
 pub(super) fn estimate_front(counts: [u64; 3], called: Option<Called>) -> Front {
     let [length, seated, members] = counts.map(|count| exact(count).map(|count| count as u32));

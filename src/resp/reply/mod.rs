@@ -53,7 +53,7 @@ pub(crate) fn read(
             let counts = counts(value).ok_or(Refusal::Nonsense)?;
             let [members, readers, line] = counts[..] else { return Err(Refusal::Nonsense) };
             let writers = counts::estimate_writers(members, readers);
-            Answer::Joined { members, writers, line: counts::estimate(line) }
+            Answer::Joined { members, writers, line: counts::estimate(line), other_readers: 0 }
         }
         Expect::Ticket => {
             // The counter is useless if another client has set it to a strange value. Without tickets, all waiters stay
@@ -77,10 +77,15 @@ pub(crate) fn read(
         }
         Expect::ExactMembers(number) => pinged(number, counts::exact(members()?)),
         Expect::Writers(Members::AtJoin) => {
-            let members = most_writers(value, setting.product)?;
-            Answer::Joined { members, writers: members.saturating_sub(1), line: 0 }
+            let (members, readers) = members_and_readers(value)?;
+            let members = writers_at_most(members, readers, setting.product);
+            let other_readers = counts::estimate_other_readers(readers);
+            Answer::Joined { members, writers: members.saturating_sub(1), line: 0, other_readers }
         }
-        Expect::Writers(_) => Answer::CountedWriters(most_writers(value, setting.product)?),
+        Expect::Writers(_) => {
+            let (members, readers) = members_and_readers(value)?;
+            counted_writers(members, readers, setting.product)
+        }
         Expect::ExactWriters(number) => {
             let (members, readers) = members_and_readers(value)?;
             pinged(number, counts::without_other_readers(members, readers))
@@ -361,18 +366,20 @@ fn members_and_readers(value: &Value) -> Result<(u64, u64), Refusal> {
 }
 
 /// An upper limit for the number of members without the readers, but with the one that asks.
-fn most_writers(value: &Value, product: Product) -> Result<u64, Refusal> {
-    let (members, readers) = members_and_readers(value)?;
-    Ok(writers_at_most(members, readers, product))
-}
-
-/// The same, from the counts of the lock channel and of the readers.
-pub(crate) fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
+fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
     let writers = counts::without_other_readers(members, readers);
     writers.filter(|_| product.counts_atomically()).unwrap_or(members)
 }
 
-/// Whether each channel has subscribers, from the same reply.
+/// The answer to a reader's count of the lock channel and of the readers.
+pub(crate) fn counted_writers(members: u64, readers: u64, product: Product) -> Answer {
+    Answer::CountedWriters {
+        members: writers_at_most(members, readers, product),
+        other_readers: counts::estimate_other_readers(readers),
+    }
+}
+
+/// Whether each channel has subscribers, from the reply to `PUBSUB NUMSUB`.
 fn followed(value: &Value) -> Option<Vec<bool>> {
     let counts = counts(value)?;
     Some(counts.into_iter().map(|count| count > 0).collect())

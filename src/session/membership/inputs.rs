@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use super::priority::Trigger;
-use super::scan_state::Search;
 use super::{Membership, databases};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
@@ -90,10 +89,13 @@ impl Membership {
         self.report_wait(&input);
         let (was_scanning, was_resolved) =
             (self.contender.is_scanning(), self.contender.is_resolved());
+        let suspected = self.contender.suspects_silence();
         self.contender.handle(self.time(now), input);
+        if self.contender.suspects_silence() != suspected {
+            self.request.notify(RequestEvent::Scanning(!suspected));
+        }
         if self.contender.is_scanning() != was_scanning {
-            self.request.notify(RequestEvent::Scanning(!was_scanning));
-            self.reaping().search = Search::default();
+            self.reset_search();
         }
         if !matches!(self.phase(), Phase::Joining | Phase::Waiting) {
             self.clients.clear();
@@ -190,14 +192,18 @@ impl Membership {
                 self.looked(look, now, stream);
                 return None;
             }
-            Answer::Joined { members, writers, line } => Input::Joined { members, writers, line },
+            Answer::Joined { members, writers, line, other_readers } => {
+                self.contender.note_other_readers(other_readers);
+                Input::Joined { members, writers, line }
+            }
             Answer::Ticket(ticket) => {
                 self.keep_counter(ticket, now, stream);
                 Input::Drawn(ticket)
             }
             Answer::Called(front) => Input::Called(front),
             Answer::Counted(members) => Input::Counted { members, audience: Audience::All },
-            Answer::CountedWriters(members) => {
+            Answer::CountedWriters { members, other_readers } => {
+                self.contender.note_other_readers(other_readers);
                 Input::Counted { members, audience: Audience::Writers }
             }
             Answer::Turn(waiters) => Input::TurnSeen { waiters },

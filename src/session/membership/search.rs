@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use super::Membership;
 use super::priority::Trigger;
-use super::scan_state::Presence;
+use super::scan_state::{Presence, Search};
 use crate::protocol::client_list::Listed;
-use crate::protocol::{Input, Mutant};
+use crate::protocol::{Input, Mutant, Phase};
 use crate::resp::{Commands, rule};
 use crate::server::{Priority, RespStream};
 use crate::session::directory::{Demand, Directory, Edition, SharedDirectory};
@@ -91,8 +91,24 @@ impl Membership {
             self.found(list);
         }
         let search = &self.reaping().search;
-        if !search.has_news && search.next_demand.is_none_or(|at| at <= now) {
+        if !search.has_news
+            && search.next_demand.is_none_or(|at| at <= now)
+            && self.is_list_due(now)
+        {
             self.demand_edition(now);
+        }
+    }
+
+    fn is_list_due(&self, now: Instant) -> bool {
+        let own = self.epoch + self.contender.full_list_at();
+        own <= now || self.with_directory(|directory| directory.plan_fetch(own) <= now)
+    }
+
+    /// Begins the search anew, because a scan has begun or ended.
+    pub(super) fn reset_search(&mut self) {
+        self.reaping().search = Search::default();
+        if self.contender.is_resolved() || self.phase() == Phase::Held {
+            self.with_directory(|directory| directory.planned_at = None);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Each rule of the contender alone. The explorer shows that the rules are enough together.
 
 mod line;
+mod readers;
 mod reaping;
 
 use std::time::Duration;
