@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
-/// The time between two trial connections, unless the first has exposed a stale one. This is all that a slow server costs.
+/// The time between two trial connections, unless the first has exposed a stale one.
 const TRIAL_SPACING: Duration = Duration::from_secs(5);
+/// How often unused connections are given up without evidence. This and the trials are all that a slow server costs.
+const SUSPICION_SPACING: Duration = Duration::from_secs(5);
 /// How much later than a login an earlier answer may arrive, on top of the time that the login has taken.
 const MARGIN: Duration = Duration::from_millis(20);
 
@@ -16,6 +18,7 @@ pub(super) struct NetworkPath {
     /// A login that counts when its margin is over.
     pending: Option<Login>,
     next_trial: Duration,
+    next_suspicion: Duration,
     stale_before: Duration,
 }
 
@@ -61,6 +64,15 @@ impl NetworkPath {
         Finding::NeedsTrial
     }
 
+    /// Notes that an attempt has ended before either its answer or the evidence came. The next one may have no more time, so it
+    /// must not take another connection that was unused when this one `asked`.
+    pub(super) fn suspect(&mut self, asked: Duration, now: Duration) {
+        if self.next_suspicion <= now {
+            self.stale_before = self.stale_before.max(asked);
+            self.next_suspicion = now + SUSPICION_SPACING;
+        }
+    }
+
     /// Whether a connection that was last used at this time probably shares the fate of a stale one.
     pub(super) fn has_forgotten(&self, used: Duration) -> bool {
         used < self.stale_before
@@ -79,4 +91,13 @@ fn only_a_later_login_makes_a_connection_stale() {
     assert_eq!(path.judge(ms(1_000), ms(3_200) + MARGIN), Finding::Stale);
     assert!(path.has_forgotten(ms(900)) && !path.has_forgotten(ms(1_100)));
     assert_eq!(path.judge(ms(3_100), ms(3_300)), Finding::NeedsTrial);
+}
+
+#[test]
+fn attempts_that_keep_giving_up_seldom_replace_the_pool() {
+    let (mut path, ms) = (NetworkPath::default(), Duration::from_millis);
+    (1_000..6_000).for_each(|asked| path.suspect(ms(asked), ms(asked + 100)));
+    assert!(path.has_forgotten(ms(999)) && !path.has_forgotten(ms(1_000)));
+    path.suspect(ms(6_000), ms(6_100));
+    assert!(path.has_forgotten(ms(5_999)));
 }

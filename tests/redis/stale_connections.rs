@@ -48,6 +48,23 @@ fn acquires_get_past_forgotten_connections() {
 }
 
 #[test]
+fn an_acquire_that_gives_up_before_the_evidence_spares_the_next_one() {
+    let server = Server::start();
+    let (proxy, each) = (Proxy::before(server.port()), server.connections_per_member());
+    let locks = used_locks(&proxy, false);
+    let before = proxy.connections();
+    // No trial connection can log in, as if the server were too far away for this timeout.
+    proxy.fall_silent();
+    locks[0].acquire(Wait::For(ms(1_000))).unwrap_err();
+    assert!(wait_until(LONG, || proxy.connections() >= before + each));
+    proxy.silence_open_connections();
+    proxy.resume();
+    let before = proxy.connections();
+    locks[1].acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(proxy.connections() - before, each, "it needs no trial of its own");
+}
+
+#[test]
 fn questions_get_past_forgotten_connections() {
     let server = Server::start();
     let proxy = Proxy::before(server.port());

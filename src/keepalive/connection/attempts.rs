@@ -192,6 +192,8 @@ impl Connection {
     pub(crate) fn stop(&self, names: &Names, attempt: AttemptId, stop: Stop) -> Stopped {
         let mut core = self.lock();
         core.now();
+        core.drop_answered_doubt();
+        self.suspect_path(&core);
         let stopped = core.session.stop(names, attempt, stop, Instant::now);
         // A process that is about to end may wait for the removal of a reservation.
         if !core.session.is_shared()

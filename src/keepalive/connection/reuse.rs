@@ -11,6 +11,8 @@ use crate::keepalive::uptime::uptime;
 
 /// The least and the most time after which a first answer is late. It grows with the time that the login has taken.
 const LATE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+/// For how much longer than a login an attempt has to wait in vain before its end casts doubt on other connections.
+const SUSPICIOUS: Duration = Duration::from_millis(20);
 
 impl Connection {
     /// Returns the uptime if the next lock reuses a connection that no other lock has. Fails if that is not worth a try.
@@ -33,9 +35,21 @@ impl Connection {
         Ok(Some(now))
     }
 
+    /// Called when an attempt gives up. If its reused connection is still silent, the next one passes over those as old.
+    pub(super) fn suspect_path(&self, core: &Core) {
+        let (Some(doubt), Some(login)) = (&core.doubt, core.login_time) else { return };
+        let now = uptime();
+        if doubt.asked + (login + SUSPICIOUS).min(LATE.0) <= now {
+            lock(self.peer.path()).suspect(doubt.asked, now);
+        }
+    }
+
     /// Ends a reused connection that has proved stale. Its acquires then go on with another one. `now` has to be from before
     /// the latest read, because this thread may have stood still since.
     pub(super) fn resolve_doubt(&self, core: &mut Core, now: Instant) {
+        if core.session.why_ended().is_some_and(|error| error.status() == Status::Unresponsive) {
+            self.suspect_path(core);
+        }
         core.drop_answered_doubt();
         let Some(doubt) = core.doubt.as_mut().filter(|doubt| doubt.next_look <= now) else {
             return;
@@ -66,7 +80,7 @@ impl Core {
         }
     }
 
-    fn drop_answered_doubt(&mut self) {
+    pub(super) fn drop_answered_doubt(&mut self) {
         self.doubt.take_if(|doubt| self.session.silent_since() != Some(doubt.silent_since));
     }
 
