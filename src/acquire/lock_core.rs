@@ -21,7 +21,7 @@ use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings,
 use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Names, Terms};
-use crate::session::{AttemptId, Eviction, RequestEvent, RequestObserver};
+use crate::session::{AttemptId, Eviction, RefusingMaster, RequestEvent, RequestObserver};
 use crate::transport::Address;
 
 /// One lock. Its program, its driver and its connections share it.
@@ -377,6 +377,10 @@ impl RequestObserver for LockCore {
 
     fn pause(&self, entry: &Entry) -> Duration {
         self.pool.target().reservation_times.pause(&self.names, entry)
+    }
+
+    fn is_replaced(&self, master: &RefusingMaster<'_>, session: Duration, now: Instant) -> bool {
+        self.pool.connector.is_replaced(master, session, now)
     }
 
     /// Opens a witness, unless one is open. If an operator ends it, the holds of the eviction end.

@@ -1,7 +1,7 @@
 //! Runs commands on the master of a slot, for all that is not a lock: observers, witnesses, removals and checks of a password.
 
 use std::cell::Cell;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::idle_connections::{IdleConnections, PooledDialogue};
@@ -11,6 +11,7 @@ use crate::base::stats::Counters;
 use crate::resp::Login;
 use crate::routing::Target;
 use crate::server::Dialogue;
+use crate::session::MasterCheck;
 use crate::transport::Address;
 
 /// How long work in the background waits for addresses. The system's resolver usually gives up earlier.
@@ -47,6 +48,7 @@ pub(crate) struct Connector {
     pub(super) target: Arc<Target>,
     pub(super) idle: Arc<IdleConnections>,
     pub(super) counters: Arc<Counters>,
+    pub(super) master_check: Arc<Mutex<MasterCheck>>,
     pub(super) connect_timeout: Duration,
 }
 

@@ -18,6 +18,7 @@ mod directories;
 mod dispatch;
 mod idle_connections;
 mod late_threads;
+mod master_check;
 mod master_monitor;
 mod network_path;
 mod orphans;

@@ -66,6 +66,7 @@ impl Pool {
             target: target.clone(),
             idle: IdleConnections::new(&target, &options),
             counters: Arc::default(),
+            master_check: Arc::default(),
             connect_timeout: options.connect_timeout,
         };
         Ok(Self {

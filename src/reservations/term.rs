@@ -4,6 +4,7 @@
 //! term that was right last time, and counts only if the `INFO` behind it shows the same. Its age runs from the first claim,
 //! unless the topology proves more.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use super::ballot::{Quorum, VOTE_EVERY, VOUCHES_FOR};
@@ -97,6 +98,8 @@ enum AgeQuestions {
 #[derive(Debug)]
 struct Known {
     replication_id: String,
+    /// The first and the latest reply with this id.
+    since: Instant,
     at: Instant,
     /// The age that the replies have shown, and when.
     proof: Option<(Duration, Instant)>,
@@ -215,6 +218,16 @@ impl MasterTerm {
         &self.confirmed
     }
 
+    /// The replication id, and the part of the time from `since` on in which the master has shown it. `None` if the address is
+    /// fixed, or if sentinels or the cluster would report a failover.
+    pub(crate) fn id_at_plain_url(
+        &self,
+        since: Instant,
+    ) -> Option<(&str, RangeInclusive<Instant>)> {
+        let (AgeSource::Nothing, Some(known)) = (&self.source, &self.known) else { return None };
+        Some((&known.replication_id, since.max(known.since)..=known.at))
+    }
+
     /// Takes the first reply to a claim.
     pub(crate) fn script_returned(&mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
@@ -285,8 +298,9 @@ impl MasterTerm {
             }
             _ => replies.uptime,
         });
+        let since = earlier.as_ref().map_or(now, |known| known.since);
         let proof = shown.map(|age| (age, now)).or(earlier.and_then(|known| known.proof));
-        self.known = Some(Known { replication_id: id.to_owned(), at: now, proof });
+        self.known = Some(Known { replication_id: id.to_owned(), since, at: now, proof });
     }
 
     fn judge(&mut self, outcome: &Outcome, now: Instant) -> Verdict {

@@ -88,11 +88,9 @@ impl Claims {
         }
     }
 
-    /// Whether the address may lead to a new master by now, because this one has lacked replicas for `span`. With other URLs
-    /// the address is fixed, or sentinels or the cluster report the failover.
-    pub(crate) fn may_be_replaced(&self, span: Duration, now: Instant) -> bool {
-        matches!(self.term.source(), AgeSource::Nothing)
-            && self.lacks_replicas_since.is_some_and(|since| since + span <= now)
+    /// Since when the server refuses claims because it has too few replicas.
+    pub(crate) fn lacks_replicas_since(&self) -> Option<Instant> {
+        self.lacks_replicas_since
     }
 
     /// Asks whether the server evicts keys, unless the client knows that. It goes before the first entry.
@@ -290,7 +288,7 @@ impl Claims {
     }
 }
 
-fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     field(info, name).filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::master_check::RefusingMaster;
 use crate::base::error::Error;
 use crate::base::loss::Loss;
 use crate::protocol::hold::Storage;
@@ -130,6 +131,8 @@ pub(crate) trait RequestObserver: Send + Sync {
     fn meet(&self, own: HolderId, announced: Duration);
     /// For how long a new master must not make this entry.
     fn pause(&self, entry: &Entry) -> Duration;
+    /// Whether the URL is known to lead to another master than this one. Begins a check of that if one is due.
+    fn is_replaced(&self, master: &RefusingMaster<'_>, session: Duration, now: Instant) -> bool;
     /// Reports that somebody asks for an eviction. That alone proves no right to it.
     fn asked_to_evict(&self, _eviction: Eviction) {}
     /// Reports that a setting of the servers may be lower now. It is called without the mutex.

@@ -38,9 +38,11 @@ pub use crate::routing::router::{
     SentinelRoutes, SlotRange, Worker,
 };
 use crate::server::{Kind, RespVersion};
-use crate::session::{self, Ask, Inquirer, Question, RequestObserver, Response, SharedDirectory};
+use crate::session::{
+    self, Ask, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedDirectory,
+};
 pub use crate::session::{
-    AttemptId, BusyLocks, Inquiry, Obstacle, Orphan, RequestEvent, Stopped, Usage,
+    AttemptId, BusyLocks, Inquiry, MasterCheck, Obstacle, Orphan, RequestEvent, Stopped, Usage,
 };
 pub use crate::transport::{Address, Found, Location, Transport};
 
@@ -64,6 +66,7 @@ struct Recorder {
     confirmed: Arc<AtomicUptime>,
     names: Arc<Names>,
     times: Arc<ReservationTimes>,
+    master_check: Arc<Mutex<MasterCheck>>,
 }
 
 impl RequestObserver for Recorder {
@@ -85,6 +88,12 @@ impl RequestObserver for Recorder {
 
     fn meet(&self, own: HolderId, announced: Duration) {
         self.times.meet(&self.names, own, announced);
+    }
+
+    fn is_replaced(&self, master: &RefusingMaster<'_>, session: Duration, now: Instant) -> bool {
+        let mut check = lock(&self.master_check);
+        check.begin(master, session, now);
+        check.has_found_other(master)
     }
 
     fn pause(&self, entry: &Entry) -> Duration {
@@ -150,6 +159,7 @@ pub struct Session<P> {
     events: Events,
     confirmed: Arc<AtomicUptime>,
     times: Arc<ReservationTimes>,
+    master_check: Arc<Mutex<MasterCheck>>,
     gate_waiters: Vec<Arc<GateWaiter>>,
     version: Arc<RespVersion>,
 }
@@ -208,6 +218,7 @@ impl<P: Transport> Session<P> {
             events: Arc::default(),
             confirmed: Arc::default(),
             times: times.clone(),
+            master_check: Arc::default(),
             gate_waiters: Vec::new(),
             version,
         })
@@ -222,6 +233,12 @@ impl<P: Transport> Session<P> {
     #[must_use]
     pub fn shared(self, id: SharedConnectionId, now: Instant) -> Self {
         Self { inner: self.inner.shared(id, true, now), ..self }
+    }
+
+    /// Lets it share the checks of its client, which the simulator has to carry out.
+    #[must_use]
+    pub fn with_master_check(self, master_check: Arc<Mutex<MasterCheck>>) -> Self {
+        Self { master_check, ..self }
     }
 
     /// Sets the phase of the health checks, in 1/65,536 of their interval.
@@ -259,7 +276,8 @@ impl<P: Transport> Session<P> {
     ) -> Result<Duration> {
         let (events, times) = (self.events.clone(), self.times.clone());
         let (names, confirmed) = (settings.names.clone(), self.confirmed.clone());
-        let recorder = Arc::new(Recorder { events, confirmed, names, times });
+        let master_check = self.master_check.clone();
+        let recorder = Arc::new(Recorder { events, confirmed, names, times, master_check });
         let membership = join.membership(settings, recorder, entry, clock, now);
         let limit = membership.silence_limit();
         self.inner.add(membership, now, || now).map(|()| limit)

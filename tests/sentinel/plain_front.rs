@@ -90,10 +90,10 @@ fn holders_follow_the_address_when_the_old_master_has_no_replicas() {
     let behind = Arc::new(AtomicU16::new(old.port()));
     let holds = Hold::all(&front(behind.clone()), "jobs", &patient());
     // The address moves only after a holder has dialled it in vain.
-    let subscriptions = || old.command_counts()["subscribe"];
-    let before = subscriptions();
+    let logins = || old.command_counts()["hello"];
+    let before = logins();
     old.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-    assert!(wait_until(LONG, || subscriptions() > before));
+    assert!(wait_until(LONG, || logins() > before));
     behind.store(new.port(), Ordering::SeqCst);
     holds.iter().for_each(|hold| hold.has_returned(1));
 }

@@ -14,12 +14,9 @@ use crate::resp::Commands;
 use crate::server::RespStream;
 use crate::session::events::RequestEvent;
 use crate::session::fault::Fault;
+use crate::session::master_check::RefusingMaster;
 use crate::session::request::{Member, Request};
 use crate::transport::Transport;
-
-/// For which part of its session a holder keeps asking a master without replicas, before it dials the address again. A brief
-/// refusal thus costs no connection, and a lasting one fewer than this many.
-const REDIAL_PART: u32 = 8;
 
 impl Membership {
     /// Passes an input to the hold of a request, by default its own, and sends the commands.
@@ -181,8 +178,14 @@ impl Membership {
         if let Err(refusal) = &verdict {
             request.notify(RequestEvent::Refused(Error::clone(refusal)));
             let is_holder = request.hold.is_held() || request.hold.is_returning();
-            let patience = self.terms().certain_for() / REDIAL_PART;
-            if is_holder && stream.reservations.may_be_replaced(patience, now) {
+            let observer = request.observer.clone();
+            let session = self.terms().certain_for();
+            if is_holder
+                && let Some(since) = stream.reservations.lacks_replicas_since()
+                && let Some((replication_id, during)) =
+                    stream.reservations.term.id_at_plain_url(since)
+                && observer.is_replaced(&RefusingMaster { replication_id, during }, session, now)
+            {
                 self.fail(Fault::of_hold(LossReason::Protocol, refusal.to_string()));
             }
         }

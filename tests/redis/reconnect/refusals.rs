@@ -3,7 +3,9 @@
 use portalock::{Finding, Mode, Severity, Status, Wait};
 
 use super::{has_returned, held, keys, reset, settled};
+use crate::proxy::Proxy;
 use crate::support::locks::{client, lock, sharing_client, watch};
+use crate::support::reconnect::holds::patient;
 use crate::support::reconnect::options;
 use crate::support::{Server, wait_until};
 use crate::{LONG, failure, ms};
@@ -156,6 +158,35 @@ fn a_hold_whose_renewals_are_refused_ends_with_the_cause() {
     server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     let (_, loss) = losses.recv_timeout(LONG).unwrap();
     assert!(loss.message.contains("NOREPLICAS"), "{loss:?}");
+}
+
+/// Only the subscription keeps portalocker out, and a new connection may be impossible.
+#[test]
+fn holders_stay_subscribed_at_a_master_without_replicas_and_share_their_checks() {
+    needs!(ScriptsAwaitReplicas);
+    for accepts_logins in [true, false] {
+        let server = settled();
+        let proxy = Proxy::before(server.port());
+        user_without(&server, &[]);
+        let own = client(&proxy.url().replace("//", "//portalock:secret@"));
+        let holders = Vec::from_iter((0..40).map(|at| {
+            let holder = own.lock(&format!("jobs:{at}"), patient()).unwrap();
+            holder.acquire(Wait::For(LONG)).unwrap();
+            holder
+        }));
+        if !accepts_logins {
+            server.run::<()>(&["ACL", "SETUSER", "portalock", "off"]);
+        }
+        let subscriptions = server.command_counts()["subscribe"];
+        let (before, each) = (proxy.connections(), server.connections_per_member());
+        let checks = || (proxy.connections() - before) / each;
+        server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+        assert!(wait_until(LONG, || checks() >= 2));
+        server.run::<()>(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+        holders.iter().for_each(|holder| holder.verify(LONG).unwrap());
+        assert_eq!(server.command_counts()["subscribe"], subscriptions);
+        assert!(checks() <= 16, "{}", checks());
+    }
 }
 
 #[test]

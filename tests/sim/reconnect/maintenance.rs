@@ -138,19 +138,35 @@ fn a_holder_follows_its_address_when_the_old_master_has_no_replicas() {
 }
 
 #[test]
-fn a_master_without_replicas_gets_few_new_connections_and_none_if_that_is_brief() {
+fn a_master_without_replicas_keeps_its_holder_and_gets_few_checks() {
     for seed in SEEDS {
-        for (lasts, expected) in [(SESSION / 3, 0..=0), (SESSION * 3 / 4, 2..=4)] {
+        for (lasts, expected) in [(SESSION / 3, 0..=0), (SESSION * 3 / 4, 2..=7)] {
             let mut world = World::with_holder(plan(seed, SESSION), 0);
             let before = world.latest;
             world.masters.all[0].node.lacks_replicas = true;
             world.pass(lasts);
             world.masters.all[0].node.lacks_replicas = false;
             world.pass(SESSION);
-            let dials = (world.latest - before) / if world.plan.is_resp2 { 2 } else { 1 };
-            assert!(expected.contains(&dials), "seed {seed}: {dials}");
+            let checks = world.processes[HOLDER].checks;
+            assert!(expected.contains(&checks), "seed {seed}: {checks}");
+            assert_eq!(world.latest, before, "seed {seed}: the holder has left its connection");
             assert_eq!((world.judge.violation, world.judge.losses), (None, 0), "seed {seed}");
         }
+    }
+}
+
+/// That happens when its first replica connects.
+#[test]
+fn a_master_that_changes_its_replication_id_between_checks_keeps_its_holder() {
+    for seed in SEEDS {
+        let mut world = World::with_holder(plan(seed, SESSION), 0);
+        let before = world.latest;
+        world.masters.all[0].node.lacks_replicas = true;
+        world.pass(SESSION / 2 + seed * 25 * MS);
+        world.masters.all[0].node.replication_id += 1;
+        world.pass(SESSION / 4);
+        assert!(world.processes[HOLDER].checks > 0, "seed {seed}");
+        assert_eq!((world.latest, world.judge.losses), (before, 0), "seed {seed}");
     }
 }
 

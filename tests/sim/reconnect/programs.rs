@@ -2,14 +2,14 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, AttemptId, Ballot, Input, Join, Machine, Notice, Now, Orphan, RequestEvent,
-    ReservationTimes, SCRIPTS, Session, Topology, Usage,
+    Arrival, AttemptId, Ballot, Input, Join, Machine, MasterCheck, Notice, Now, Orphan,
+    RequestEvent, ReservationTimes, SCRIPTS, Session, Topology, Usage,
 };
 
 use super::jobs::{Doing, Thread};
@@ -43,6 +43,10 @@ pub struct Process {
     pub learns_at: Option<Moment>,
     ballot: Ballot,
     times: Arc<ReservationTimes>,
+    master_check: Arc<Mutex<MasterCheck>>,
+    /// When the running check ends, and the replication id that it has read.
+    check_reply: Option<(Moment, u64)>,
+    pub checks: usize,
     /// The latest epoch that a sentinel has told it, and when it asks again.
     epoch: u64,
     pub asks_at: Moment,
@@ -73,6 +77,9 @@ impl Process {
             learns_at: None,
             ballot: ballot(plan),
             times: Arc::default(),
+            master_check: Arc::default(),
+            check_reply: None,
+            checks: 0,
             epoch: 0,
             asks_at: 0,
         }
@@ -152,6 +159,7 @@ impl World {
             self.act(host * THREADS + thread);
         }
         self.remove_orphans(host);
+        self.check_master(host);
         self.ask_beliefs(host);
         let Process { lines, setting, .. } = &mut self.processes[host];
         lines
@@ -196,6 +204,8 @@ impl World {
         process.orphans.clear();
         (process.ballot, process.epoch, process.asks_at) = (ballot(&self.plan), 0, 0);
         process.times = Arc::default();
+        process.master_check = Arc::default();
+        process.check_reply = None;
     }
 
     /// Asks for each thread what `pl_lock_is_held` answers, also if its process stands still.
@@ -232,6 +242,20 @@ impl World {
     pub fn orphan(&mut self, host: usize, attempt: AttemptId, orphan: Orphan) {
         let way = self.plan.latency.1 + self.plan.hosts[host].distance;
         self.processes[host].orphans.push((self.now + 3 * way, attempt, orphan));
+    }
+
+    /// Stands in for the thread that asks to which master the URL leads.
+    fn check_master(&mut self, host: usize) {
+        let process = &mut self.processes[host];
+        let mut check = process.master_check.lock().unwrap();
+        if let Some((_, id)) = process.check_reply.take_if(|(at, _)| *at <= self.now) {
+            check.end(Some(format!("{id:040x}")), process.clock.instant(self.now));
+        } else if check.is_running() && process.check_reply.is_none() {
+            let way = self.plan.latency.1 + self.plan.hosts[host].distance;
+            let id = self.masters.all[process.master].node.replication_id;
+            process.check_reply = Some((self.now + 4 * way, id));
+            process.checks += 1;
+        }
     }
 
     /// Stands in for the thread that removes entries over a connection of its own.
@@ -320,7 +344,7 @@ impl World {
         let url = format!(
             "redis://{address}?protocol={protocol}&fixed_server={fixed}&reservation_time={least}"
         );
-        let Process { times, ballot, .. } = &self.processes[host];
+        let Process { times, ballot, master_check, .. } = &self.processes[host];
         let now = clock.instant(self.now);
         let mut session = Session::of_client(
             plugs,
@@ -331,7 +355,8 @@ impl World {
             span(2 * TIMEOUT),
             now,
         )
-        .unwrap();
+        .unwrap()
+        .with_master_check(master_check.clone());
         session.count_votes(ballot, &address, now);
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {

@@ -1,0 +1,77 @@
+//! Finds out whether a plain URL leads to a new master, while the old one refuses renewals for lack of replicas. A holder
+//! must not leave its connection on suspicion: only its subscription keeps out members that do not see reservations.
+
+use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
+
+/// For which part of its session a holder is refused before the first check, so that a brief refusal costs no connection.
+const FIRST_CHECK_PART: u32 = 8;
+/// Which part of a session lies between two checks.
+const SPACING_PART: u32 = 16;
+
+/// A master that answers `NOREPLICAS` to a holder.
+pub(crate) struct RefusingMaster<'a> {
+    pub(crate) replication_id: &'a str,
+    /// When it is known to have refused with this id. A master also changes its id when it creates or frees its backlog.
+    pub(crate) during: RangeInclusive<Instant>,
+}
+
+/// The checks of one client. Each uses a new connection, and all holders share the result.
+#[derive(Debug, Default)]
+pub struct MasterCheck {
+    begun: Option<Instant>,
+    is_running: bool,
+    found: Option<FoundMaster>,
+}
+
+/// The master that the latest checks have reached.
+#[derive(Debug)]
+struct FoundMaster {
+    replication_id: String,
+    first_answered: Instant,
+    last_asked: Instant,
+}
+
+impl MasterCheck {
+    /// Whether the URL has led to a master with another id while this one had its own.
+    pub(crate) fn has_found_other(&self, own: &RefusingMaster<'_>) -> bool {
+        self.found.as_ref().is_some_and(|found| {
+            found.replication_id != own.replication_id
+                && *own.during.start() <= found.last_asked
+                && found.first_answered <= *own.during.end()
+        })
+    }
+
+    /// Returns `true` if the caller has to run a check for a holder with this session, and then to call [`end`](Self::end).
+    pub(crate) fn begin(
+        &mut self,
+        own: &RefusingMaster<'_>,
+        session: Duration,
+        now: Instant,
+    ) -> bool {
+        let is_due = !self.is_running
+            && !self.has_found_other(own)
+            && *own.during.start() + session / FIRST_CHECK_PART <= now
+            && self.begun.is_none_or(|begun| begun + session / SPACING_PART <= now);
+        if is_due {
+            (self.begun, self.is_running) = (Some(now), true);
+        }
+        is_due
+    }
+
+    /// Whether a check waits for its result.
+    #[cfg(feature = "simulation")]
+    pub fn is_running(&self) -> bool {
+        self.is_running
+    }
+
+    /// Takes the result of a check. `None` if it has reached no master.
+    pub fn end(&mut self, replication_id: Option<String>, now: Instant) {
+        self.is_running = false;
+        let earlier = self.found.take();
+        let (Some(replication_id), Some(last_asked)) = (replication_id, self.begun) else { return };
+        let same = earlier.filter(|found| found.replication_id == replication_id);
+        let first_answered = same.map_or(now, |found| found.first_answered);
+        self.found = Some(FoundMaster { replication_id, first_answered, last_asked });
+    }
+}
