@@ -77,6 +77,11 @@
 #define PL_HOLDER_ID_SIZE 33
 
 /**
+ * How many pauses a single attempt waits out. A rolling update of three servers can change the master three times.
+ */
+#define MOST_PAUSES 3
+
+/**
  * The settings for one Redis server, and the connections to it. Thread-safe.
  */
 typedef struct pl_client pl_client;
@@ -215,6 +220,15 @@ typedef struct pl_term_callback {
 typedef int32_t pl_event_type;
 
 /**
+ * The number of one grant of a lock object. A function that takes it never sees or ends a later hold of that
+ * object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
+ *
+ * A lost hold gets `PL_LOST` up to and including its release, also if the object was acquired again. The object
+ * remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
+ */
+typedef uint64_t pl_hold;
+
+/**
  * A mode in which a lock is wanted or held: one of the `PL_MODE_…` numbers.
  */
 typedef int32_t pl_mode;
@@ -241,15 +255,6 @@ typedef struct pl_acquired_callback {
    */
   void (*drop)(void *context);
 } pl_acquired_callback;
-
-/**
- * The number of one grant of a lock object. A function that takes it never sees or ends a later hold of that
- * object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
- *
- * A lost hold gets `PL_LOST` up to and including its release, also if the object was acquired again. The object
- * remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
- */
-typedef uint64_t pl_hold;
 
 /**
  * The state of a holder or waiter: one of the `PL_STATE_…` numbers.
@@ -517,6 +522,16 @@ typedef int32_t pl_stat;
  * `pl_event_log_…` have the rest.
  */
 #define PL_EVENT_LOG 6
+
+/**
+ * A verification that `pl_hold_verify_begin` left pending has ended. `pl_event_status` has the result.
+ */
+#define PL_EVENT_VERIFIED 7
+
+/**
+ * A release that `pl_hold_release_begin` or one of its variants left pending has ended. `pl_event_status` has the result.
+ */
+#define PL_EVENT_RELEASED 8
 
 /**
  * No lines.
@@ -1083,8 +1098,8 @@ void pl_error_free(struct pl_error *error);
  * and do not close it. It is close-on-exec, and stays open until the client is freed.
  *
  * The queue is full at 4096 events. Then it drops `PL_EVENT_REAPED` and `PL_EVENT_TROUBLE`, and counts them in
- * a `PL_EVENT_OVERFLOW`. It still has room for one result and one loss of each lock. So a program that fetches
- * these before it acquires the lock again misses none. Otherwise the later one replaces the earlier one.
+ * a `PL_EVENT_OVERFLOW`. It still has room for one event of each other type for each lock. So a program that fetches
+ * each result before it repeats the call misses none. Otherwise the later one replaces the earlier one.
  *
  * @param client  the client
  * @param fd      receives the descriptor
@@ -1130,14 +1145,19 @@ pl_event_type pl_event_type_of(const struct pl_event *event);
 struct pl_lock *pl_event_lock(const struct pl_event *event);
 
 /**
+ * Returns the hold of a `PL_EVENT_VERIFIED` or a `PL_EVENT_RELEASED`; 0 for all other events.
+ */
+pl_hold pl_event_hold(const struct pl_event *event);
+
+/**
  * Returns the name of the event's lock; an empty string for `PL_EVENT_OVERFLOW`. The string lives until the
  * event is freed.
  */
 const char *pl_event_name(const struct pl_event *event);
 
 /**
- * Returns the status of an event. For `PL_EVENT_ACQUIRED` this is the status that `pl_lock_acquire` would
- * have returned, for `PL_EVENT_LOST` it is `PL_LOST`, and for `PL_EVENT_TROUBLE` it says what the trouble
+ * Returns the status of an event. For `PL_EVENT_ACQUIRED`, `PL_EVENT_VERIFIED` and `PL_EVENT_RELEASED` this is what the
+ * blocking function would have returned, for `PL_EVENT_LOST` it is `PL_LOST`, and for `PL_EVENT_TROUBLE` it says what the trouble
  * is. For all other events it is `PL_OK`.
  */
 pl_status pl_event_status(const struct pl_event *event);
@@ -2408,6 +2428,50 @@ pl_status pl_lock_fencing_token_of(const struct pl_lock *lock,
                                    const char *name,
                                    uint64_t *token,
                                    struct pl_error **error);
+
+/**
+ * Like `pl_hold_release`, but never waits for the server. Usually the result is known at once. Otherwise a
+ * `PL_EVENT_RELEASED` brings it, and until then an acquire of this object can fail with `PL_ACTIVE`.
+ * `pl_lock_free` drops the event, and the release goes on.
+ *
+ * @param lock     the lock
+ * @param hold     the hold
+ * @param pending  receives `true` if the event follows, and `false` if this call returns the result
+ * @param error    receives the error; may be `NULL`
+ * @retval PL_OK       the lock is released, or the result is pending
+ * @retval PL_INVALID  an argument is not valid, or there is no event queue (`pl_client_event_fd`). The hold stays
+ * @return any other status is as in `pl_hold_release`
+ */
+pl_status pl_hold_release_begin(struct pl_lock *lock,
+                                pl_hold hold,
+                                bool *pending,
+                                struct pl_error **error);
+
+/**
+ * Like `pl_hold_release_wait`, in the way of `pl_hold_release_begin`.
+ */
+pl_status pl_hold_release_wait_begin(struct pl_lock *lock,
+                                     pl_hold hold,
+                                     int64_t timeout_ms,
+                                     bool *pending,
+                                     struct pl_error **error);
+
+/**
+ * Like `pl_hold_release_unused`, in the way of `pl_hold_release_begin`.
+ */
+pl_status pl_hold_release_unused_begin(struct pl_lock *lock,
+                                       pl_hold hold,
+                                       bool *pending,
+                                       struct pl_error **error);
+
+/**
+ * Like `pl_hold_verify`, in the way of `pl_hold_release_begin`. The event is a `PL_EVENT_VERIFIED`.
+ */
+pl_status pl_hold_verify_begin(struct pl_lock *lock,
+                               pl_hold hold,
+                               int64_t timeout_ms,
+                               bool *pending,
+                               struct pl_error **error);
 
 /**
  * Reads the statistics of a client and its locks, from the making of the client until now. Sends nothing,

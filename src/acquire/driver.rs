@@ -274,13 +274,20 @@ impl Watcher for Waker {
     }
 }
 
-/// The keep-alive thread drives the started acquire and the upkeep.
-impl Task for LockCore {
-    fn attend(&self) {
+impl LockCore {
+    /// Whether the keep-alive thread might have to wait for a suspended caller.
+    pub(super) fn is_blocked(&self) -> bool {
         // The kind comes from the options, because a suspended caller may own the mutex of the machine too.
         let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
         let kind = Some((self.handle.options.terms(), usage));
-        if self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked()) {
+        self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())
+    }
+}
+
+/// The keep-alive thread drives the started acquire and the upkeep.
+impl Task for LockCore {
+    fn attend(&self) {
+        if self.is_blocked() {
             return self.alarm.put_off();
         }
         let mut started = lock(&self.started);

@@ -50,6 +50,12 @@ pub enum EventKind {
     /// A line of the log. Only the queue that the C interface has for the log gets these.
     #[doc(hidden)]
     Log(Box<LogEntry>),
+    /// A verification that the C interface has started for this hold has ended.
+    #[doc(hidden)]
+    Verified(u64, Result<()>),
+    /// The same for a release.
+    #[doc(hidden)]
+    Released(u64, Result<()>),
 }
 
 /// The events of a client and its locks. The queue exists only after the application has asked for it.
@@ -104,7 +110,9 @@ impl Queue {
     }
 
     fn forget(&mut self, lock: LockAddress) {
-        let topics = [Topic::Result(lock), Topic::Loss(lock), Topic::Notice(lock)];
+        let topics =
+            [Topic::Result, Topic::Verification, Topic::Release, Topic::Loss, Topic::Notice]
+                .map(|topic| topic(lock));
         self.events.retain(|(topic, _)| !topics.contains(topic));
         for topic in topics {
             self.backlog.remove(topic);
@@ -122,6 +130,8 @@ impl Queue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Result(LockAddress),
+    Verification(LockAddress),
+    Release(LockAddress),
     Loss(LockAddress),
     /// Something that does not change the state of the lock.
     Notice(LockAddress),
@@ -132,6 +142,8 @@ impl Topic {
     fn of(event: &Event, lock: LockAddress) -> Self {
         match event.kind {
             EventKind::Acquired(_) => Self::Result(lock),
+            EventKind::Verified(..) => Self::Verification(lock),
+            EventKind::Released(..) => Self::Release(lock),
             EventKind::Lost(_) => Self::Loss(lock),
             EventKind::Reaped(_) | EventKind::Trouble(_) | EventKind::Log(_) => Self::Notice(lock),
             EventKind::Overflow(_) => Self::Overflow,

@@ -218,7 +218,7 @@ impl Handle {
     }
 
     /// Adds an event to the client's queue, if the program uses it. A part passes on what matters for the whole.
-    pub(super) fn report(&self, kind: EventKind) {
+    pub(crate) fn report(&self, kind: EventKind) {
         match (&self.whole, &kind) {
             (Some(whole), EventKind::Trouble(error)) if !whole.is_new(error.status()) => {}
             (Some(whole), EventKind::Trouble(_) | EventKind::Reaped(_)) => whole.report(kind),
@@ -255,17 +255,12 @@ impl Handle {
         self.take_loss(hold).as_ref().map_or(error, lost_error)
     }
 
-    /// Runs a check of the lock object, and returns the result for one hold.
-    pub(crate) fn check_hold(
-        &self,
-        hold: HoldId,
-        check: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
-        let outcome = (self.latest_hold() == hold).then(check);
+    /// Turns the result of a check of the lock object into that for one hold.
+    pub(crate) fn check_hold(&self, hold: HoldId, outcome: Result<()>) -> Result<()> {
         if let Some(loss) = lock(&self.reports).lost_holds.get(&hold) {
             return Err(lost_error(loss));
         }
-        outcome.filter(|_| self.latest_hold() == hold).unwrap_or_else(|| Err(not_held_error()))
+        if self.latest_hold() == hold { outcome } else { Err(not_held_error()) }
     }
 
     /// Refuses further acquires, and ends the reports of their results. [`end_close`](Self::end_close) has to follow.

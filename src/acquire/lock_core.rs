@@ -56,6 +56,8 @@ pub(super) struct Inner {
     /// Why an unused period could not be removed, until somebody asks.
     pub(super) unremoved: Option<Box<Error>>,
     sleepers: usize,
+    /// The alarms of started verifications and releases. They are woken like the threads that sleep.
+    operations: Vec<Weak<Alarm>>,
     listed: Option<ProcessHold>,
     /// Whether the tally counts it as away.
     is_away: bool,
@@ -84,6 +86,7 @@ impl LockCore {
             watcher: None,
             unremoved: None,
             sleepers: 0,
+            operations: Vec::new(),
             listed: None,
             is_away: false,
             witness: Weak::new(),
@@ -208,8 +211,17 @@ impl LockCore {
         }
     }
 
-    /// This costs a system call, so it is skipped if no thread sleeps.
+    pub(super) fn add_operation(&self, alarm: &Arc<Alarm>) {
+        let operations = &mut self.inner().operations;
+        operations.retain(|other| other.strong_count() > 0);
+        operations.push(Arc::downgrade(alarm));
+    }
+
     fn wake_sleepers(&self, inner: &Inner) {
+        for alarm in inner.operations.iter().filter_map(Weak::upgrade) {
+            alarm.by(Some(Instant::now()));
+        }
+        // This costs a system call.
         if inner.sleepers > 0 {
             wake(self.own.clone());
         }

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::driver::{Caller, perform};
+use super::driver::{Caller, Progress, perform};
 use super::lock_core::LockCore;
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::{Error, Status};
 use crate::machine::HoldId;
 use crate::protocol::StoredEntry;
 use crate::protocol::hold::Storage;
@@ -50,17 +50,19 @@ impl LockCore {
     }
 
     /// Waits for the removal of its reservations and unused periods. This polls, so that ordinary releases need not wake anybody.
-    pub(crate) fn await_removals(&self, until: Instant) -> Result<()> {
+    pub(super) fn await_removals(&self, until: Instant, caller: Caller) -> Progress {
         while self.inner().machine.is_removing() {
             if until < Instant::now() {
-                return Err(Error::new(
-                    Status::Timeout,
-                    "the server has not confirmed the removal in time",
-                ));
+                let text = "the server has not confirmed the removal in time";
+                return Progress::Ended(Err(Error::new(Status::Timeout, text)));
+            }
+            if caller != Caller::Waiting {
+                // The keep-alive thread may have thousands of these.
+                return Progress::Pending(Some(Instant::now() + Duration::from_millis(50)));
             }
             std::thread::sleep(Duration::from_millis(2));
         }
-        self.inner().unremoved.take().map_or(Ok(()), |error| Err(*error))
+        Progress::Ended(self.inner().unremoved.take().map_or(Ok(()), |error| Err(*error)))
     }
 
     /// The reservation of the hold.

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
-use crate::machine::HoldId;
+use crate::machine::{HoldId, THIS_PROCESS};
 use crate::transport::Address;
 
 /// The hash of the lock channel saves a copy of it at each grant. A collision changes only a message.
@@ -41,7 +41,7 @@ pub(super) fn describe_holder(channel: &str, server: &Address) -> &'static str {
     if own.peek().is_none() {
         "another client"
     } else if own.any(|(_, address)| address.is_same(server)) {
-        "this process"
+        THIS_PROCESS
     } else {
         // One server can have several addresses.
         "another client or this process"

@@ -6,25 +6,17 @@ use std::time::Instant;
 use super::callbacks::{AcquiredCallback, Retired};
 use super::driver::{Caller, Progress, drive, finish};
 use super::handle::Handle;
-use super::lock_core::{LockCore, Watcher, now};
+use super::lock_core::{LockCore, Watcher};
 use super::lockable::Lockable;
+use super::operation::{Awaited, Operation};
 use super::random::{arrival, random};
-use crate::base::error::{Error, Result, Status};
+use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
 use crate::keepalive::uptime;
-use crate::machine::{HoldId, Job, Machine, Release, cancelled_error, not_held_error};
+use crate::machine::{HoldId, Job, Release, cancelled_error};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
-use crate::session::AttemptId;
-
-/// A check of a hold that is on its way.
-pub(super) struct Check {
-    attempt: AttemptId,
-    /// When the server was asked. `None` if there was no need.
-    asked: Option<Instant>,
-    until: Instant,
-}
 
 impl LockCore {
     /// Begins an acquire, which the caller has to drive. Fails if the lock object is closed or in use.
@@ -75,64 +67,18 @@ impl LockCore {
         Err(cancelled_error())
     }
 
-    /// Begins [`Lockable::check`].
-    pub(super) fn begin_check(&self, until: Option<Instant>) -> Result<Check> {
-        let (asked, inner) = (Instant::now(), self.inner());
-        let ((attempt, _), settings) = (inner.machine.held()?, inner.machine.settings());
-        let (doubtless, limit) = (settings.doubtless_age(), settings.answer_limit());
-        let connection = inner.machine.connection().cloned().ok_or_else(not_held_error)?;
-        drop(inner);
-        let is_certain = until.is_none() && {
-            let is_fresh = connection.catch_up(doubtless);
-            let is_believed = || self.certainty().is_some_and(|hold| hold.left.is_some());
-            if self.handle.options.reconnect { is_believed() } else { is_fresh }
-        };
-        if !is_certain {
-            connection.verify(&self.names);
+    /// Ends the hold for the program, and sends the release. Returns what is left if that has to wait for the server.
+    pub(super) fn send_release(
+        &self,
+        only: Option<HoldId>,
+        how: Release,
+    ) -> Result<Option<Awaited>> {
+        let job = self.change(&mut self.inner(), |machine, now| machine.release(only, how, now))?;
+        let Some(job) = job else { return Ok(None) };
+        match drive(self, job, Caller::Polling) {
+            Progress::Ended(outcome) => outcome.map(|()| None),
+            Progress::Pending(_) => Ok(Some(Awaited::Release(job))),
         }
-        Ok(Check {
-            attempt,
-            asked: (!is_certain).then_some(asked),
-            until: until.unwrap_or(asked + limit),
-        })
-    }
-
-    /// Waits for the answer to a check.
-    pub(super) fn finish_check(&self, check: Check) -> Result<()> {
-        let mut inner = self.inner();
-        loop {
-            // The keep-alive thread may be late.
-            if inner.machine.has_reached_limit(now()) {
-                self.change(&mut inner, Machine::expire);
-            }
-            match inner.machine.held()? {
-                (attempt, _) if attempt != check.attempt => return Err(not_held_error()),
-                (_, verified) if verified >= check.asked => return Ok(()),
-                _ if Instant::now() < check.until => inner = self.sleep(inner, Some(check.until)),
-                _ => {
-                    let text = "the server has not confirmed the lock in time; it may be lost";
-                    return Err(Error::new(Status::Timeout, text));
-                }
-            }
-        }
-    }
-
-    /// Checks those of the locks that will linger, and waits no longer than their release may.
-    pub(super) fn check_lingering(cores: &[Arc<Self>], how: Release) -> Result<()> {
-        let lingering =
-            cores.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
-        // A confirmed release needs a new answer of the server. The others ask only in doubt.
-        let until = if let Release::Confirmed(until) = how { Some(until) } else { None };
-        let checks: Vec<_> = lingering.map(|core| (core, core.begin_check(until))).collect();
-        checks.into_iter().try_for_each(|(core, check)| match how {
-            Release::Unconfirmed => check.map(drop),
-            _ => core.finish_check(check?),
-        })
-    }
-
-    /// Ends the hold for the program. The caller has to drive the job that it gets.
-    pub(super) fn begin_release(&self, only: Option<HoldId>, how: Release) -> Result<Option<Job>> {
-        self.change(&mut self.inner(), |machine, now| machine.release(only, how, now))
     }
 }
 
@@ -181,8 +127,8 @@ impl Lockable for LockCore {
         self.status.certainty(uptime)
     }
 
-    fn check(&self, until: Option<Instant>) -> Result<()> {
-        self.finish_check(self.begin_check(until)?)
+    fn check(self: Arc<Self>, until: Option<Instant>) -> Operation {
+        Operation::checks([&self], until)
     }
 
     fn parts(&self) -> Vec<Arc<LockCore>> {
@@ -197,8 +143,8 @@ impl Lockable for LockCore {
         self.remove_period(only)
     }
 
-    fn end_hold(&self, only: Option<HoldId>, how: Release) -> Result<()> {
-        self.begin_release(only, how)?.map_or(Ok(()), |job| finish(self, job))
+    fn end_hold(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation {
+        Operation::on_all([&self], |core| core.send_release(only, how))
     }
 
     fn begin_close(&self) -> Retired<Result<()>> {

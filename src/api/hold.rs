@@ -4,10 +4,10 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use super::lock::Lock;
-use crate::acquire::start_async;
+use crate::acquire::{Operation, start_async};
 use crate::base::error::{Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
-use crate::machine::{HoldId, Release};
+use crate::machine::{HoldId, Release, not_held_error};
 use crate::protocol::Mode;
 
 /// A guard for exactly one grant of a [`Lock`]. After a loss it neither sees nor ends a later hold of the same
@@ -18,8 +18,8 @@ use crate::protocol::Mode;
 #[derive(Debug)]
 #[must_use = "dropping the hold releases the lock"]
 pub struct Hold<'a> {
-    lock: &'a Lock,
-    id: HoldId,
+    pub(super) lock: &'a Lock,
+    pub(super) id: HoldId,
 }
 
 impl Lock {
@@ -100,13 +100,26 @@ impl<'a> Hold<'a> {
     /// Like [`Lock::check`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn check(&self) -> Result<()> {
         self.lock.check_process()?;
-        self.lock.handle().check_hold(self.id, || self.lock.check())
+        self.begin_check(None).wait()
     }
 
     /// Like [`Lock::verify`], for this hold. Returns `Lost` also if the object was acquired again.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
         self.lock.check_process()?;
-        self.lock.handle().check_hold(self.id, || self.lock.verify(timeout))
+        self.begin_check(Some(timeout)).wait()
+    }
+
+    /// Without a timeout it asks the server only in doubt.
+    pub(crate) fn begin_check(&self, timeout: Option<Duration>) -> Operation {
+        let (core, hold) = (self.lock.core.clone(), self.id);
+        let until = timeout.map(|timeout| Instant::now() + timeout.min(MAX_SPAN));
+        let check =
+            if self.is_latest() { core.clone().check(until) } else { Err(not_held_error()).into() };
+        check.map(move |outcome| core.handle().check_hold(hold, outcome))
+    }
+
+    pub(crate) fn begin_release(&self, how: Release) -> Operation {
+        self.lock.begin_end(Some(self.id), how)
     }
 
     /// Like [`Lock::release`], for this hold. So it blocks if the server has been silent for a while.
@@ -124,10 +137,15 @@ impl<'a> Hold<'a> {
     /// Like [`Lock::release_unused`], for this hold. The period of a lost hold stays if the object was acquired again.
     pub fn release_unused(self) -> Result<()> {
         let hold = ManuallyDrop::new(self);
+        hold.lock.check_process()?;
+        hold.begin_release_unused().wait()
+    }
+
+    pub(crate) fn begin_release_unused(&self) -> Operation {
         // In C a number outlives its release. The job of such a hold may have run.
-        match hold.verify(Duration::ZERO) {
-            Err(error) if error.status() == Status::NotHeld => Err(error),
-            _ => hold.lock.end_unused(Some(hold.id)),
+        match self.verify(Duration::ZERO) {
+            Err(error) if error.status() == Status::NotHeld => Err(error).into(),
+            _ => self.lock.begin_end_unused(Some(self.id)),
         }
     }
 

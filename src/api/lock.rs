@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::acquire::{
-    AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Tally, WaitReason,
+    AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Operation, Tally, WaitReason,
 };
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
@@ -69,27 +69,32 @@ impl Lock {
     /// Ends a hold whose job has not started. If its own connection cannot remove the period, another one has to.
     pub(crate) fn end_unused(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
+        self.begin_end_unused(only).wait()
+    }
+
+    pub(super) fn begin_end_unused(&self, only: Option<HoldId>) -> Operation {
         let parts = self.core.parts();
         let is_connected = parts.iter().all(|part| part.is_connected());
         let has_periods = self.core.give_period_back(only);
         let outcome = self.end(only, Release::Abandon);
-        if has_periods && !(is_connected && outcome.is_ok()) && self.await_removals().is_err() {
-            log::warn!(
-                "the period of a job that has not started is not removed yet, and stays if this process ends"
-            );
+        if !has_periods || is_connected && outcome.is_ok() {
+            return outcome.into();
         }
-        outcome
+        Operation::removals(&self.core.parts()).map(|removed| {
+            if removed.is_err() {
+                log::warn!(
+                    "the period of a job that has not started is not removed yet, and stays if this process ends"
+                );
+            }
+            outcome
+        })
     }
 
     /// Waits up to 2 s for the removal of reservations and unused periods, which the end of the process would cut short. Fails if
     /// one may stay. For the command.
     #[doc(hidden)]
     pub fn await_removals(&self) -> Result<()> {
-        let until = Instant::now() + Duration::from_secs(2);
-        let parts = self.core.parts();
-        let outcomes = parts.iter().map(|part| part.await_removals(until));
-        // All parts get their time, also after an error.
-        outcomes.reduce(Result::and).unwrap_or(Ok(()))
+        Operation::removals(&self.core.parts()).wait()
     }
 
     /// Has `listener` called with the reasons for waits. Like a log handler, it must neither block nor call the library. Only the
@@ -128,10 +133,14 @@ impl Lock {
     /// Ends the hold, if it is `only` or that is `None`.
     pub(super) fn end(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         self.check_process()?;
-        match (self.core.release(only, how), only) {
-            (Err(error), Some(hold)) => Err(self.handle().explain(hold, error)),
-            (outcome, _) => outcome,
-        }
+        self.begin_end(only, how).wait()
+    }
+
+    pub(super) fn begin_end(&self, only: Option<HoldId>, how: Release) -> Operation {
+        let release = self.core.clone().release(only, how);
+        let Some(hold) = only else { return release };
+        let core = self.core.clone();
+        release.map(move |outcome| outcome.map_err(|error| core.handle().explain(hold, error)))
     }
 
     /// Acquires the lock in the mode of its options. Waiters get the lock in the order in which they began to
@@ -195,7 +204,7 @@ impl Lock {
     }
 
     /// Checks that an acquire can report its end, and returns its mode.
-    fn check_start(&self, mode: Option<Mode>, called_back: bool) -> Result<Mode> {
+    pub(super) fn check_start(&self, mode: Option<Mode>, called_back: bool) -> Result<Mode> {
         self.handle().generation.check()?;
         if !called_back && self.handle().events.get().is_none() {
             let text = "there is neither a callback nor an event queue for the result";
@@ -210,7 +219,7 @@ impl Lock {
     /// After this call there are no callbacks and no events of this lock. If a callback is running, the call
     /// waits until it returns, unless the call comes from within a callback.
     pub fn close(&self) {
-        self.close_by(|| self.core.release(None, Release::Abandon));
+        self.close_by(|| self.end(None, Release::Abandon));
     }
 
     /// Makes one attempt to acquire the lock together with other readers.
@@ -292,7 +301,7 @@ impl Lock {
     /// * `Timeout`: the server did not answer within the unavailable timeout, or within 1 s if that is more.
     pub fn check(&self) -> Result<()> {
         self.handle().generation.check()?;
-        self.core.check(None)
+        self.core.clone().check(None).wait()
     }
 
     /// Asks the server whether the lock is still held. Sends a message that has to come back within
@@ -305,7 +314,7 @@ impl Lock {
     /// * `NotHeld`: the lock is not held.
     pub fn verify(&self, timeout: Duration) -> Result<()> {
         self.handle().generation.check()?;
-        self.core.check(Some(Instant::now() + timeout.min(MAX_SPAN)))
+        self.core.clone().check(Some(Instant::now() + timeout.min(MAX_SPAN))).wait()
     }
 
     /// Returns how long ago the lock was last known to be held; `None` if it is not held. The time counts

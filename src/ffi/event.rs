@@ -8,6 +8,7 @@ use super::boundary::{Context, check_place, guard, put, span, wait};
 use super::client::pl_client;
 use super::error::{c_string, pl_error};
 use super::handle::{get, make, opaque, take, with};
+use super::hold::pl_hold;
 use super::lock::pl_lock;
 use super::options::mode_of;
 use super::sanitizer;
@@ -39,6 +40,10 @@ pub const PL_EVENT_OVERFLOW: pl_event_type = 5;
 /// A line of the log, from `pl_log_next_event`. It has no lock. `pl_event_message` has its text, and the functions
 /// `pl_event_log_…` have the rest.
 pub const PL_EVENT_LOG: pl_event_type = 6;
+/// A verification that `pl_hold_verify_begin` left pending has ended. `pl_event_status` has the result.
+pub const PL_EVENT_VERIFIED: pl_event_type = 7;
+/// A release that `pl_hold_release_begin` or one of its variants left pending has ended. `pl_event_status` has the result.
+pub const PL_EVENT_RELEASED: pl_event_type = 8;
 
 /// An event of a client's event queue, or of the queue for the log.
 ///
@@ -52,6 +57,7 @@ pub struct pl_event {
 pub struct EventHandle {
     kind: pl_event_type,
     lock: usize,
+    hold: pl_hold,
     name: CString,
     status: pl_status,
     reason: pl_loss_reason,
@@ -93,6 +99,7 @@ impl EventHandle {
         let mut handle = Self {
             kind: 0,
             lock: event.tag,
+            hold: 0,
             name: c_string(&event.name),
             status: PL_OK,
             reason: 0,
@@ -101,12 +108,12 @@ impl EventHandle {
             log: None,
         };
         match event.kind {
-            EventKind::Acquired(outcome) => {
-                handle.kind = PL_EVENT_ACQUIRED;
-                if let Err(error) = outcome {
-                    handle.status = error.status() as pl_status;
-                    handle.message = c_string(error.message());
-                }
+            EventKind::Acquired(outcome) => handle.set_result(PL_EVENT_ACQUIRED, 0, outcome),
+            EventKind::Verified(hold, outcome) => {
+                handle.set_result(PL_EVENT_VERIFIED, hold, outcome)
+            }
+            EventKind::Released(hold, outcome) => {
+                handle.set_result(PL_EVENT_RELEASED, hold, outcome)
             }
             EventKind::Lost(loss) => {
                 handle.kind = PL_EVENT_LOST;
@@ -118,11 +125,7 @@ impl EventHandle {
                 handle.kind = PL_EVENT_REAPED;
                 handle.message = c_string(whom.as_deref().unwrap_or_default());
             }
-            EventKind::Trouble(error) => {
-                handle.kind = PL_EVENT_TROUBLE;
-                handle.status = error.status() as pl_status;
-                handle.message = c_string(error.message());
-            }
+            EventKind::Trouble(error) => handle.set_result(PL_EVENT_TROUBLE, 0, Err(error)),
             EventKind::Overflow(missed) => {
                 handle.kind = PL_EVENT_OVERFLOW;
                 handle.count = missed;
@@ -135,6 +138,14 @@ impl EventHandle {
         }
         handle
     }
+
+    fn set_result(&mut self, kind: pl_event_type, hold: pl_hold, outcome: Result<()>) {
+        (self.kind, self.hold) = (kind, hold);
+        if let Err(error) = outcome {
+            self.status = error.status() as pl_status;
+            self.message = c_string(error.message());
+        }
+    }
 }
 
 /// Starts the event queue of a client, and returns a file descriptor for `poll`, `epoll` or an event loop.
@@ -145,8 +156,8 @@ impl EventHandle {
 /// and do not close it. It is close-on-exec, and stays open until the client is freed.
 ///
 /// The queue is full at 4096 events. Then it drops `PL_EVENT_REAPED` and `PL_EVENT_TROUBLE`, and counts them in
-/// a `PL_EVENT_OVERFLOW`. It still has room for one result and one loss of each lock. So a program that fetches
-/// these before it acquires the lock again misses none. Otherwise the later one replaces the earlier one.
+/// a `PL_EVENT_OVERFLOW`. It still has room for one event of each other type for each lock. So a program that fetches
+/// each result before it repeats the call misses none. Otherwise the later one replaces the earlier one.
 ///
 /// @param client  the client
 /// @param fd      receives the descriptor
@@ -229,6 +240,12 @@ pub extern "C" fn pl_event_lock(event: *const pl_event) -> *mut pl_lock {
     look(event, std::ptr::null_mut(), |event| event.lock as *mut pl_lock)
 }
 
+/// Returns the hold of a `PL_EVENT_VERIFIED` or a `PL_EVENT_RELEASED`; 0 for all other events.
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_event_hold(event: *const pl_event) -> pl_hold {
+    look(event, 0, |event| event.hold)
+}
+
 /// Returns the name of the event's lock; an empty string for `PL_EVENT_OVERFLOW`. The string lives until the
 /// event is freed.
 #[unsafe(no_mangle)]
@@ -236,8 +253,8 @@ pub extern "C" fn pl_event_name(event: *const pl_event) -> *const c_char {
     look(event, c"".as_ptr(), |event| event.name.as_ptr())
 }
 
-/// Returns the status of an event. For `PL_EVENT_ACQUIRED` this is the status that `pl_lock_acquire` would
-/// have returned, for `PL_EVENT_LOST` it is `PL_LOST`, and for `PL_EVENT_TROUBLE` it says what the trouble
+/// Returns the status of an event. For `PL_EVENT_ACQUIRED`, `PL_EVENT_VERIFIED` and `PL_EVENT_RELEASED` this is what the
+/// blocking function would have returned, for `PL_EVENT_LOST` it is `PL_LOST`, and for `PL_EVENT_TROUBLE` it says what the trouble
 /// is. For all other events it is `PL_OK`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_event_status(event: *const pl_event) -> pl_status {

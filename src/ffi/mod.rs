@@ -23,6 +23,7 @@ mod options;
 mod recipes;
 mod sanitizer;
 mod shield;
+mod started;
 mod stats;
 mod status;
 
@@ -37,5 +38,6 @@ pub use log::*;
 pub use operator::*;
 pub use options::*;
 pub use recipes::*;
+pub use started::*;
 pub use stats::*;
 pub use status::*;

@@ -29,5 +29,6 @@ pub use io::{Action, Call, HoldId, Input, Job, Notice, Now, Remedy};
 pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;
+pub(crate) use retry::THIS_PROCESS;
 pub(crate) use retry::{MOST_PAUSES, is_passing, worth_another};
 pub use settings::Settings;

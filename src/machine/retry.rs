@@ -16,6 +16,9 @@ const DEFER_SLACK: Duration = Duration::from_millis(100);
 /// How many pauses a single attempt waits out. A rolling update of three servers can change the master three times.
 pub const MOST_PAUSES: u8 = 3;
 
+/// The holder in a message, if it may be the very thread that waits.
+pub(crate) const THIS_PROCESS: &str = "this process";
+
 /// The retries of one acquire.
 pub(super) struct RetryPolicy {
     once: bool,
@@ -265,7 +268,8 @@ impl RetryPolicy {
             Ok(0) => format!("{holder} holds it, and no other waiter is ahead"),
             Ok(n) => format!("{holder} holds it (waiters ahead: {n})"),
         };
-        Error::new(status, format!("lock {name:?} not acquired in {waited} ms: {who}"))
+        let hint = if holder == THIS_PROCESS { "; locks are not reentrant" } else { "" };
+        Error::new(status, format!("lock {name:?} not acquired in {waited} ms: {who}{hint}"))
     }
 }
 

@@ -98,7 +98,7 @@ impl Composite {
         self.handle.lose(loss);
         let end = Instant::now() + self.handle.options.grace_period();
         for core in grant.iter().flat_map(|grant| &grant.cores) {
-            let _ = core.release(None, Release::At(end));
+            let _ = core.clone().release(None, Release::At(end)).wait();
         }
     }
 }

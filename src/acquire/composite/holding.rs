@@ -6,15 +6,15 @@ use std::time::Instant;
 use super::parts::loss_of_whole;
 use super::state::{Composite, Grant, Inner, State};
 use crate::acquire::callbacks::{AcquiredCallback, Retired};
-use crate::acquire::driver::{Caller, Progress, drive, finish};
 use crate::acquire::handle::Handle;
 use crate::acquire::lingering::Lingering;
 use crate::acquire::lock_core::LockCore;
 use crate::acquire::lockable::Lockable;
+use crate::acquire::operation::Operation;
 use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::Wait;
-use crate::machine::{HoldId, Job, Release, cancelled_error, lost_error, not_held_error};
+use crate::machine::{HoldId, Release, cancelled_error, lost_error, not_held_error};
 use crate::protocol::Mode;
 use crate::protocol::hold::Certainty;
 
@@ -45,14 +45,32 @@ impl Composite {
         self.alarm.end();
         Ok(grant)
     }
-}
 
-/// Sends the release of a part. Returns its job if that has to wait for the server.
-fn send_release(core: &LockCore, how: Release) -> Result<Option<Job>> {
-    let Some(job) = core.begin_release(None, how)? else { return Ok(None) };
-    match drive(core, job, Caller::Polling) {
-        Progress::Ended(outcome) => outcome.map(|()| None),
-        Progress::Pending(_) => Ok(Some(job)),
+    fn end_release(&self, grant: &Grant, outcome: Result<()>) -> Result<()> {
+        let mut inner = lock(&self.inner);
+        let loss_of = |core: &Arc<LockCore>| {
+            Some(loss_of_whole(core, &core.handle.take_loss(core.handle.latest_hold())?))
+        };
+        if outcome.as_ref().is_err_and(|error| error.status() == Status::Lost)
+            && let Some(loss) = grant.cores.iter().find_map(loss_of)
+        {
+            self.lose(&mut inner, loss);
+            self.handle.take_loss(self.handle.latest_hold());
+        }
+        inner.state = State::Idle;
+        outcome
+    }
+
+    fn end_check(&self, grant: Option<Arc<Grant>>, outcome: Result<()>) -> Result<()> {
+        let mut inner = lock(&self.inner);
+        if let State::Held = inner.state {
+            self.look(&mut inner);
+        }
+        match (&inner.state, grant.zip(self.held())) {
+            (State::Lost(loss), _) => Err(lost_error(loss)),
+            (_, Some((checked, now))) if Arc::ptr_eq(&checked, &now) => outcome,
+            _ => Err(not_held_error()),
+        }
     }
 }
 
@@ -95,20 +113,10 @@ impl Lockable for Composite {
     }
 
     /// Asks for all parts, and only then waits for the server.
-    fn check(&self, until: Option<Instant>) -> Result<()> {
+    fn check(self: Arc<Self>, until: Option<Instant>) -> Operation {
         let grant = self.held();
-        let cores = grant.iter().flat_map(|grant| &grant.cores);
-        let checks: Vec<_> = cores.map(|core| (core, core.begin_check(until))).collect();
-        let outcome = checks.into_iter().try_for_each(|(core, check)| core.finish_check(check?));
-        let mut inner = lock(&self.inner);
-        if let State::Held = inner.state {
-            self.look(&mut inner);
-        }
-        match (&inner.state, grant.zip(self.held())) {
-            (State::Lost(loss), _) => Err(lost_error(loss)),
-            (_, Some((checked, now))) if Arc::ptr_eq(&checked, &now) => outcome,
-            _ => Err(not_held_error()),
-        }
+        let checks = Operation::checks(grant.iter().flat_map(|grant| &grant.cores), until);
+        checks.map(move |outcome| self.end_check(grant, outcome))
     }
 
     fn parts(&self) -> Vec<Arc<LockCore>> {
@@ -141,30 +149,18 @@ impl Lockable for Composite {
     }
 
     /// Releases all parts, and only then waits for the server.
-    fn end_hold(&self, only: Option<HoldId>, how: Release) -> Result<()> {
-        let grant = self.begin_release(only, how)?;
-        let sent: Vec<_> =
-            grant.cores.iter().rev().map(|core| (core, send_release(core, how))).collect();
+    fn end_hold(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation {
+        let grant = match self.begin_release(only, how) {
+            Ok(grant) => grant,
+            Err(error) => return Err(error).into(),
+        };
+        let releases =
+            Operation::on_all(grant.cores.iter().rev(), |core| core.send_release(None, how));
         {
             let Inner { recipe, parts, .. } = &mut *lock(&self.inner);
             recipe.released(parts);
         }
-        let ended =
-            sent.into_iter().map(|(core, job)| job?.map_or(Ok(()), |job| finish(core, job)));
-        // All parts have to end, also after an error.
-        let outcome = ended.reduce(Result::and).unwrap_or(Ok(()));
-        let mut inner = lock(&self.inner);
-        let loss_of = |core: &Arc<LockCore>| {
-            Some(loss_of_whole(core, &core.handle.take_loss(core.handle.latest_hold())?))
-        };
-        if outcome.as_ref().is_err_and(|error| error.status() == Status::Lost)
-            && let Some(loss) = grant.cores.iter().find_map(loss_of)
-        {
-            self.lose(&mut inner, loss);
-            self.handle.take_loss(self.handle.latest_hold());
-        }
-        inner.state = State::Idle;
-        outcome
+        releases.map(move |outcome| self.end_release(&grant, outcome))
     }
 
     fn begin_close(&self) -> Retired<Result<()>> {

@@ -194,7 +194,7 @@ impl Part {
             // A cancelled acquire does not wait for anything.
             drive(&self.core, acquire, Caller::Polling);
         }
-        let _ = self.core.release(None, Release::Abandon);
+        let _ = self.core.clone().release(None, Release::Abandon).wait();
     }
 
     fn is_held(&self) -> bool {

@@ -111,6 +111,7 @@ fn a_process_that_waits_for_itself_is_told_so() {
             for limit in [Wait::Once, wait(200)] {
                 let error = failure(waiter.acquire(limit)).to_string();
                 assert!(error.contains("this process holds"), "{error}");
+                assert!(limit == Wait::Once || error.contains("not reentrant"), "{error}");
                 assert!(!error.contains("another client"), "{error}");
             }
         }
