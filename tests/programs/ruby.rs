@@ -131,6 +131,11 @@ fn backlogs_of_parked_jobs_drain_in_order() {
 }
 
 #[test]
+fn parked_jobs_mislead_no_middleware_and_hold_up_no_other_jobs() {
+    passes("test_job_neighbours.rb");
+}
+
+#[test]
 fn limits_of_jobs_are_checked_and_work_in_the_tests_of_an_application() {
     passes("test_job_limits.rb");
 }

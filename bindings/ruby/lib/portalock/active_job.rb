@@ -70,6 +70,8 @@ module Portalock
 
     def put_off(seconds) = @sidekiq ? @sidekiq.put_off(seconds) : enqueue(seconds)
 
+    def exit_unfinished = @sidekiq&.exit_unfinished
+
     # Rails has this from 7.1 on.
     def discarded(error)
       @job.send(:run_after_discard_procs, error) if @job.respond_to?(:run_after_discard_procs, true)

@@ -2,6 +2,7 @@
 
 require "sidekiq"
 require_relative "jobs/backlog"
+require_relative "jobs/chain_exit"
 require_relative "jobs/job_run"
 require_relative "jobs/parking"
 require_relative "jobs/reparking"
@@ -75,9 +76,10 @@ module Portalock
     # @return [SidekiqExecution, nil] the one of this thread, if it runs the job of Active Job with this id
     def self.wrapping(job_id) = Thread.current[:portalock_sidekiq]&.then { |own| own if own.wraps?(job_id) }
 
-    def initialize(job, payload: nil, arguments: nil)
+    def initialize(job, payload: nil, queue: nil, arguments: nil)
       @job = job
       @payload = payload
+      @queue = queue
       @arguments = arguments
     end
 
@@ -85,7 +87,7 @@ module Portalock
 
     def title = @job.class.name
 
-    def parking = (@parking ||= Parking.new(@payload) if @payload && !tested?)
+    def parking = (@parking ||= Parking.new(@payload, queue) if @payload && !tested?)
 
     def awaited? = !@payload
 
@@ -99,18 +101,25 @@ module Portalock
     def put_off(seconds)
       return @job.class.perform_in(seconds, *@arguments) unless @payload
 
-      ::Sidekiq::Client.push(@payload.merge("at" => Time.now.to_f + seconds))
+      ::Sidekiq::Client.push(@payload.merge("queue" => queue, "at" => Time.now.to_f + seconds))
     end
+
+    def exit_unfinished = @payload && ChainExit.take(@job)
 
     # Sidekiq has no callback for that.
     def discarded(_error) = nil
+
+    private
+
+    # The field of the payload is optional, and is stale after an operator has moved the job to another queue.
+    def queue = ParkingScript.text((@queue || @payload["queue"] || "default").to_s)
   end
 
   # The server middleware that applies the limits of {SidekiqLimit}, and lets those of Active Job park their jobs.
   class SidekiqMiddleware
-    def call(job, payload, _queue, &block)
+    def call(job, payload, queue, &block)
       before = Thread.current[:portalock_sidekiq]
-      Thread.current[:portalock_sidekiq] = execution = SidekiqExecution.new(job, payload:)
+      Thread.current[:portalock_sidekiq] = execution = SidekiqExecution.new(job, payload:, queue:)
       return job.within_portalock_limits(execution, payload["args"], &block) if job.is_a?(SidekiqLimit::Job)
 
       # The next parked job need not wait for the end of one whose limit was removed.
@@ -135,7 +144,10 @@ Sidekiq::Worker::ClassMethods.include(Portalock::SidekiqLimit)
 Sidekiq.configure_server do |config|
   config.server_middleware { |chain| chain.add(Portalock::SidekiqMiddleware) }
   config.client_middleware { |chain| chain.prepend(Portalock::Reparking) }
-  config.on(:startup) { Portalock::ParkingWatch.start }
+  config.on(:startup) do
+    Portalock::ChainExit.install(config)
+    Portalock::ParkingWatch.start
+  end
   config.on(:shutdown) do
     Portalock::ParkingWatch.stop
     Portalock::RunningJobs.keep_turns

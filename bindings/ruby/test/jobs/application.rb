@@ -88,7 +88,7 @@ LIMITS = {
   Pair: { to: 2 }, Single: {}, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 },
   Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
   Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false },
-  Hourly: { hold_at_least: 3600 }, Bounded: { hold_at_most: 3 }
+  Hourly: { hold_at_least: 3600 }, Bounded: { hold_at_most: 3 }, Paced: { hold_at_least: 0.35 }
 }.freeze
 
 [RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
@@ -97,6 +97,63 @@ LIMITS = {
   job.rescue_from(Portalock::Lost) { |error| raise error } if name == :Bounded && base == RailsJob
   job.portalock_limit(to: 2, group: ->(*) { "all of #{self.class}" }) if name == :Twice
   job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
+end
+
+# Sidekiq has iterable jobs from 7.3 on. For earlier versions, this repeats what it does with an interrupted one.
+unless defined?(Sidekiq::Job::InterruptHandler)
+  Sidekiq::Job.const_set(:Interrupted, Class.new(RuntimeError))
+  handler = Class.new do
+    def call(_job, payload, _queue)
+      yield
+    rescue Sidekiq::Job::Interrupted
+      Sidekiq::Client.push(payload)
+    end
+  end
+  Sidekiq.configure_server { |config| config.server_middleware { |chain| chain.prepend(handler) } }
+end
+
+# Ends as an iterable job does at a shutdown, once its file exists.
+class IteratingPlainJob < SinglePlainJob
+  def perform(_key, id)
+    super
+    raise Sidekiq::Job::Interrupted if File.exist?(id) && File.delete(id)
+  end
+end
+
+# Runs a job with a limit in its own thread.
+class NestingPlainJob < PlainJob
+  def perform(key, id) = SinglePlainJob.set(queue: ENV.fetch("QUEUE")).perform_inline(key, "#{id}0")
+end
+
+# Holds the places of many keys on one connection, as a worker with that many threads would.
+class HoardingPlainJob < PlainJob
+  def perform(names)
+    @locks = names.map { |name| Portalock.client.lock(Portalock::Maker.place(name, 1)).acquire }
+    note("hoards", "PlainJob-0")
+    sleep
+  end
+end
+
+# Server middleware that judges each job, as that of a batch does.
+class Outcome
+  def call(_job, payload, _queue)
+    id = payload["args"].to_s[/\w+Job-\d+/]
+    yield.tap { note("success", id) }
+  rescue Exception # rubocop:disable Lint/RescueException
+    note("failure", id)
+    raise
+  end
+end
+
+# Puts one Outcome before all other middleware, and one after ours.
+def note_outcomes(how)
+  Sidekiq.configure_server do |config|
+    config.server_middleware do |chain|
+      chain.tap(&:clear).add(Portalock::SidekiqMiddleware) if how == "by hand"
+      chain.prepend(Outcome)
+      chain.add(Class.new(Outcome))
+    end
+  end
 end
 
 # Replaces the classes with one place, as a new version of the application would.
@@ -127,6 +184,7 @@ def worker(queue, env)
     Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
     ENV.update(env)
     deploy(env["DEPLOY"]) if env["DEPLOY"]
+    note_outcomes(env["OUTCOMES"]) if env["OUTCOMES"]
     # With less time to stop, a thread that still waits for a job takes one along.
     words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
     Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run

@@ -7,7 +7,7 @@ require_relative "job_tests"
 module Portalock
   # One execution of a job with limits: it runs in all its places, or is put off, or is discarded.
   #
-  # The job answers +id+, +title+, +put_off+, +discarded+ and +parking+, and these questions:
+  # The job answers +id+, +title+, +put_off+, +exit_unfinished+, +discarded+ and +parking+, and these questions:
   # - +awaited?+: its caller waits for it, and no queue has delivered it.
   # - +at_once?+: its queue would run it again in this thread, whatever the delay.
   # - +tested?+: its queue is one for tests.
@@ -41,7 +41,7 @@ module Portalock
 
     # Yields the lock under which the job runs, unless it is put off or discarded.
     def run(&block)
-      return if @job.parking&.arrive(@places)
+      return @job.exit_unfinished if @job.parking&.arrive(@places)
 
       first = called_for || @places.find(&:waits?)
       while (conflict = attempt(first, &block))
@@ -142,7 +142,10 @@ module Portalock
     def put_off(place, error)
       log_put_off(error)
       seconds = place.limit.delay * rand(1..1.25)
-      return true if @job.parking&.park(place, error) || enqueue(seconds)
+      if @job.parking&.park(place, error) || enqueue(seconds)
+        @job.exit_unfinished
+        return true
+      end
 
       # The queue is often on the same server, and then this process has the only copy of the job.
       sleep(@job.at_once? && @tested ? [seconds, 0.05].min : seconds)

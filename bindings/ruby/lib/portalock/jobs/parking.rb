@@ -13,13 +13,16 @@ module Portalock
     MOVED = "portalock_moved"
     # For how many seconds a job with several limits waits for an older one that has been called too.
     PATIENCE = 0.3
-    private_constant :MOVED, :PATIENCE
+    # The watch finds the end of a period by itself if that is more than so many seconds away.
+    SHORT_PERIOD = 0.5
+    private_constant :MOVED, :PATIENCE, :SHORT_PERIOD
 
     # @return [JobPlace, nil] the place whose line has called the job
     attr_reader :called_for
 
-    def initialize(payload)
+    def initialize(payload, queue)
       @payload = payload
+      @queue = queue
       @turn = payload[ParkingLine::TURN]
       @lines = {}
       @standings = {}
@@ -52,7 +55,7 @@ module Portalock
     def leave_former_line
       return unless @former
 
-      line = ParkingLine.new(@former, nil, queue)
+      line = ParkingLine.new(@former, nil, @queue)
       @former = nil
       safely { line.call if line.leave(@turn) }
     end
@@ -66,8 +69,8 @@ module Portalock
       places.select(&:shared?).each { |place| safely { line(place).call } }
       began = now
       RunningJobs.track(self, &)
-    rescue ::Sidekiq::Shutdown
-      interrupted = @turn
+    rescue ::Sidekiq::Shutdown, StandardError => e
+      interrupted = @turn && prepare_return(e, places)
       raise
     ensure
       interrupted ? keep_places(places) : call_next(places, now - (began || now))
@@ -80,9 +83,7 @@ module Portalock
 
     def jid = @payload["jid"]
 
-    def queue = @payload["queue"].to_s
-
-    def line(place) = (@lines[place] ||= ParkingLine.new(place.name, place.to, queue))
+    def line(place) = (@lines[place] ||= ParkingLine.new(place.name, place.to, @queue))
 
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
@@ -93,8 +94,24 @@ module Portalock
 
     def keep_places(places) = places.each { |place| safely { line(place).interrupt(@turn, jid) } }
 
+    # Returns whether the error is an interruption, after which Sidekiq enqueues the job again. For an iterable job it
+    # pushes this very hash, to the end of the queue. The fields of a parked job make {Reparking} keep its turn.
+    def prepare_return(error, places)
+      return true if error.is_a?(::Sidekiq::Shutdown)
+      return false unless defined?(::Sidekiq::Job::Interrupted) && error.is_a?(::Sidekiq::Job::Interrupted)
+
+      @payload.replace(line(places.min_by(&:to)).as_parked(@payload).merge(ParkingLine::TURN => @turn))
+      true
+    end
+
+    # A job that is called before the end of a period would wait for it in a thread that other jobs need.
     def call_next(places, took)
-      places.each { |place| safely { line(place).call } if place.period - took <= ParkingWatch::SOON }
+      places.each do |place|
+        left = place.period - took - Vacancy::SOON
+        next if left > SHORT_PERIOD
+
+        safely { left.positive? ? line(place).look_in(left) && ParkingWatch.wake : line(place).call }
+      end
     end
 
     def join_others(places) = places.sort_by(&:to).any? { |place| @standings[place] == "behind" && store(place) }

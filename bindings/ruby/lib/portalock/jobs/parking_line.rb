@@ -16,11 +16,12 @@ module Portalock
     private_constant :QUICK
 
     # Claims lines that have to be looked at.
-    # @return [Array] the lines to review, the resting ones to check, and whether there are any lines
+    # @return [Array] the lines to review, the resting ones to check, and the seconds until the next review, if any
     def self.due
-      lines, resting, any = ParkingScript.run("due", "", [])
+      lines, resting, wait = ParkingScript.run("due", "", [])
       resting = resting.map { |entry| ParkingScript.text(entry).partition(" ") }
-      [lines.map { |name| new(ParkingScript.text(name)) }, resting.map { |to, _, name| new(name, to.to_i) }, any == 1]
+      lines = lines.map { |name| new(ParkingScript.text(name)) }
+      [lines, resting.map { |to, _, name| new(name, to.to_i) }, wait && (wait / 1000.0)]
     end
 
     attr_reader :name, :places
@@ -39,11 +40,16 @@ module Portalock
     # @return [String] where a job with an earlier turn is: "parked", "called" into this queue, or ""
     def older(turn) = run("older", turn)
 
+    # @return [Hash] the payload as this line stores it, but without a turn
+    def as_parked(payload)
+      fields = { "queue" => @queue, LINE => [name, places], SINCE => waits_since(payload) }
+      payload.except(TURN, "enqueued_at", "at").merge(fields)
+    end
+
     # @return [Boolean] whether the line has to be looked at now
     def park(payload, turn)
-      since = waits_since(payload)
-      payload = payload.except(TURN, "enqueued_at", "at").merge(LINE => [name, places], SINCE => since)
-      request = { payload: ::Sidekiq.dump_json(payload), since: since.to_s }
+      payload = as_parked(payload)
+      request = { payload: ::Sidekiq.dump_json(payload), since: payload[SINCE].to_s }
       with_receipt { |receipt| until_answered { run("park", turn, receipt:, **request) } } == 1
     end
 
@@ -53,6 +59,10 @@ module Portalock
     # Calls the next job.
     def call = run("call")
 
+    # Has the line reviewed in so many seconds at the latest.
+    # @return [Boolean] whether the line exists
+    def look_in(seconds) = run("look", after: (seconds * 1000).ceil) == 1
+
     # Lets a job that has no turn in its payload get this one again.
     def keep_turn(turn, jid) = run("keep_turn", turn, jid:)
 
@@ -60,7 +70,8 @@ module Portalock
     def interrupt(turn, jid) = run("interrupt", turn, jid:)
 
     # Renews the jobs, and forgets calls that have come to nothing.
-    # @return [Array] the number of places and the version if a job could be called, and otherwise nothing
+    # @return [Array] the queues with stuck calls, then the number of places and the version if a job could be called.
+    #   It is empty if the line has ended
     def review(uptime) = run("review", uptime: (uptime * 1000).round)
 
     # Calls jobs for the free places, unless the line has changed since the {#review} with this +version+.

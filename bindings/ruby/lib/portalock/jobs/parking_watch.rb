@@ -1,13 +1,15 @@
 # frozen_string_literal: true
 
+require_relative "silent_lines"
+require_relative "unserved_queues"
+require_relative "vacancy"
+
 module Portalock
   # Calls parked jobs for the places that became free without a call: their worker was killed, their period is over, or
   # the limit was raised. Each worker process has one thread for it, and they share the lines.
   # @api private
   module ParkingWatch
-    # A place counts as free if its period ends within so many seconds. A called job waits for longer.
-    SOON = 0.4
-    # The seconds between two looks for a line that is due: while there are lines, and without any.
+    # The most seconds between two looks for a line that is due: while there are lines, and without any.
     BUSY = 0.1
     IDLE = 0.5
     # How many seconds the holders have for their answers.
@@ -17,6 +19,7 @@ module Portalock
 
     @mutex = Mutex.new
     @woken = ConditionVariable.new
+    @silent = SilentLines.new
     @thread = nil
     @awake = false
     @started = @probes_from = @warns_from = 0
@@ -38,38 +41,66 @@ module Portalock
       end
 
       # Reviews a line in the calling thread.
+      # @return [String, nil] its version, if a holder is silent. The line is then left to the watch
       def look_at(line) = safely { review(line) }
 
       private
 
       def run
         @started = now
-        loop { rest(safely { attend } ? BUSY : IDLE) }
+        loop { rest(safely { attend }&.clamp(0, BUSY) || IDLE) }
       end
 
-      # Returns whether there are lines.
+      # Returns the seconds until the next line is due, or nil without lines.
       def attend
         loop do
-          lines, resting, any = ParkingLine.due
-          return any if lines.empty? && resting.empty?
+          lines, resting, wait = ParkingLine.due
+          return wait if lines.empty? && resting.empty?
 
-          lines.each { |line| look_at(line) }
+          round(lines.shift(@silent.empty? ? 1 : lines.size)) until lines.empty?
           resting.each { |line| safely { check(line) } }
         end
+      end
+
+      # Only a job that waits for the place can get rid of a silent holder. It takes a worker's thread for that, so at
+      # most two of these lines call one: the line to which the watch has returned, and any other.
+      def round(lines)
+        again = @silent.claim
+        silent = look_at_all(again ? [ParkingLine.new(again), *lines].uniq(&:name) : lines)
+        calling = [again, (silent.keys.map(&:name) - [again]).sample]
+        silent.each do |line, version|
+          calls = calling.include?(line.name)
+          @silent.add(line.name) if calls
+          safely { line.settle(version, free: calls ? 1 : 0) }
+        end
+      end
+
+      # Returns the lines with silent holders, and their versions. Each uses up all the patience, so they wait together.
+      def look_at_all(lines)
+        others = lines.drop(1).map { |line| Thread.new { look_at(line) } }
+        lines.zip([look_at(lines.first), *others.map(&:value)]).to_h.compact
       end
 
       # An operator may have evicted a period.
       def check(line)
         found = count(line.name, line.places)
         line.wake if found && !found[:rests]
+      rescue Unclear
+        line.wake
       end
 
       def review(line)
-        places, version = line.review(now - @started)
+        stuck, places, version = line.review(now - @started)
+        @silent.delete(line.name) unless stuck
+        stuck&.each { |queue| safely { UnservedQueues.check(ParkingScript.text(queue)) } }
         return unless places
 
         # Unknown is not free, so no job is called without a count.
         line.settle(version, **(count(line.name, places) || { free: 0 }))
+        @silent.delete(line.name)
+        nil
+      rescue Unclear
+        version
       end
 
       # Returns nil while the lock server fails. The jobs of all lines still have to be renewed then, so the watch
@@ -77,22 +108,13 @@ module Portalock
       def count(name, places)
         return if now < @probes_from
 
-        vacancy(Holder.of_places(Portalock.client.pointer, name, places, PATIENCE), places)
+        Vacancy.of(Holder.of_places(Portalock.client.pointer, name, places, PATIENCE), places)
       rescue Unclear
-        { free: 1, rests: false } # Only a job that waits for the place can get rid of a silent holder.
+        raise
       rescue Error => e
         @probes_from = now + PATIENCE if e.retryable? || e.is_a?(ConnectionError)
         report(e)
       end
-
-      def vacancy(holders, places)
-        soon = Time.now + SOON
-        holders = holders.reject { |holder| holder.period_only && holder.period_ends <= soon }
-        free = places - holders.size
-        { free:, first_end: first_end(holders, soon), rests: free.zero? && holders.all?(&:period_only) }
-      end
-
-      def first_end(holders, from) = holders.filter_map(&:period_ends).map { _1 - from }.select(&:positive?).min
 
       def safely
         yield

@@ -5,6 +5,7 @@ require_relative "parking_line"
 module Portalock
   # The client middleware of a worker. It parks a job again that has come due, because no worker has renewed it or its
   # line was lost. Sidekiq would put it behind all others in its queue, and would lose it if the server is full.
+  # An iterable job that was interrupted takes the same way.
   # @api private
   class Reparking
     def call(_job_class, payload, _queue, _pool)

@@ -20,16 +20,17 @@ local function claim(key, most, next_time)
   return due
 end
 
--- Returns the lines to review, the resting ones to check, and whether there are any lines.
+-- Returns the lines to review, the resting ones to check, and the milliseconds until the next review, if any.
 local function claim_due()
   for _, line in ipairs(redis.call('zrange', keys.old_lines, 0, BATCH - 1)) do
     look_by(now, line)
     redis.call('zrem', keys.old_lines, line)
   end
-  if redis.call('exists', keys.lines, keys.resting) == 0 then return {{}, {}, 0} end
+  if redis.call('exists', keys.lines, keys.resting) == 0 then return {{}, {}} end
   local lines = claim(keys.lines, 8, function() return now + LOOK_AFTER end)
   local resting = claim(keys.resting, 16, function(line) return next_in_cycle(CHECK_EVERY, line) end)
-  return {lines, resting, 1}
+  local next_look = redis.call('zrange', keys.lines, 0, 0, 'withscores')[2]
+  return {lines, resting, next_look and next_look - now}
 end
 
 if request.step == 'due' then return {'done', claim_due()} end

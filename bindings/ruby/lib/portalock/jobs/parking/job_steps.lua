@@ -70,6 +70,12 @@ function steps.call()
   return 0
 end
 
+function steps.look()
+  if not state.places then return 0 end
+  look_by(now + request.after, name)
+  return 1
+end
+
 function steps.keep_turn()
   redis.call('set', keys.kept_turn, request.turn, 'ex', TURN_STAYS)
   return 0

@@ -69,7 +69,8 @@ local function recheck_limit()
   end
 end
 
--- Returns the number of places and the version, if a job could be called.
+-- Returns the queues with stuck calls, then the number of places and the version if a job could be called.
+-- Returns nothing for a line that has ended.
 function steps.review()
   if now >= tonumber(state.renew_at or now + 1) then renew_jobs() end
   recheck_limit()
@@ -78,20 +79,33 @@ function steps.review()
   for queue in pairs(fed) do feed(queue) end
   local next_look = review_calls()
   local count, stuck = count_calls()
+  local stuck_names = {}
+  -- A worker that has just started may be about to serve them.
+  if request.uptime > STUCK_AFTER then
+    for queue in pairs(stuck) do stuck_names[#stuck_names + 1] = queue end
+  end
   if count < places and first_turn(stuck) then
     -- The jobs have to be renewed even while the lock server gives no count.
     if now >= tonumber(state.renew_at) then plan_look(now) end
-    return {places, state.version or '0'}
+    return {stuck_names, places, state.version or '0'}
   end
-  if #old_jobs > 0 then return {} end
-  if next(calls) then plan_look(next_look) else remove_line() end
-  return {}
+  if #old_jobs > 0 then return {stuck_names} end
+  if not next(calls) then
+    remove_line()
+    return {}
+  end
+  plan_look(next_look)
+  return {stuck_names}
 end
 
 -- Takes a count of free places. `first_end` is the time until a period ends. With `rests`, only periods have places.
 function steps.settle()
-  -- A job has started or was parked since the review, and has planned another look.
-  if request.version ~= (state.version or '0') or not state.places then return 0 end
+  if not state.places then return 0 end
+  -- A job has started or was parked since the review, and has planned another look. That may be too late for a period.
+  if request.version ~= (state.version or '0') then
+    if request.first_end then look_by(now + (request.free > count_calls() and 0 or request.first_end), name) end
+    return 0
+  end
   local rests = request.rests and not next(calls)
   plan_look(now + math.min(request.first_end or LOOK_EVERY, rests and RENEW_EVERY or LOOK_EVERY))
   local entry = rests and state.places .. ' ' .. name
