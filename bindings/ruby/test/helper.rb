@@ -63,6 +63,14 @@ class RedisServer
     FileUtils.rm_rf(@dir)
   end
 
+  # Stops the server, and waits until it stands still.
+  def stall
+    Process.kill(:STOP, @pid)
+    Process.wait(@pid, Process::WUNTRACED)
+  end
+
+  def resume = Process.kill(:CONT, @pid)
+
   # Runs one command. Errors of the server are returned as strings.
   def run(*words)
     UNIXSocket.open(@socket) do |io|
@@ -116,6 +124,7 @@ class PortalockTest < Minitest::Test
 
   def teardown
     @clients.each(&:close)
+    @stalled&.stop
   end
 
   def server
@@ -134,6 +143,23 @@ class PortalockTest < Minitest::Test
   # A lock that another client holds. The reference keeps the garbage collector from releasing it.
   def held_elsewhere(**options)
     client.lock(lock_name, **options).acquire.tap { |lock| (@holders ||= []) << lock }
+  end
+
+  # With these options a release asks the server after 0.1 s of silence, and a stall loses no lock.
+  DOUBTFUL = { unavailable_timeout: 0.2, session_timeout: 60 }.freeze
+
+  # A server of this test alone, for {#stall}.
+  def stalled = (@stalled ||= RedisServer.new)
+
+  def doubtful_lock = client(stalled.url).lock(lock_name, timeout: LONG, **DOUBTFUL)
+
+  def stall
+    stalled.stall
+    sleep 0.15
+  end
+
+  def await_pending_release(lock)
+    eventually("a pending release") { lock.instance_variable_get(:@inbox).releaser.pending? }
   end
 
   def eventually(what = "it", seconds: LONG)

@@ -179,6 +179,52 @@ class FibersTest < PortalockTest
     private.stop
   end
 
+  RELEASES = {
+    block: ->(lock, &work) { lock.synchronize(&work) },
+    lock: ->(lock, &work) { lock.acquire.tap(&work).release },
+    hold: ->(lock, &work) { lock.acquire.hold.tap(&work).release },
+    confirmation: ->(lock, &work) { lock.acquire.tap(&work).release(confirm: LONG) }
+  }.freeze
+
+  # Yields in another fiber while the release waits for the server. Returns the error of the release.
+  def during_release(lock, release)
+    error = nil
+    with_scheduler do |scheduler|
+      fiber = Fiber.schedule do
+        release.call(lock) { stall }
+      rescue Portalock::Error, Stop => e
+        error = e
+      end
+      Fiber.schedule { await_pending_release(lock) && yield(scheduler, fiber) }
+    end
+    error
+  end
+
+  RELEASES.each do |kind, release|
+    define_method("test_other_fibers_run_and_get_interrupts_during_the_release_of_a_#{kind}") do
+      lock = doubtful_lock
+      error = during_release(lock, release) do
+        assert_raises(Stop) { Thread.current.raise(Stop) }
+        refute lock.try_acquire
+        stalled.resume
+        assert(lock.synchronize { true })
+      end
+      assert_nil error
+    end
+
+    define_method("test_a_fiber_learns_of_a_loss_during_the_release_of_a_#{kind}") do
+      assert_kind_of Portalock::Lost, during_release(doubtful_lock, release) { stalled.tap(&:kill).start }
+    end
+
+    define_method("test_the_release_of_a_#{kind}_goes_on_after_an_interrupt") do
+      lock = doubtful_lock
+      assert_kind_of Stop, during_release(lock, release) { |scheduler, fiber| scheduler.interrupt(fiber, Stop) }
+      refute lock.try_acquire
+      stalled.resume
+      assert_same lock, lock.acquire.release
+    end
+  end
+
   def test_an_interrupted_fiber_leaves_no_member
     held_elsewhere
     lock = client.lock(lock_name)

@@ -263,6 +263,50 @@ class InterruptsTest < PortalockTest
     trap(:USR1, before || "DEFAULT")
   end
 
+  def test_an_interrupt_at_every_step_of_a_release_that_waits_leaves_the_lock_usable
+    @holder.release
+    steps = (1..).find do |step|
+      trace = TracePoint.new(:line, :return) do |point|
+        Thread.current.raise(Stop) if point.path.include?("lib/portalock/") && (step -= 1).zero?
+      end
+      @lock.acquire(timeout: LONG)
+      trace.enable(target_thread: Thread.current) { @lock.release(confirm: LONG) }
+    rescue Stop
+      @lock.release if @lock.held?
+      false
+    end
+    assert_operator steps, :>, 30
+    await_members(0)
+  end
+
+  # Ruby kills the thread that fetches events at exit, and runs the last finalizers after that.
+  LAST_RELEASES = {
+    at_exit: "at_exit(&release)",
+    in_a_signal_handler: "trap(:USR1, &release); Process.kill(:USR1, $$); sleep 0.01 while lock.held?",
+    in_a_finalizer: "100.times { ObjectSpace.define_finalizer(+'', release) }; Array.new(99) while lock.held?",
+    in_a_killed_thread: "t = Thread.new { begin; sleep; ensure; release.call; end }; Thread.pass until t.stop?"
+  }.freeze
+
+  LAST_RELEASES.each do |place, code|
+    define_method("test_a_release_#{place}_waits_for_a_stalled_server") do
+      child = ruby(<<~RUBY, stalled.url)
+        lock = Portalock::Client.new(ARGV[0]).lock("x", **#{DOUBTFUL}).acquire(timeout: #{LONG})
+        release = proc { $stdout.syswrite("releases\\n") && lock.release && $stdout.syswrite("done") if lock.held? }
+        $stdout.syswrite("holds\\n") && $stdin.gets
+        #{code}
+      RUBY
+      assert_equal "holds\n", child.gets
+      stall
+      child.puts
+      assert_equal "releases\n", child.gets
+      refute child.wait_readable(0.2)
+      stalled.resume
+      assert_equal "done", Timeout.timeout(LONG) { child.read }
+    ensure
+      Process.kill(:KILL, child.pid) && child.close if child
+    end
+  end
+
   def test_a_signal_handler_can_wait_for_the_server
     told = Queue.new
     lock = client.lock("#{lock_name}-other", unavailable_timeout: 0.2).acquire

@@ -5,6 +5,18 @@ require_relative "helper"
 
 # Normal use of a lock, and refused arguments.
 class LockTest < PortalockTest
+  def test_a_timeout_on_an_own_name_says_that_locks_are_not_reentrant
+    mine = client
+    inner = mine.lock(lock_name, timeout: 3)
+    mine.lock(lock_name) do
+      assert_match(/not reentrant/, assert_raises(Portalock::Timeout) { inner.acquire }.message)
+      await_members(1)
+      first = waiter(inner)
+      assert_match(/not reentrant/, assert_raises(Portalock::Timeout) { inner.acquire(timeout: 0.01) }.message)
+      first.kill.join
+    end
+  end
+
   def test_synchronize_holds_the_lock_during_the_block
     lock = client.lock(lock_name)
     result = lock.synchronize(timeout: 1) do |same|

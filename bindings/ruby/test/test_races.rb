@@ -26,6 +26,28 @@ class RacesTest < PortalockTest
     end
   end
 
+  DISTURBANCES.slice(:close_lock, :close_client, :kill_pump).each do |disturbance, errors|
+    define_method("test_#{disturbance}_at_every_step_of_a_release_that_waits") do
+      at_every_step(disturbance, errors, held: true) { @lock.release(confirm: LONG) }
+    end
+  end
+
+  %i[close_lock close_client kill_pump].each do |disturbance|
+    define_method("test_a_pending_release_keeps_its_result_after_#{disturbance}") do
+      before = Thread.list
+      @lock = doubtful_lock.acquire
+      @client = @clients.last
+      @pumps = (Thread.list - before).select { |thread| thread.name == "portalock events" }
+      stall
+      thread = Thread.new { @lock.release }
+      await_pending_release(@lock)
+      send(disturbance)
+      stalled.resume
+      assert_same @lock, thread.join(LONG)&.value
+      assert @pumps.first.join(LONG) if @client.closed?
+    end
+  end
+
   def test_an_acquire_waits_until_an_unwanted_grant_is_released
     holder = held_elsewhere
     lock = client.lock(lock_name)
@@ -58,10 +80,11 @@ class RacesTest < PortalockTest
     nil
   end
 
-  def at_every_step(disturbance, errors, holder = nil)
+  def at_every_step(disturbance, errors, holder = nil, held: false)
     steps = (1..).find do |step|
       renew_lock
       holder&.acquire(timeout: LONG)
+      @lock.acquire(timeout: LONG) if held
       disturbed = disturbed_at(step, disturbance, holder) do
         Timeout.timeout(LONG, RuntimeError, "a hang at step #{step}") { yield }
       rescue *errors

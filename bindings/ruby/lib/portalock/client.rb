@@ -179,7 +179,7 @@ module Portalock
     def close
       Thread.handle_interrupt(Object => :never) do
         @pump.inboxes.each(&:close)
-        @handle.close
+        @pump.close(@handle)
       end
     end
 

@@ -49,8 +49,8 @@ module Portalock
 
     # Yields to release the lock, if this owner may do that.
     # @param own [Boolean] refuse also a hold that another thread could have handed over
-    # @yieldreturn [Error, nil]
-    # @return [Error, nil]
+    # @yieldreturn [Release, Error, nil]
+    # @return [Release, Error, nil]
     def release(owner, own: false, &block)
       exclusively { refusal(owner, own) || end_hold(owner, &block) }
     ensure
@@ -168,7 +168,7 @@ module Portalock
 
     def admit?(turn)
       # A release can have the mutex for longer than the caller wants to wait.
-      return false if !@queue.first.equal?(turn) || !open_to?(turn) || @mutex.locked?
+      return false if !@queue.first.equal?(turn) || !open_to?(turn) || @mutex.locked? || @inbox.releaser.pending?
 
       @mutex.synchronize { begin_turn(turn) }
       @queue.delete(turn)
@@ -212,10 +212,15 @@ module Portalock
 
     def end_hold(owner)
       failure = yield
-      # The owner has to learn of a loss, too.
-      @turn&.released! unless failure.is_a?(NotHeld) || (failure.is_a?(Lost) && !@turn&.of?(owner))
+      @turn&.released! if ends_turn?(owner, failure)
       failure
+    ensure
+      # An interrupt has ended only the wait.
+      @turn&.released! if @inbox.releaser.pending?
     end
+
+    # The owner has to learn of a loss, too.
+    def ends_turn?(owner, failure) = failure.is_a?(Lost) ? @turn&.of?(owner) : !failure.is_a?(NotHeld)
 
     def reporting_loss?
       Callbacks.reporting?(@inbox.loss)

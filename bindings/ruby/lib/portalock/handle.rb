@@ -62,6 +62,9 @@ module Portalock
       @pointer.nil?
     end
 
+    # @return [Boolean] whether the library has no more events for it in this process
+    def gone? = @unfreed.nil? || forked?
+
     # Lets the handle count as closed. {#close} has to follow.
     def retire
       @pointer = nil

@@ -46,13 +46,13 @@ module Portalock
     # Like {Lock#release}, for this hold.
     # @return [self]
     def release
-      end_turn { |lock| @inbox.release(lock, @number) }
+      end_turn { |lock| @inbox.releaser.release(lock, @number) }
     end
 
     # Like {Lock#release_unused}, for this hold.
     # @return [self]
     def release_unused
-      end_turn { |lock| @inbox.release_unused(lock, @number) }
+      end_turn { |lock| @inbox.releaser.release(lock, @number, unused: true) }
     end
 
     private

@@ -11,6 +11,8 @@ module Portalock
     attr_reader :mutex
     # @return [Gate] where threads wait for this lock object
     attr_reader :gate
+    # @return [Releaser]
+    attr_reader :releaser
     # @return [Loss, nil] the latest loss
     attr_reader :loss
     # @return [Proc, nil] the callback for a {Loss}
@@ -23,9 +25,7 @@ module Portalock
     # @param settings [Hash] the options of the lock
     def initialize(handle, settings)
       @handle = handle
-      # A release waits for the server if the server was silent for half of the shorter timeout. This limit,
-      # in milliseconds, is a little lower, because the call itself takes time.
-      @doubtless = ([settings[:unavailable_timeout] || 1, settings[:session_timeout] || 4].min * 450).floor
+      @releaser = Releaser.new(handle) { after_release }
       @has_periods = !settings[:hold_at_least].nil?
       @mutex = Mutex.new
       @attempt = @term = nil
@@ -128,14 +128,8 @@ module Portalock
       @on_lost
     end
 
-    # Releases the lock. If the release may wait for the server, other threads run meanwhile.
-    # @return [Error, nil] why the lock was not held until the end
-    def release(pointer = @handle.pointer_or_null, hold = Native.pl_lock_latest_hold(pointer))
-      in_doubt = Native.pl_lock_verified_age(pointer) > @doubtless
-      in_doubt ? Native.attempt(:pl_hold_release_in_doubt, pointer, hold) : Native.release(pointer, hold)
-    end
-
-    # Releases a lock whose job has not started, and gives its period back. Waits only after a loss.
+    # Releases a grant that no caller has got, and gives its period back. Waits only after a loss, and not for an event:
+    # the pump itself calls this.
     # @return [Error, nil] why the lock was not held until the end
     def release_unused(pointer = @handle.pointer_or_null, hold = Native.pl_lock_latest_hold(pointer))
       Native.attempt(:pl_hold_release_unused, pointer, hold)
@@ -144,6 +138,7 @@ module Portalock
     # Cancels the attempt, and wakes the thread that waits for it. The acquire itself ends a little later. No
     # other acquire can start before that, because the end of this one would be taken for its end.
     def give_up(message)
+      @releaser.wake
       Native.pl_lock_cancel(@handle.pointer_or_null)
       @mutex.synchronize { @attempt }&.finish(Native::CANCELLED, message) { nil }
     end
@@ -168,7 +163,7 @@ module Portalock
         give_unseen_period_back if @has_periods && !@handle.forked?
       ensure
         @handle.retire
-        @handle.close unless @gate.foreign_block?
+        free_unless_needed
       end
       return if @handle.forked?
 
@@ -178,6 +173,16 @@ module Portalock
     end
 
     private
+
+    # A freed handle would drop the event of a pending release.
+    def free_unless_needed
+      @handle.close unless @gate.foreign_block? || @releaser.pending?
+    end
+
+    def after_release
+      free_unless_needed if @handle.closed?
+      @gate.wake
+    end
 
     # The attempt is forgotten last, because the library would refuse the next acquire during the release.
     def give_back(attempt)

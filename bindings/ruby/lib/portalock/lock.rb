@@ -123,7 +123,7 @@ module Portalock
     # Normally this does not wait. It waits for the confirmation of the server if the last one is older than half of
     # the unavailable timeout, or of the session timeout. It waits for the longest of these two timeouts and 1 s.
     # Without a confirmation by then, the lock counts as lost.
-    # Other threads run meanwhile, but other fibers do not.
+    # Other threads run meanwhile, and other fibers too if there is a scheduler.
     #
     # @param confirm [Numeric, nil] always wait for the confirmation of the server, for this time in seconds
     # @return [self]
@@ -135,9 +135,10 @@ module Portalock
     def release(confirm: nil)
       pointer = holder_pointer
       number = Native.pl_lock_latest_hold(pointer)
-      failure = if confirm.nil? then @inbox.gate.release(Turn.owner) { @inbox.release(pointer, number) }
-                else release_confirmed(pointer, number, Arguments.milliseconds(confirm))
-                end
+      timeout = Arguments.milliseconds(confirm) unless confirm.nil?
+      failure = @inbox.gate.release(Turn.owner) do
+        timeout ? @inbox.releaser.confirm(pointer, number, timeout) : @inbox.releaser.release(pointer, number)
+      end
       raise failure if failure
 
       self
@@ -151,7 +152,7 @@ module Portalock
     def release_unused
       pointer = holder_pointer
       number = Native.pl_lock_latest_hold(pointer)
-      failure = @inbox.gate.release(Turn.owner) { @inbox.release_unused(pointer, number) }
+      failure = @inbox.gate.release(Turn.owner) { @inbox.releaser.release(pointer, number, unused: true) }
       failure ? raise(failure) : self
     end
 
@@ -359,13 +360,6 @@ module Portalock
       Turn.new(Attempt.new(@inbox.mutex), block: block)
     end
 
-    # Waits for the confirmation of the server. Other threads and fibers run meanwhile.
-    # @raise [Error]
-    def release_confirmed(pointer, number, timeout)
-      owner = Turn.owner
-      Native.aside { @inbox.gate.release(owner) { Native.attempt(:pl_hold_release_wait, pointer, number, timeout) } }
-    end
-
     # Releases the lock, or cancels the acquire of the block, however the block ends. The first undo runs
     # where no interrupt can come. The second one is for an interrupt that came before the first.
     def undone_at_the_end(turn)
@@ -379,6 +373,7 @@ module Portalock
       ensure
         Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error) } unless attempt.kept?
         unfinished = !attempt.kept?
+        await_release(turn, error) if turn.release
       end
     ensure
       # Nothing else may come before the undo: Ruby can handle another interrupt at the end of each method,
@@ -387,6 +382,11 @@ module Portalock
         Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error || $!) unless attempt.kept? } # rubocop:disable Style/SpecialGlobalVars
         await_undo(attempt) unless attempt.kept?
       end
+    end
+
+    def await_release(turn, error)
+      failure = @inbox.releaser.await(turn.release)
+      BlockEnd.report(failure, error) if failure
     end
 
     # Waits for the end of a cancelled attempt. If the pump was killed, a grant can still be in the event queue,
@@ -483,9 +483,13 @@ module Portalock
     # could not become the cause of the error of the block.
     def release_failure(turn)
       pointer = @handle.pointer
-      @inbox.gate.release(turn.owner, own: true) do
-        turn.used? ? @inbox.release(pointer) : @inbox.release_unused(pointer)
+      outcome = @inbox.gate.release(turn.owner, own: true) do
+        @inbox.releaser.start(pointer, Native.pl_lock_latest_hold(pointer), unused: !turn.used?)
       end
+      return outcome unless outcome.is_a?(Release)
+
+      turn.release = outcome
+      nil
     rescue Error => e
       e
     end

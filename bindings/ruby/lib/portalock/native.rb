@@ -18,6 +18,7 @@ module Portalock
     EVENT_ACQUIRED = 1
     EVENT_LOST = 2
     EVENT_OVERFLOW = 5
+    EVENT_RELEASED = 8
 
     MODE_NONE = 0
     MODE_SHARED = 1
@@ -101,10 +102,11 @@ module Portalock
     attach_function :pl_hold_is_held, %i[pointer uint64], :bool
     fallible :pl_hold_verify, %i[pointer uint64 int64], blocking: true
     fallible :pl_hold_fencing_token, %i[pointer uint64 pointer]
-    fallible :pl_hold_release, %i[pointer uint64]
-    # The same function, for a release that may wait for the server. It releases the GVL. Other releases keep
-    # it, because taking it back would take longer than the release.
-    attach_function :pl_hold_release_in_doubt, :pl_hold_release, %i[pointer uint64 pointer], :int32, blocking: true
+    # These three keep the GVL, because taking it back would take longer than the call.
+    fallible :pl_hold_release_begin, %i[pointer uint64 pointer]
+    fallible :pl_hold_release_unused_begin, %i[pointer uint64 pointer]
+    fallible :pl_hold_release_wait_begin, %i[pointer uint64 int64 pointer]
+    fallible :pl_hold_release, %i[pointer uint64], blocking: true
     fallible :pl_hold_release_unused, %i[pointer uint64], blocking: true
     fallible :pl_hold_release_wait, %i[pointer uint64 int64], blocking: true
     attach_function :pl_lock_cancel, [:pointer], :void
@@ -190,7 +192,7 @@ module Portalock
         status == OK ? nil : error(status, out.read_pointer)
       end
 
-      # The same for the two functions of each acquire and release. Written out, they take less time.
+      # The same for the calls of each acquire and release. They reuse memory, and so take less time.
       # @return [Error, nil]
       def begin_acquire(lock, mode, timeout, place)
         out = SPARES.pop || FFI::MemoryPointer.new(:pointer)
@@ -199,9 +201,9 @@ module Portalock
       end
 
       # @return [Error, nil]
-      def release(lock, hold)
+      def begin_release(function, arguments, place)
         out = SPARES.pop || FFI::MemoryPointer.new(:pointer)
-        status = pl_hold_release(lock, hold, out)
+        status = public_send(function, *arguments, place, out)
         status == OK ? spare(out) : error(status, out.read_pointer)
       end
 

@@ -15,11 +15,12 @@ module Portalock
       @inboxes = ObjectSpace::WeakMap.new
       @mutex = Mutex.new
       @running = false
-      @io = nil
+      @io = @closed_client = nil
       @callbacks = Callbacks.new
     end
 
     def register(inbox)
+      inbox.releaser.pump = self
       @inboxes[inbox.handle.address] = inbox
     end
 
@@ -41,6 +42,27 @@ module Portalock
           spawn
         end
       end
+    end
+
+    # Closes the handle of the client. It is freed after the pending releases, whose events would be dropped with it.
+    def close(handle)
+      handle.retire
+      @closed_client = handle
+      finish_close
+    end
+
+    def finish_close
+      @closed_client.close if @closed_client && inboxes.none? { |inbox| inbox.releaser.expecting? }
+    end
+
+    def running? = @running
+
+    # Fetches the events in the calling thread if the pump was killed. At exit, Ruby kills it and starts no new thread.
+    # @return [Boolean] false if the client is freed, so that there are no more events
+    def stand_in
+      @running || @mutex.synchronize { @running || Thread.handle_interrupt(Object => :never) { drain } }
+    rescue ThreadError
+      true # This is a signal handler, or there is no thread for on_lost.
     end
 
     # @return [Array<Inbox>]
@@ -124,6 +146,8 @@ module Portalock
       case Native.pl_event_type_of(event)
       when Native::EVENT_ACQUIRED
         acquired(inbox, Native.pl_event_status(event), message)
+      when Native::EVENT_RELEASED
+        inbox.releaser.released(Native.pl_event_status(event), message)
       when Native::EVENT_LOST
         tell(inbox, Loss.for(Native.pl_event_loss_reason(event), message))
       end

@@ -4,6 +4,10 @@ module Portalock
   # One use of a lock object by a thread or fiber, from its wait at the {Gate} to its release.
   # @api private
   class Turn
+    # That thread may in turn wait for the caller, which holds the same name through another object.
+    TIME_IS_UP = "the time is up, and another thread of this process comes first (locks are not reentrant)"
+    private_constant :TIME_IS_UP
+
     # Without a scheduler, the fibers of a thread cannot wait for each other. So they count as one owner.
     # @return [Thread, Fiber] the caller
     def self.owner
@@ -13,6 +17,8 @@ module Portalock
     attr_reader :attempt, :owner
     # @return [Tally, nil] nil if the gate was open
     attr_accessor :tally
+    # @return [Release, nil] the release at the end of its block, if its fiber still has to wait for that
+    attr_accessor :release
     # @return [Float, nil] the monotonic times when its block began, and when its hold was first seen to be over
     attr_reader :used_at, :ended_at
 
@@ -22,7 +28,7 @@ module Portalock
       @block = block
       @owner = Turn.owner
       @released = @exact = @cancelled = false
-      @woken = @tally = @used_at = @ended_at = nil
+      @woken = @tally = @release = @used_at = @ended_at = nil
     end
 
     def of?(owner) = @owner.equal?(owner)
@@ -84,7 +90,7 @@ module Portalock
 
     # Not with Mutex#synchronize: Ruby 3.1 does not lock the mutex again when a fiber is interrupted.
     def pause(seconds)
-      raise Timeout, "the time is up, and another thread of this process comes first" unless seconds.positive?
+      raise Timeout, TIME_IS_UP unless seconds.positive?
 
       mutex = Mutex.new
       @woken.wait(mutex.lock, seconds)
