@@ -272,6 +272,16 @@ public:
         return lost;
     }
 
+    /// Returns the timeout of a wait behind other users of the same object. The caller may be in its own way: as one
+    /// of the readers, or through another object.
+    static outcome no_turn() noexcept
+    {
+        outcome late(PL_TIMEOUT);
+        late.text_ = "the lock is in use, and the timeout has passed: this process holds or awaits it "
+                     "(locks are not reentrant)";
+        return late;
+    }
+
     /// Returns the same result. It must not outlive this one.
     outcome borrow() const noexcept
     {
@@ -972,7 +982,8 @@ public:
         return turn;
     }
 
-    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, leaving how) noexcept
+    /// With `pending`, a result that needs the server comes as an event.
+    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, leaving how, bool *pending) noexcept
     {
         if (is_inherited())
             return ask(pl_lock_release, handle());
@@ -998,8 +1009,9 @@ public:
         const auto end = how == leaving::unused   ? pl_hold_release_unused
                          : how == leaving::nowait ? pl_hold_release_nowait
                                                   : pl_hold_release;
-        outcome left = confirm_ms < 0 ? ask(end, handle(), hold)
-                                      : ask(pl_hold_release_wait, handle(), hold, confirm_ms);
+        outcome left = pending          ? ask(pl_hold_release_begin, handle(), hold, pending)
+                       : confirm_ms < 0 ? ask(end, handle(), hold)
+                                        : ask(pl_hold_release_wait, handle(), hold, confirm_ms);
         guard.lock();
         if (counted)
             become(phase::idle);
@@ -1116,7 +1128,7 @@ private:
         if (!is_cancelled(mine) && first_ == nullptr && may_enter(mine, mine.timeout_ms == 0))
             return {};
         if (mine.timeout_ms == 0 || impatient_ || is_cancelled(mine))
-            return is_cancelled(mine) ? outcome(PL_CANCELLED) : outage_or(PL_LOCKED);
+            return is_cancelled(mine) ? outcome(PL_CANCELLED) : outage_or(outcome(PL_LOCKED));
         const auto begun = steady::now();
         const auto deadline = begun + std::chrono::milliseconds(mine.timeout_ms);
         const auto over = [&] {
@@ -1136,14 +1148,14 @@ private:
             mine.timeout_ms = 1;
         if (is_cancelled(mine))
             return outcome(PL_CANCELLED);
-        return in_time ? outcome() : outage_or(PL_TIMEOUT);
+        return in_time ? outcome() : outage_or(outcome::no_turn());
     }
 
     /// If the thread that comes first cannot use the server, the lock may well be free.
-    outcome outage_or(pl_status busy) const noexcept
+    outcome outage_or(outcome busy) const noexcept
     {
         outcome outage = ask(pl_lock_outage, handle());
-        return outage.ok() ? outcome(busy) : std::move(outage);
+        return outage.ok() ? std::move(busy) : std::move(outage);
     }
 
     outcome enter(want &mine, std::unique_lock<std::mutex> &guard) noexcept
@@ -1598,6 +1610,42 @@ public:
         start_c(wanted, limit, nobody()).store(ec);
     }
 
+    /// Like release(), but never waits for the server. Returns `true` if the result follows as event_type::released,
+    /// and `false` if the release has succeeded already. Throws errc::invalid, and keeps the lock, if
+    /// client::event_fd() was not called before.
+    ///
+    /// Until that event an acquire can fail with errc::active. So do not use this on an object that threads lock at
+    /// the same time.
+    [[nodiscard]] bool release_begin()
+    {
+        bool pending = false;
+        leave(-1, {}, detail::leaving::nowait, &pending).check();
+        return pending;
+    }
+    /// Like release_begin(), but sets `ec` in place of throwing. No event follows an error.
+    [[nodiscard]] bool release_begin(std::error_code &ec) noexcept
+    {
+        bool pending = false;
+        leave(-1, {}, detail::leaving::nowait, &pending).store(ec);
+        return pending;
+    }
+
+    /// Like verify(), but never waits for the server. Returns `true` if the result follows as event_type::verified.
+    /// Await that event before the next call. Throws errc::invalid if client::event_fd() was not called before.
+    [[nodiscard]] bool verify_begin(timeout limit)
+    {
+        bool pending = false;
+        start_verify(limit, pending).check();
+        return pending;
+    }
+    /// Like verify_begin(), but sets `ec` in place of throwing. No event follows an error.
+    [[nodiscard]] bool verify_begin(timeout limit, std::error_code &ec) noexcept
+    {
+        bool pending = false;
+        start_verify(limit, pending).store(ec);
+        return pending;
+    }
+
     /// Sets the callback for the loss of this lock, `callable(const portalock::loss &)`, and replaces the one
     /// before. The old callback does not run after this call returns. The callable may use and destroy this
     /// object. `nullptr`, or an empty std::function, removes the callback.
@@ -1791,9 +1839,9 @@ private:
     }
 
     detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {},
-        detail::leaving how = detail::leaving::plain) noexcept
+        detail::leaving how = detail::leaving::plain, bool *pending = nullptr) noexcept
     {
-        return turns_ ? turns_->release(confirm_ms, only, how) : detail::outcome(PL_INVALID);
+        return turns_ ? turns_->release(confirm_ms, only, how, pending) : detail::outcome(PL_INVALID);
     }
 
     /// The C interface needs a limit here. So a wait without a limit becomes the longest possible one.
@@ -1832,6 +1880,15 @@ private:
     {
         return detail::ask(pl_lock_acquire_start, native_handle(), static_cast<pl_mode>(wanted),
             limit.to_c(), done);
+    }
+
+    detail::outcome start_verify(timeout limit, bool &pending) noexcept
+    {
+        // In this order, a caller that is overtaken meanwhile does not verify the next hold.
+        const pl_hold latest = pl_lock_latest_hold(native_handle());
+        if (is_overtaken())
+            return detail::outcome::overtaken();
+        return detail::ask(pl_hold_verify_begin, native_handle(), latest, limit.to_c(), &pending);
     }
 
     template <class Callable> detail::outcome set_on_lost(Callable &&callable)
@@ -2083,6 +2140,10 @@ enum class event_type : pl_event_type {
     trouble = PL_EVENT_TROUBLE,
     /// The event queue was full, and event::count() events were dropped. See client::event_fd().
     overflow = PL_EVENT_OVERFLOW,
+    /// A mutex::verify_begin() has ended. event::code() has the result.
+    verified = PL_EVENT_VERIFIED,
+    /// A mutex::release_begin() has ended. event::code() has the result.
+    released = PL_EVENT_RELEASED,
 };
 
 /// An event of the event queue. It is empty if there was none: test it with `if (event)`. Events do not
@@ -2111,7 +2172,7 @@ public:
     /// Returns the pointer that mutex::data() stored for the lock; `nullptr` if there is none, or if the lock
     /// is gone.
     void *data() const noexcept { return pl_lock_data(pl_event_lock(event_.get())); }
-    /// Returns the error code. For `acquired` this is the result, which is empty if the lock is held. For
+    /// Returns the error code. For `acquired`, `verified` and `released` this is the result, empty for a success. For
     /// `lost` it is errc::lost, and for `trouble` it says what the trouble is.
     std::error_code code() const noexcept
     {
@@ -2366,7 +2427,7 @@ public:
     /// Starts the event queue, and returns a descriptor for `poll` and event loops. It is readable as long as
     /// there is an event. Do not read from it, and do not close it: it stays open until the client is
     /// destroyed. The queue has the events of all locks of this client. Beyond 4096 events it keeps only the
-    /// latest result of an acquire and the latest loss of each lock.
+    /// latest result of each kind and the latest loss of each lock.
     int event_fd() const
     {
         int fd = -1;

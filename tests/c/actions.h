@@ -235,6 +235,8 @@ static void fetch(uint64_t *dice)
     pl_lock *lock = pl_event_lock(event);
     CHECK(pl_event_type_of(event) >= PL_EVENT_ACQUIRED);
     CHECK((lock == NULL) == (pl_event_type_of(event) == PL_EVENT_OVERFLOW));
+    if (pl_event_type_of(event) == PL_EVENT_VERIFIED || pl_event_type_of(event) == PL_EVENT_RELEASED)
+        CHECK(pl_event_hold(event) != 0 && ((RELEASE | MAY(PL_TIMEOUT)) & MAY(pl_event_status(event))));
     /* Another thread may have freed the lock. The lock of use_own_lock() is never in an event. */
     if (pl_event_type_of(event) == PL_EVENT_ACQUIRED)
         ONE_OF(RELEASE, pl_lock_release(lock, &error));
@@ -281,6 +283,20 @@ static void verify(uint64_t *dice)
     pl_lock *lock = any_lock(dice);
     CHECK(pl_lock_verified_age(lock) >= -1);
     ONE_OF(RELEASE | MAY(PL_TIMEOUT), pl_lock_verify(lock, soon(dice), &error));
+}
+
+static void begin_with_hold(uint64_t *dice)
+{
+    pl_lock *lock = any_lock(dice);
+    pl_hold hold = pl_lock_latest_hold(below(dice, 4) ? lock : any_lock(dice));
+    const unsigned timed = RELEASE | MAY(PL_TIMEOUT);
+    bool pending;
+    switch (below(dice, 4)) {
+    case 0: ONE_OF(timed, pl_hold_verify_begin(lock, hold, soon(dice), &pending, &error)); break;
+    case 1: ONE_OF(timed, pl_hold_release_wait_begin(lock, hold, soon(dice), &pending, &error)); break;
+    case 2: ONE_OF(RELEASE, pl_hold_release_unused_begin(lock, hold, &pending, &error)); break;
+    default: ONE_OF(RELEASE, pl_hold_release_begin(lock, hold, &pending, &error));
+    }
 }
 
 static void look(uint64_t *dice)
@@ -520,6 +536,7 @@ static const struct action {
     {5, "verify", verify},
     {5, "check", check},
     {5, "use a hold", use_hold},
+    {8, "begin a verify or a release", begin_with_hold},
     {4, "replace a lock", replace_lock},
     {2, "replace a client", replace_client},
     {3, "ask who holds", probe},

@@ -1,4 +1,4 @@
-/* Asynchronous acquires, the event queue and verification. argv[1] is the server's URL. */
+/* Asynchronous acquires and releases, the event queue and verification. argv[1] is the server's URL. */
 #include "check.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -201,6 +201,223 @@ static void begin_without_event(pl_client *client)
     pl_lock_free(other);
 }
 
+/* After a stall of 100 ms, a release of these locks asks the server. No stall loses them. */
+enum kind { PLAIN, PERIOD, SET, PERMIT, KINDS };
+enum { LONG_MS = 20000 };
+
+static pl_lock *new_of_kind(pl_client *client, enum kind kind, const char *test)
+{
+    char name[64], second[64];
+    snprintf(name, sizeof name, "%s-%d", test, (int)kind);
+    snprintf(second, sizeof second, "%s-second", test);
+    const char *names[] = {name, second};
+    const pl_mode modes[] = {PL_MODE_EXCLUSIVE, PL_MODE_EXCLUSIVE};
+    pl_lock *lock = NULL;
+    pl_lock_options *options = NULL;
+    ANSWERS(PL_OK, pl_lock_options_new(&options, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_session_timeout(options, 60000, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_unavailable_timeout(options, 200, &error));
+    ANSWERS(PL_OK, pl_lock_options_set_hold_at_least(options, kind == PERIOD ? 3600000 : 0, &error));
+    if (kind == SET)
+        ANSWERS(PL_OK, pl_lockset_new(client, names, modes, 2, options, &lock, &error));
+    else if (kind == PERMIT)
+        ANSWERS(PL_OK, pl_semaphore_new(client, name, 1, options, &lock, &error));
+    else
+        ANSWERS(PL_OK, pl_lock_new(client, name, options, &lock, &error));
+    pl_lock_options_free(options);
+    return lock;
+}
+
+/* The verify makes sure that a period has reached the server. */
+static pl_hold take(pl_lock *lock)
+{
+    pl_hold hold = 0;
+    ANSWERS(PL_OK, pl_hold_acquire(lock, PL_MODE_NONE, LONG_MS, &hold, &error));
+    ANSWERS(PL_OK, pl_hold_verify(lock, hold, LONG_MS, &error));
+    return hold;
+}
+
+static void stall(void)
+{
+    check_ask("stop");
+    check_sleep(150);
+}
+
+/* Skips the trouble that an acquire reports on a busy machine. */
+static pl_event *next_result(pl_client *client, int64_t timeout_ms)
+{
+    pl_event *event = NULL;
+    do {
+        pl_event_free(event);
+        ANSWERS(PL_OK, pl_client_next_event(client, timeout_ms, &event, &error));
+    } while (pl_event_type_of(event) == PL_EVENT_TROUBLE);
+    return event;
+}
+
+static bool reports(pl_client *client, pl_lock *lock, pl_event_type type, pl_status status)
+{
+    pl_event *event = next_result(client, LONG_MS);
+    bool is_right = pl_event_type_of(event) == type && pl_event_status(event) == status && pl_event_lock(event) == lock &&
+                    (pl_event_message(event)[0] == '\0') == (status == PL_OK) &&
+                    (type == PL_EVENT_LOST || pl_event_hold(event) == pl_lock_latest_hold(lock));
+    if (!is_right)
+        fprintf(stderr, "%s: event %d: %s\n", pl_lock_name(lock), (int)pl_event_type_of(event), pl_event_message(event));
+    pl_event_free(event);
+    return is_right;
+}
+
+/* Only a period still keeps others out. */
+static void check_released(pl_client *client, enum kind kind, const char *test)
+{
+    pl_lock *rival = new_of_kind(client, kind, test);
+    if (kind == PERIOD)
+        ANSWERS(PL_LOCKED, pl_lock_try_acquire(rival, &error));
+    else
+        take(rival);
+    pl_lock_free(rival);
+    CHECK(next_result(client, 0) == NULL);
+}
+
+static void refused_calls_keep_the_lock(const char *url)
+{
+    bool pending;
+    int fd;
+    pl_client *client = check_client(url);
+    pl_lock *lock = new_of_kind(client, PLAIN, "refused");
+    pl_hold hold = take(lock);
+    ANSWERS(PL_INVALID, pl_hold_verify_begin(lock, hold, 1, &pending, &error));
+    ANSWERS(PL_INVALID, pl_hold_release_begin(lock, hold, &pending, &error));
+    ANSWERS(PL_INVALID, pl_hold_release_wait_begin(lock, hold, 1, &pending, &error));
+    ANSWERS(PL_INVALID, pl_hold_release_unused_begin(lock, hold, &pending, &error));
+    ANSWERS(PL_OK, pl_client_event_fd(client, &fd, &error));
+    ANSWERS(PL_INVALID, pl_hold_release_begin(NULL, hold, &pending, &error));
+    ANSWERS(PL_INVALID, pl_hold_release_begin(lock, hold, NULL, &error));
+    ANSWERS(PL_INVALID, pl_hold_release_wait_begin(lock, hold, -1, &pending, &error));
+    ANSWERS(PL_NOT_HELD, pl_hold_release_begin(lock, 0, &pending, &error));
+    CHECK(pl_hold_is_held(lock, hold) && !is_raised(fd) && pl_event_hold(NULL) == 0);
+    pl_lock_free(lock);
+    pl_client_free(client);
+}
+
+static void results_follow_a_stall(pl_client *client, enum kind kind)
+{
+    bool pending = false;
+    pl_lock *lock = new_of_kind(client, kind, "stall");
+    pl_hold hold = take(lock);
+    stall();
+    ANSWERS(PL_OK, pl_hold_verify_begin(lock, hold, 100, &pending, &error));
+    CHECK(pending && reports(client, lock, PL_EVENT_VERIFIED, PL_TIMEOUT));
+    ANSWERS(PL_OK, pl_hold_verify_begin(lock, hold, LONG_MS, &pending, &error));
+    CHECK(pending && next_result(client, 20) == NULL);
+    check_ask("continue");
+    CHECK(reports(client, lock, PL_EVENT_VERIFIED, PL_OK));
+
+    stall();
+    ANSWERS(PL_OK, pl_hold_release_begin(lock, hold, &pending, &error));
+    CHECK(pending && next_result(client, 20) == NULL);
+    check_ask("continue");
+    CHECK(reports(client, lock, PL_EVENT_RELEASED, PL_OK));
+    ANSWERS(PL_NOT_HELD, pl_hold_release_begin(lock, hold, &pending, &error));
+    check_released(client, kind, "stall");
+    pl_lock_free(lock);
+}
+
+static void a_release_goes_on_after_its_timeout(pl_client *client, enum kind kind)
+{
+    bool pending = false;
+    pl_lock *lock = new_of_kind(client, kind, "late");
+    pl_hold hold = take(lock);
+    stall();
+    ANSWERS(PL_OK, pl_hold_release_wait_begin(lock, hold, 100, &pending, &error));
+    CHECK(pending && reports(client, lock, PL_EVENT_RELEASED, PL_TIMEOUT));
+    check_ask("continue");
+    check_released(client, kind, "late");
+    pl_lock_free(lock);
+}
+
+static void a_freed_lock_is_released_without_an_event(pl_client *client, enum kind kind)
+{
+    bool pending = false;
+    pl_lock *lock = new_of_kind(client, kind, "freed");
+    pl_hold hold = take(lock);
+    stall();
+    ANSWERS(PL_OK, pl_hold_verify_begin(lock, hold, LONG_MS, &pending, &error));
+    ANSWERS(PL_OK, pl_hold_release_begin(lock, hold, &pending, &error));
+    CHECK(pending);
+    pl_lock_free(lock);
+    check_ask("continue");
+    check_released(client, kind, "freed");
+}
+
+static void blocking_calls_cause_no_event(pl_client *client, enum kind kind)
+{
+    pl_lock *lock = new_of_kind(client, kind, "blocking");
+    ANSWERS(PL_OK, pl_hold_release_unused(lock, take(lock), &error));
+    ANSWERS(PL_OK, pl_hold_release_wait(lock, take(lock), LONG_MS, &error));
+    CHECK(next_result(client, 20) == NULL);
+    pl_lock_free(lock);
+}
+
+static void a_known_loss_is_returned_at_once(pl_client *client, enum kind kind)
+{
+    bool pending = false;
+    pl_lock *lock = new_of_kind(client, kind, "lost");
+    pl_hold hold = take(lock);
+    check_ask("kill subscribers");
+    CHECK(reports(client, lock, PL_EVENT_LOST, PL_LOST));
+    ANSWERS(PL_LOST, pl_hold_verify_begin(lock, hold, LONG_MS, &pending, &error));
+    ANSWERS(PL_LOST, pl_hold_release_begin(lock, hold, &pending, &error));
+    CHECK(!pending && next_result(client, 20) == NULL);
+    pl_lock_free(lock);
+}
+
+static void a_loss_comes_before_the_result(pl_client *client)
+{
+    bool pending = false;
+    pl_lock *lock = check_lock(client, "silent");
+    pl_hold hold = take(lock);
+    stall();
+    ANSWERS(PL_OK, pl_hold_verify_begin(lock, hold, LONG_MS, &pending, &error));
+    CHECK(pending && reports(client, lock, PL_EVENT_LOST, PL_LOST));
+    CHECK(reports(client, lock, PL_EVENT_VERIFIED, PL_LOST));
+    check_ask("continue");
+    pl_lock_free(lock);
+}
+
+static void an_unused_period_is_given_back(pl_client *client)
+{
+    bool pending = true;
+    pl_lock *lock = new_of_kind(client, PERIOD, "unused");
+    ANSWERS(PL_OK, pl_hold_release_unused_begin(lock, take(lock), &pending, &error));
+    CHECK(!pending);
+    pl_hold hold = take(lock);
+    check_ask("kill subscribers");
+    CHECK(reports(client, lock, PL_EVENT_LOST, PL_LOST));
+    stall();
+    ANSWERS(PL_OK, pl_hold_release_unused_begin(lock, hold, &pending, &error));
+    check_ask("continue");
+    CHECK(pending && reports(client, lock, PL_EVENT_RELEASED, PL_LOST));
+    take(lock);
+    pl_lock_free(lock);
+}
+
+static void verify_and_release_by_events(const char *url)
+{
+    int fd;
+    pl_client *client = check_client(url);
+    ANSWERS(PL_OK, pl_client_event_fd(client, &fd, &error));
+    for (enum kind kind = PLAIN; kind < KINDS; kind++) {
+        results_follow_a_stall(client, kind);
+        a_release_goes_on_after_its_timeout(client, kind);
+        a_freed_lock_is_released_without_an_event(client, kind);
+        blocking_calls_cause_no_event(client, kind);
+        a_known_loss_is_returned_at_once(client, kind);
+    }
+    a_loss_comes_before_the_result(client);
+    an_unused_period_is_given_back(client);
+    pl_client_free(client);
+}
+
 static void free_while_waiting(pl_client *client)
 {
     int fd;
@@ -224,5 +441,7 @@ int main(int argc, char **argv)
     events(client, lock);
     begin_without_event(client);
     free_while_waiting(client);
+    refused_calls_keep_the_lock(argv[1]);
+    verify_and_release_by_events(argv[1]);
     return 0;
 }

@@ -11,6 +11,13 @@ static std::vector<portalock::mutex> of_every_kind(const portalock::client &clie
     return all;
 }
 
+static std::error_code result_of(const portalock::client &client, const portalock::mutex &one, portalock::event_type type)
+{
+    const portalock::event event = client.next_event(20s);
+    CHECK(event.is_of(one) && event.type() == type);
+    return event.code();
+}
+
 int main(int, char **argv)
 try {
     const portalock::client own(argv[1]);
@@ -29,6 +36,13 @@ try {
     const bool joined = readers.try_lock_shared();
     timed.lock();
 
+    const portalock::client looping(argv[1]);
+    std::vector<portalock::mutex> begun = of_every_kind(looping, "begun", plain);
+    for (auto &one : begun)
+        one.lock();
+    THROWS(invalid, (void)begun[0].release_begin());
+    CHECK(begun[0].is_held() && looping.event_fd() >= 0);
+
     ask_driver("stop");
     // After half of the unavailable timeout, release() would ask the server.
     std::this_thread::sleep_for(1100ms);
@@ -42,13 +56,41 @@ try {
         readers.release_nowait();
     readers.release_nowait();
     CHECK(time_of([&] { THROWS(timeout, timed.release_wait(0s)); }) < 2s);
+    for (auto &one : begun) {
+        CHECK(one.verify_begin(100ms));
+        CHECK(result_of(looping, one, portalock::event_type::verified) == portalock::errc::timeout);
+        CHECK(one.release_begin());
+    }
+    CHECK(!looping.next_event(0s));
     ask_driver("continue");
+
+    for (std::size_t i = 0; i < begun.size(); i++) {
+        const portalock::event event = looping.next_event(20s);
+        CHECK(event.type() == portalock::event_type::released && !event.code());
+    }
+    for (auto &one : begun) {
+        std::error_code ec;
+        CHECK(!one.release_begin(ec) && ec == portalock::errc::not_held);
+        CHECK(!one.verify_begin(20s, ec) && ec == portalock::errc::not_held);
+        CHECK(one.try_lock_for(20s) && one.verify_begin(20s));
+        CHECK(!result_of(looping, one, portalock::event_type::verified));
+    }
 
     for (const char *name : {"own", "shared"})
         for (auto &one : of_every_kind(own, name, plain))
             CHECK(one.try_lock_for(20s));
     for (auto &one : of_every_kind(shared, "period", with_period))
         CHECK(!one.try_lock());
+
+    readers.lock_shared();
+    std::string refusal;
+    try {
+        readers.acquire(portalock::mode::exclusive, 10ms);
+    } catch (const portalock::error &late) {
+        refusal = late.what();
+    }
+    CHECK(refusal.find("not reentrant") != std::string::npos);
+    readers.release_nowait();
 
     const portalock::hold hold = readers.acquire_hold();
     ask_driver("kill subscribers");

@@ -228,6 +228,8 @@ pub fn attend(mut child: Child, server: &Server) -> Output {
                 server.kill_client(name),
                 "the server has no connection with the name {name}"
             ),
+            None if order == "stop" => server.stop(),
+            None if order == "continue" => server.cont(),
             None => {}
         }
         let _ = writeln!(answers, "done");
