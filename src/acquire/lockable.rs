@@ -51,7 +51,8 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     /// held or lost. The period of a reader stays: it may be another's too.
     fn give_period_back(&self, only: Option<HoldId>) -> bool;
     fn release(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation {
-        if how == Release::Abandon || self.handle().options.hold_at_least.is_zero() {
+        let is_other = only.is_some_and(|hold| hold != self.handle().latest_hold());
+        if how == Release::Abandon || is_other || self.handle().options.hold_at_least.is_zero() {
             return self.end_hold(only, how);
         }
         // A lock with a period stays for a while, so no answer to its release can tell whether it was held until now.

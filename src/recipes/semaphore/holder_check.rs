@@ -3,16 +3,24 @@
 //! It waits at each used slot until the holder answers. At a silent one that begins a reap scan, whose note on the server lets a
 //! later check end the holder.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::census::{Counting, Scope};
 use super::demand::{Demand, SIZE, SLOTS};
 use crate::acquire::{Limit, Parts};
+use crate::protocol::Terms;
+
+/// The acquire keeps its permit from the program during the check. So that lasts only as long as a scan needs to leave a note,
+/// or to act on one: a fixed time, and some round trips.
+const NOTE_TIME: Duration = Duration::from_millis(250);
+const NOTE_ROUND_TRIPS: u32 = 20;
+const LONGEST: Duration = Duration::from_millis(1_500);
 
 pub(super) struct HolderCheck {
     /// `None` once it knows which slots are used. Joining a free one would spoil its offer.
     counting: Option<Counting>,
     unanswered: Vec<usize>,
+    begun: Instant,
     ends_at: Instant,
 }
 
@@ -23,7 +31,8 @@ impl HolderCheck {
         Self {
             counting: Some(Counting::new(SIZE, Scope { slots: true, ..Scope::default() })),
             unanswered: (0..demand.permits()).filter(|slot| !own.contains(slot)).collect(),
-            ends_at: now + time,
+            begun: now,
+            ends_at: now + time.min(LONGEST),
         }
     }
 
@@ -37,6 +46,12 @@ impl HolderCheck {
                 Err(_) => return true,
             }
             self.counting = None;
+            if let Terms::Session { .. } = demand.options.terms() {
+                let round_trip = parts.now() - self.begun;
+                self.ends_at =
+                    self.ends_at.min(self.begun + NOTE_TIME + round_trip * NOTE_ROUND_TRIPS);
+                return self.advance(demand, parts);
+            }
         }
         self.unanswered.retain(|slot| {
             let part = SLOTS + slot;
