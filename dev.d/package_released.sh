@@ -5,10 +5,11 @@
 # What is taken from the release. The tests in Rust compile the others, and start their servers.
 RELEASED_PATHS=(tests/{c,cpp,programs,support} tests/{cluster,sentinel}/c.rs examples bindings/ruby/test 'bindings/go/*_test.go')
 
-# leave_out FILE TEST: switches a test off. Fails if there is no such test, so that the list cannot go stale.
+# leave_out FILE TEST: switches a test off. Fails if there is no such test, so that the list cannot go stale. A Go test is
+# deleted, because one that uses the inside of the package may not compile.
 leave_out() {
     grep -qE "^ *(fn|func|def) $2\b" "$1" || { echo "dev: $1 has no test $2" && return 1; }
-    sed -i -E "s/^fn $2\b/#[ignore] &/; s/^( *(func|def) )($2)\b/\1left_out_\3/" "$1"
+    sed -i -E "s/^fn $2\b/#[ignore] &/; s/^( *def )($2)\b/\1left_out_\2/; /^func $2\b/,/^}/d" "$1"
 }
 
 # released_tree FOLDER: puts today's sources and the tests of the release together. Today's files keep their times, so

@@ -66,7 +66,7 @@ func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, wh
 	case <-a.done:
 	case <-ctx.Done():
 		if c.abandon(a, outcomeOf(ctx)) {
-			return nil, contextError(ctx, c.name, c.troubleOf(a))
+			return nil, c.waitError(ctx, c.troubleOf(a))
 		}
 		// The attempt ended before it could be cancelled.
 		<-a.done
@@ -121,7 +121,7 @@ func (c *mutexCore) enter(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		c.tally.ends(outcomeOf(ctx), since)
-		return contextError(ctx, c.name, c.outage())
+		return c.waitError(ctx, c.outage())
 	case <-c.shut:
 		c.tally.ends(StatusCancelled, since)
 		return c.closedError()
@@ -131,7 +131,7 @@ func (c *mutexCore) enter(ctx context.Context) error {
 			return outage
 		}
 		c.tally.ends(StatusTimeout, since)
-		return newError(StatusTimeout, c.name+" is locked by another goroutine")
+		return c.gateTimeout()
 	}
 }
 

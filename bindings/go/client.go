@@ -29,12 +29,15 @@ type Client struct {
 }
 
 type clientCore struct {
-	// Closed when the goroutine has ended.
-	ended chan struct{}
+	// closed is closed at the end of Close, and ended when the goroutine has ended.
+	closed, ended chan struct{}
 	// A duplicate of the library's descriptor. The client closes it.
 	ready   *os.File
 	threads clientThreads
 	lastTag atomic.Uintptr
+	locked  lockedNames
+	// Counts the entries of mutexes.
+	registered sync.WaitGroup
 
 	mu      sync.Mutex
 	handle  *C.pl_client
@@ -72,7 +75,10 @@ func newClient(url string, options []ClientOption) (*Client, error) {
 		return nil, err
 	}
 	defer C.free(unsafe.Pointer(text))
-	core := &clientCore{ended: make(chan struct{}), mutexes: map[uintptr]*mutexCore{}, threads: newClientThreads()}
+	core := &clientCore{
+		closed: make(chan struct{}), ended: make(chan struct{}), mutexes: map[uintptr]*mutexCore{},
+		threads: newClientThreads(), locked: lockedNames{counts: map[string]int{}},
+	}
 	var e *C.pl_error
 	if err := failure(C.pl_client_new(text, raw, &core.handle, &e), e); err != nil {
 		return nil, err
@@ -81,7 +87,7 @@ func newClient(url string, options []ClientOption) (*Client, error) {
 		C.pl_client_free(core.handle)
 		return nil, err
 	}
-	go core.pump()
+	go core.pump(core.handle)
 	client := &Client{core}
 	runtime.SetFinalizer(client, func(client *Client) { go client.forgotten() })
 	return client, nil
@@ -159,16 +165,19 @@ func (c *Client) SetCredentials(user, password string) error {
 // address or a wrong login early. If ctx has no deadline, Ping gives up after 5 s.
 func (c *Client) Ping(ctx context.Context) (time.Duration, error) {
 	defer runtime.KeepAlive(c)
-	handle, err := c.core.use()
-	if err != nil {
+	if err := c.core.shut(); err != nil {
 		return 0, err
 	}
-	return ask(ctx, c.core.threads.pings, "ping", 5*time.Second, c.core.shut, func(patience time.Duration) (time.Duration, error) {
+	call := func(handle *C.pl_client, _ *C.char, timeout C.int64_t) (time.Duration, error) {
 		var us C.int64_t
 		var e *C.pl_error
-		status := C.pl_client_ping(handle, milliseconds(patience), &us, &e)
+		status := C.pl_client_ping(handle, timeout, &us, &e)
 		return time.Duration(us) * time.Microsecond, failure(status, e)
-	})
+	}
+	return query[time.Duration]{
+		topic: topic{"ping", "ping"}, pool: c.core.threads.pings, patience: defaultPatience,
+		call: call, clone: func(roundTrip time.Duration) time.Duration { return roundTrip },
+	}.ask(ctx, c.core)
 }
 
 // Holders returns the holders and waiters of a lock: holders first, then waiters in their order. It uses a
@@ -255,20 +264,33 @@ func (k *clientCore) close(patience time.Duration) bool {
 	k.handle = nil
 	mutexes := k.all()
 	k.mu.Unlock()
-	if handle != nil {
-		for _, finish := range retireAll(mutexes) {
-			finish()
-		}
-		awaitFreed(patience, mutexes...)
-		k.ready.Close()
+	if handle == nil {
+		<-k.closed
+		return false
 	}
+	defer close(k.closed)
+	for _, finish := range retireAll(mutexes) {
+		finish()
+	}
+	awaitFreed(patience, mutexes...)
+	k.mu.Lock()
+	inUse := len(k.mutexes) > 0
+	k.mu.Unlock()
+	if inUse {
+		go k.free(handle)
+	} else {
+		k.free(handle)
+	}
+	logging.leave()
+	return true
+}
+
+// free frees the handle after the last Mutex, because a release that outlasts Close still needs its event.
+func (k *clientCore) free(handle *C.pl_client) {
+	k.registered.Wait()
+	k.ready.Close()
 	<-k.ended
-	// The goroutine that fetches events has ended, so the handle is free.
 	C.pl_client_free(handle)
-	if handle != nil {
-		logging.leave()
-	}
-	return handle != nil
 }
 
 // all returns the mutexes of the client. The caller holds mu.

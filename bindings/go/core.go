@@ -31,19 +31,26 @@ import (
 // onAcquired, when its event comes. After a grant there is a holding, until unlock opens the gate for the
 // next goroutine.
 type mutexCore struct {
-	client  *clientCore
-	tag     uintptr
-	name    string
-	timeout time.Duration
-	tally   tally
-	rules   releaseRules
-	limit   holdLimit
+	client    *clientCore
+	tag       uintptr
+	name      string
+	timeout   time.Duration
+	tally     tally
+	hasPeriod bool
+	limit     holdLimit
+	// All names of a lock set, and else only name.
+	names []string
 	// Full from the start of an attempt until the attempt has failed, its lock is released, or limit and grace are over.
 	gate chan struct{}
-	// shut is closed by Close, and freed when the handle is gone.
+	// shut is closed by Close, and freed when Close has nothing more to wait for.
 	shut, freed chan struct{}
 	// Why Shutdown has no confirmation of the release. Written before freed is closed.
 	unconfirmed error
+
+	// Held from the start of a release to its result, so that released never has more than one. It guards disposed.
+	releaseMu sync.Mutex
+	released  chan error
+	disposed  bool
 
 	// Held for short calls only. Never lock it while the mu of the client is held.
 	mu      sync.Mutex
@@ -51,6 +58,8 @@ type mutexCore struct {
 	attempt *attempt
 	held    *holding
 	late    lateReleases
+	// The latest one, which may have ended.
+	verification *verification
 	// The holding that unlock releases at present. It opens the gate next.
 	releasing *holding
 	// The handle of a Mutex that was closed during the function of WithLock, or during a release. The end of that
@@ -94,9 +103,19 @@ func newMutexCore(
 	client *clientCore, handle *C.pl_lock, tag uintptr, name string, s *mutexSettings,
 ) *mutexCore {
 	return &mutexCore{
-		client: client, handle: handle, tag: tag, name: name, timeout: s.timeout, rules: s.rules, tally: tally{handle},
+		client: client, handle: handle, tag: tag, name: name, timeout: s.timeout, tally: tally{handle},
+		hasPeriod: s.hasPeriod, names: []string{name}, released: make(chan error, 1),
 		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}), limit: s.limit,
 	}
+}
+
+func (c *mutexCore) use() (*C.pl_lock, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.handle == nil {
+		return nil, c.closedError()
+	}
+	return c.handle, nil
 }
 
 // begin starts an attempt, and waits up to 3 ms for its end. It returns the holding if the lock is held by then,
@@ -213,7 +232,7 @@ func (c *mutexCore) hold(scoped bool, owner goroutine) *holding {
 		c.late.settle()
 		held.timer = time.AfterFunc(c.limit.span, func() { c.onLimit(held) })
 	}
-	c.held = held
+	c.setHeld(held)
 	return held
 }
 
@@ -341,7 +360,8 @@ func (c *mutexCore) letGo(own *holding, unused bool) (*C.pl_lock, *holding, erro
 	}
 	held := c.held
 	held.stopTimer()
-	c.held, c.releasing = nil, held
+	c.setHeld(nil)
+	c.releasing = held
 	return c.handle, held, nil
 }
 
@@ -362,10 +382,11 @@ func (c *mutexCore) retire() (finish func(), wasHeld bool) {
 	if handle == nil {
 		return nil, false
 	}
-	c.handle, c.held, c.attempt = nil, nil, nil
+	c.setHeld(nil)
+	c.handle, c.attempt = nil, nil
 	close(c.shut)
 	// The release may still wait for a thread. A free would release too, but give no period back, and have no result.
-	if c.releasing != nil && (c.rules.hasPeriod || c.client.shuttingDown() != nil) {
+	if c.releasing != nil && (c.hasPeriod || c.client.shuttingDown() != nil) {
 		c.kept = handle
 		return func() {}, false
 	}
@@ -408,12 +429,9 @@ func (c *mutexCore) free(handle *C.pl_lock, held *holding) {
 	case held.unused.Load():
 		c.unconfirmed = c.releaseUnused(handle, held.id)
 	case ctx != nil:
-		c.unconfirmed = c.confirmRelease(ctx, handle, held)
+		c.unconfirmed = c.confirmRelease(ctx, handle, held.id)
 	}
-	c.client.threads.brief.enter()
-	C.pl_lock_free(handle)
-	c.client.threads.brief.leave()
-	c.client.remove(c.tag)
+	c.dispose(handle)
 	close(c.freed)
 }
 

@@ -42,7 +42,7 @@ func (c *Client) WatchLeader(ctx context.Context, name string, f func(leader *Ho
 	go func() {
 		select {
 		case <-ctx.Done():
-		case <-c.core.ended:
+		case <-c.core.closed:
 		case <-left:
 		}
 		C.pl_leader_watch_cancel(watch)

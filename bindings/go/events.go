@@ -40,6 +40,13 @@ type event struct {
 	words  string
 }
 
+func (e event) result() error {
+	if e.status == C.PL_OK {
+		return nil
+	}
+	return newError(e.status, e.words)
+}
+
 // constructor calls a function of the library that makes a lock object.
 type constructor func(*C.pl_client, *C.pl_lock_options, **C.pl_lock, **C.pl_error) C.pl_status
 
@@ -75,6 +82,7 @@ func (k *clientCore) register(mutex *mutexCore) bool {
 		return false
 	}
 	k.mutexes[mutex.tag] = mutex
+	k.registered.Add(1)
 	return true
 }
 
@@ -82,13 +90,16 @@ func (k *clientCore) register(mutex *mutexCore) bool {
 func (k *clientCore) remove(tag uintptr) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	delete(k.mutexes, tag)
+	if k.mutexes[tag] != nil {
+		delete(k.mutexes, tag)
+		k.registered.Done()
+	}
 }
 
-// pump handles events until the client is closed.
-func (k *clientCore) pump() {
+// pump handles events until the client is freed.
+func (k *clientCore) pump(handle *C.pl_client) {
 	defer close(k.ended)
-	pumpEvents(k.ready, k.handleNext)
+	pumpEvents(k.ready, func() bool { return k.handleNext(handle) })
 }
 
 // pumpEvents calls handleNext until ready is closed. It never reads from the descriptor, which is readable as
@@ -102,19 +113,15 @@ func pumpEvents(ready *os.File, handleNext func() bool) {
 }
 
 // handleNext handles the next event, and returns whether there was one.
-func (k *clientCore) handleNext() bool {
-	e, some := k.fetch()
+func (k *clientCore) handleNext(handle *C.pl_client) bool {
+	e, some := fetchEvent(handle)
 	if some {
 		k.dispatch(e)
 	}
 	return some
 }
 
-func (k *clientCore) fetch() (event, bool) {
-	handle, err := k.use()
-	if err != nil {
-		return event{}, false
-	}
+func fetchEvent(handle *C.pl_client) (event, bool) {
 	var raw C.fetched
 	if C.fetch(handle, &raw) != C.PL_OK || raw.event == nil {
 		return event{}, false
@@ -139,6 +146,10 @@ func (k *clientCore) dispatch(e event) {
 		mutex.onAcquired(e)
 	case C.PL_EVENT_LOST:
 		mutex.onLost(newError(StatusLost, e.words))
+	case C.PL_EVENT_VERIFIED:
+		mutex.onVerified(e.result())
+	case C.PL_EVENT_RELEASED:
+		mutex.released <- e.result()
 	case C.PL_EVENT_TROUBLE:
 		mutex.onTrouble(newError(e.status, e.words))
 	}

@@ -75,7 +75,7 @@ func (c *mutexCore) onLimit(held *holding) {
 func (c *mutexCore) overtake() {
 	C.pl_hold_release_nowait(c.handle, c.held.id, nil)
 	c.late.holdings = append(c.late.holdings, c.held)
-	c.held = nil
+	c.setHeld(nil)
 }
 
 // overtakenCaller returns the caller's holding if that was overtaken, and else nil. Such a goroutine must not take the
@@ -122,7 +122,7 @@ func (c *mutexCore) admitRelease(own *holding) error {
 		return nil
 	default:
 		C.pl_hold_release_nowait(c.handle, held.id, nil)
-		c.held = nil
+		c.setHeld(nil)
 		return held.err
 	}
 }

@@ -41,9 +41,17 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 	}
 	c.core.threads.composites.enter()
 	defer c.core.threads.composites.leave()
-	return c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
+	set, err := c.newMutex(options, func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_lockset_new(k, &names[0], &modes[0], C.size_t(len(entries)), o, l, e)
 	})
+	if err != nil {
+		return nil, err
+	}
+	set.core.names = make([]string, len(entries))
+	for i, entry := range entries {
+		set.core.names[i] = entry.Name
+	}
+	return set, nil
 }
 
 // FencingTokenOf is [Mutex.FencingToken] for one name of a lock set. A set has no token as a whole.

@@ -64,7 +64,23 @@ func (c *Client) Listing(ctx context.Context, pattern string) (Listing, error) {
 		}
 		return Listing{Locks: locks, Truncated: bool(C.pl_locks_truncated(list))}, nil
 	}
-	return askAbout(ctx, c.core, pattern, 10*time.Second, call)
+	return query[Listing]{
+		topic: topic{"list", pattern}, pool: c.core.threads.queries, patience: 10 * time.Second, probes: true,
+		call: call, clone: Listing.clone,
+		// With less, the library would count a slow member as silent sooner.
+		minRound: 2 * time.Second,
+	}.ask(ctx, c.core)
+}
+
+func (l Listing) clone() Listing {
+	l.Locks = cloneSlice(l.Locks)
+	for i, lock := range l.Locks {
+		if lock.Holder != nil {
+			holder := *lock.Holder
+			l.Locks[i].Holder = &holder
+		}
+	}
+	return l
 }
 
 // Evict ends the holds of a lock, and returns their number. Each holder is told of a loss, has its grace before the
@@ -72,13 +88,17 @@ func (c *Client) Listing(ctx context.Context, pattern string) (Listing, error) {
 //
 // It fails with [ErrDenied] if the user may not end connections, with [ErrUnsupported] if the holder is portalocker,
 // and with [ErrUnclear] if a holder does not confirm. If ctx has no deadline, holders have about 5 s for that. For a
-// semaphore it fails with [ErrInvalid], and names the slots that can be evicted.
+// semaphore it fails with [ErrInvalid], and names the slots that can be evicted. An eviction that has begun goes on
+// after ctx is cancelled.
 func (c *Client) Evict(ctx context.Context, name string) (int, error) {
 	defer runtime.KeepAlive(c)
-	return askAbout(ctx, c.core, name, 5*time.Second, func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {
+	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) (int, error) {
 		var evicted C.uint32_t
 		var e *C.pl_error
 		err := failure(C.pl_evict(handle, text, limit, &evicted, &e), e)
 		return int(evicted), err
-	})
+	}
+	return query[int]{
+		topic: topic{"evict", name}, pool: c.core.threads.evictions, patience: defaultPatience, probes: true, call: call,
+	}.ask(ctx, c.core)
 }

@@ -23,9 +23,9 @@ type MutexOption struct {
 type mutexSettings struct {
 	raw *C.pl_lock_options
 	// The limit of an acquire; 0 for none.
-	timeout time.Duration
-	rules   releaseRules
-	limit   holdLimit
+	timeout   time.Duration
+	hasPeriod bool
+	limit     holdLimit
 }
 
 // WithConnectTimeout sets the limit for one attempt to connect with the login, and for each answer of the
@@ -163,7 +163,6 @@ func WithCheckInterval(d time.Duration) MutexOption {
 // of this time.
 func WithSessionTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		s.rules.session = d
 		return C.pl_lock_options_set_session_timeout(s.raw, milliseconds(d), e)
 	}}
 }
@@ -185,7 +184,6 @@ func WithGrace(d time.Duration) MutexOption {
 // learn of a loss after the next grant.
 func WithUnavailableTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		s.rules.unavailable = d
 		return C.pl_lock_options_set_unavailable_timeout(s.raw, milliseconds(d), e)
 	}}
 }
@@ -207,7 +205,7 @@ func WithHealthCheckInterval(d time.Duration) MutexOption {
 // earlier: 0 to a year. Unlock does not wait. The server keeps this time, also after a loss or the end of the process.
 func WithHoldAtLeast(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		s.rules.hasPeriod = d > 0
+		s.hasPeriod = d > 0
 		return C.pl_lock_options_set_hold_at_least(s.raw, milliseconds(d), e)
 	}}
 }
@@ -287,7 +285,6 @@ func WithFencingExpiry(d time.Duration) MutexOption {
 // holder has to wait for the reservation after a crash, and after the start of a server.
 func WithReconnect() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
-		s.rules.reconnects = true
 		return C.pl_lock_options_set_reconnect(s.raw, true, e)
 	}}
 }
@@ -356,7 +353,7 @@ func clientOptions(options []ClientOption) (*C.pl_client_options, error) {
 
 // settings makes the options for pl_lock_new. The caller frees them.
 func settings(options []MutexOption) (*mutexSettings, error) {
-	s := &mutexSettings{rules: defaultReleaseRules, limit: holdLimit{grace: defaultGrace}}
+	s := &mutexSettings{limit: holdLimit{grace: defaultGrace}}
 	var e *C.pl_error
 	if err := failure(C.pl_lock_options_new(&s.raw, &e), e); err != nil {
 		return nil, err

@@ -47,7 +47,8 @@ func TestNoResultIsLostWhenTheEventQueueIsFull(t *testing.T) {
 	must(t, busy.Lock(background))
 	var mutexes []*Mutex
 	for i := 0; i < 64; i++ {
-		mutexes = append(mutexes, named(t, client, fmt.Sprint("flood-", i)))
+		// A release in doubt would wait for its event.
+		mutexes = append(mutexes, named(t, client, fmt.Sprint("flood-", i), WithUnavailableTimeout(time.Minute)))
 	}
 	lost, won := named(t, client, "lost"), named(t, client, "won")
 	failed, gone := named(t, client, "busy", WithFailWhenLocked()), named(t, client, "busy")
@@ -61,7 +62,7 @@ func TestNoResultIsLostWhenTheEventQueueIsFull(t *testing.T) {
 		return outcome
 	}
 
-	client.core.mu.Lock()  // no event can be fetched while this is locked
+	client.core.mu.Lock()  // no event can be delivered while this is locked
 	asking.Add(mostAsking) // so that every grant has to come by an event
 	flood(t, mutexes)
 	s.sever(t, "lost")

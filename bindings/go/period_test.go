@@ -107,7 +107,7 @@ func TestAnUnusedReleaseThatCloseOvertakesGivesItsPeriodBack(t *testing.T) {
 	s := start(t)
 	client := s.client(t)
 	job := lockMany(t, client, 1, hourly...)[0]
-	finish := queueRelease(t, job, client.core.threads.unused, job.UnlockUnused)
+	finish := queueRelease(t, job, client.core.threads.brief, job.UnlockUnused)
 	must(t, client.Close())
 	finish(nil)
 	closes(t, "the handle", job.core.freed)

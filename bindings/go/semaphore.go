@@ -141,7 +141,15 @@ func (c *Client) Permits(ctx context.Context, name string) (Permits, error) {
 		}
 		return permits, nil
 	}
-	return askAbout(ctx, c.core, name, time.Second, call)
+	return query[Permits]{
+		topic: topic{"permits", name}, pool: c.core.threads.queries, patience: time.Second, probes: true,
+		call: call, clone: Permits.clone,
+	}.ask(ctx, c.core)
+}
+
+func (p Permits) clone() Permits {
+	p.Holders, p.Waiters = cloneSlice(p.Holders), cloneSlice(p.Waiters)
+	return p
 }
 
 // slots returns at least one slot, or an error.

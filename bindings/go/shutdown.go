@@ -7,7 +7,6 @@ import (
 	"context"
 	"runtime"
 	"sync"
-	"time"
 )
 
 // Shutdown is [Client.Close] for a program that exits next. It ends all waits, and the contexts of the functions that
@@ -56,14 +55,16 @@ func (c *Client) Shutdown(ctx context.Context) error {
 
 // flush waits for the releases that did not wait for the server themselves.
 func (k *clientCore) flush(ctx context.Context) error {
-	handle, closed := k.use()
-	if closed != nil {
+	if k.shut() != nil {
 		return nil
 	}
-	_, err := ask(ctx, k.threads.releases, "shutdown", 5*time.Second, k.shut, func(patience time.Duration) (struct{}, error) {
+	call := func(handle *C.pl_client, _ *C.char, timeout C.int64_t) (struct{}, error) {
 		var e *C.pl_error
-		return struct{}{}, failure(C.pl_client_flush(handle, milliseconds(patience), &e), e)
-	})
+		return struct{}{}, failure(C.pl_client_flush(handle, timeout, &e), e)
+	}
+	_, err := query[struct{}]{
+		topic: topic{"flush", "shutdown"}, pool: k.threads.pings, patience: defaultPatience, call: call,
+	}.ask(ctx, k)
 	return err
 }
 
@@ -72,14 +73,4 @@ func (k *clientCore) shuttingDown() context.Context {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.shutdown
-}
-
-// confirmRelease releases the lock of a closed Mutex, and waits for the server.
-func (c *mutexCore) confirmRelease(ctx context.Context, handle *C.pl_lock, held *holding) error {
-	call := func(patience time.Duration) (struct{}, error) {
-		var e *C.pl_error
-		return struct{}{}, failure(C.pl_hold_release_wait(handle, held.id, milliseconds(patience), &e), e)
-	}
-	_, err := ask(ctx, c.client.threads.releases, c.name, 5*time.Second, func() error { return nil }, call)
-	return err
 }

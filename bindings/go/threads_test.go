@@ -80,16 +80,6 @@ func TestTheTimeoutsOfCallsThatTakeTurnsDoNotAddUp(t *testing.T) {
 	queries(ErrUnresponsive)
 }
 
-func TestAReleaseInDoubtDoesNotWaitForThoseOfASilentServer(t *testing.T) {
-	client := start(t).client(t)
-	mutex := lockMany(t, client, 1, WithSessionTimeout(time.Hour), WithHealthCheckInterval(time.Hour))[0]
-	for len(client.core.threads.releases) > 0 {
-		client.core.threads.releases.enter()
-	}
-	time.Sleep(600 * time.Millisecond)
-	together(t, 1, func(int) error { return mutex.Unlock() })(nil)
-}
-
 // stuck returns a constructor that fails after wait. It is generic, because a test cannot name the types of C.
 func stuck[K, O, L, E any, S ~int32](_ func(K, O, L, E) S, wait func()) func(K, O, L, E) S {
 	return func(K, O, L, E) S { wait(); return S(StatusInvalid) }

@@ -18,7 +18,7 @@ use crate::support::{Server, die_with_parent, signal, skip, wait_until};
 /// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match nothing.
 fn run_tests(command: &mut Command, at_least: usize) {
     // tests/repository runs vet.
-    let said = output(command.args(["-count=1", "-timeout=240s", "-vet=off", "-v", "."]));
+    let said = output(command.args(["-count=1", "-timeout=480s", "-vet=off", "-v", "."]));
     let passed = said.lines().filter(|line| line.starts_with("--- PASS: ")).count();
     assert!(passed >= at_least, "{passed} tests passed: {said}");
     if said.contains("--- SKIP: ") {

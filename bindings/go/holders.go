@@ -1,114 +1,12 @@
 package portalock
 
 // #include <portalock.h>
-// #include <stdlib.h>
 import "C"
 
 import (
 	"context"
-	"errors"
 	"time"
-	"unsafe"
 )
-
-// A query may take this much longer than its context, so that the context ends first.
-const slack = 100 * time.Millisecond
-
-type outcome[T any] struct {
-	answer T
-	err    error
-}
-
-// ask runs a blocking call. If ctx can end, the call runs in a goroutine, and ask returns when ctx ends. The
-// call then ends by itself a short time later.
-//
-// Without a deadline the call has the time unless, from its turn on. But if it has waited that long behind calls that
-// got no answer, it shares their error. Otherwise a silent server would cost that time once for each turn.
-func ask[T any](
-	ctx context.Context, limit threadLimit, what string, unless time.Duration, closed func() error,
-	call func(patience time.Duration) (T, error),
-) (T, error) {
-	var none T
-	if ctx.Err() != nil {
-		return none, contextError(ctx, what, nil)
-	}
-	begun := time.Now()
-	var silence error
-	select {
-	case silence = <-limit:
-	case <-ctx.Done():
-		return none, contextError(ctx, what, nil)
-	}
-	patience := unless
-	if deadline, some := ctx.Deadline(); some {
-		patience = time.Until(deadline) + slack
-	} else if silence != nil && time.Since(begun) >= unless {
-		limit <- silence
-		return none, silence
-	}
-	if patience < slack {
-		// The deadline has passed during the wait.
-		patience = slack
-	}
-	answered := func() (T, error) {
-		answer, err := call(patience)
-		if errors.Is(err, ErrTimeout) || errors.Is(err, ErrUnresponsive) || errors.Is(err, ErrUnreachable) {
-			limit <- err
-		} else {
-			limit.leave()
-		}
-		if err == nil {
-			return answer, nil
-		}
-		// If the handle was freed meanwhile, return the error for a closed object.
-		if gone := closed(); gone != nil {
-			err = gone
-		}
-		return none, err
-	}
-	if ctx.Done() == nil {
-		return answered()
-	}
-	done := make(chan outcome[T], 1)
-	go func() {
-		answer, err := answered()
-		done <- outcome[T]{answer, err}
-	}()
-	select {
-	case o := <-done:
-		return o.answer, o.err
-	case <-ctx.Done():
-		return none, contextError(ctx, what, nil)
-	}
-}
-
-func (c *mutexCore) use() (*C.pl_lock, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.handle == nil {
-		return nil, c.closedError()
-	}
-	return c.handle, nil
-}
-
-func (c *mutexCore) verify(ctx context.Context) error {
-	handle, err := c.use()
-	if err != nil {
-		return err
-	}
-	hold := C.pl_lock_latest_hold(handle)
-	if err := c.lossOfCaller(); err != nil {
-		return err
-	}
-	closed := func() error { _, err := c.use(); return err }
-	call := func(patience time.Duration) (struct{}, error) {
-		var e *C.pl_error
-		status := C.pl_hold_verify(handle, hold, milliseconds(patience), &e)
-		return struct{}{}, failure(status, e)
-	}
-	_, err = ask(ctx, c.client.threads.checks, c.name, 5*time.Second, closed, call)
-	return err
-}
 
 // Mode is the mode in which a lock is wanted or held.
 type Mode int
@@ -165,25 +63,6 @@ type Holder struct {
 	PeriodOnly bool
 }
 
-// askAbout is ask for a function of the client that takes a text and a timeout.
-func askAbout[T any](
-	ctx context.Context, k *clientCore, name string, unless time.Duration,
-	call func(handle *C.pl_client, text *C.char, limit C.int64_t) (T, error),
-) (T, error) {
-	return ask(ctx, k.threads.queries, name, unless, k.shut, func(patience time.Duration) (none T, err error) {
-		handle, err := k.use()
-		if err != nil {
-			return none, err
-		}
-		text, err := cString(name)
-		if err != nil {
-			return none, err
-		}
-		defer C.free(unsafe.Pointer(text))
-		return call(handle, text, milliseconds(probeTime(patience)))
-	})
-}
-
 func (k *clientCore) holders(ctx context.Context, name string) ([]Holder, error) {
 	call := func(handle *C.pl_client, text *C.char, limit C.int64_t) ([]Holder, error) {
 		var list *C.pl_holders
@@ -195,13 +74,10 @@ func (k *clientCore) holders(ctx context.Context, name string) ([]Holder, error)
 		defer C.pl_holders_free(list)
 		return holderList(list), nil
 	}
-	return askAbout(ctx, k, name, time.Second, call)
-}
-
-// probeTime is a little shorter than patience, so that the error for silent members comes before the context
-// ends.
-func probeTime(patience time.Duration) time.Duration {
-	return (patience - slack) * 9 / 10
+	return query[[]Holder]{
+		topic: topic{"holders", name}, pool: k.threads.queries, patience: time.Second, probes: true,
+		call: call, clone: cloneSlice[Holder],
+	}.ask(ctx, k)
 }
 
 func holderList(list *C.pl_holders) []Holder {

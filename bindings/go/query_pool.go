@@ -1,0 +1,121 @@
+package portalock
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// topic is what a query asks for. Queries with the same topic can share a result.
+type topic struct{ verb, name string }
+
+// queryPool limits the threads of queries. One topic gets only a few, so that a frozen holder does not hold up the
+// queries about other names.
+type queryPool struct {
+	threads  threadLimit
+	perTopic int
+
+	mu     sync.Mutex
+	topics map[topic]*topicQueue
+	// The result of the call that has ended last.
+	latest *queryResult
+}
+
+// topicQueue exists while queries with its topic run or wait. The mu of the pool guards callers and latest.
+type topicQueue struct {
+	turns   threadLimit
+	callers int
+	latest  *queryResult
+}
+
+// queryResult is the result of one call of the library. It does not change.
+type queryResult struct {
+	answer  any
+	err     error
+	begun   time.Time
+	timeout time.Duration
+	// True if the server or a member was silent, and more time might have helped.
+	timedOut bool
+}
+
+func newQueryPool(threads, perTopic int) *queryPool {
+	return &queryPool{threads: newLimit(threads), perTopic: perTopic, topics: map[topic]*topicQueue{}}
+}
+
+// run waits for a thread, and makes the call. It returns nil if ctx ends before that.
+//
+// A caller that has waited can get the result of another one instead: an answer that was asked for after it came, or a
+// timeout if it has waited for its own time already. Otherwise a silent server would cost that time once for each turn.
+func (p *queryPool) run(
+	ctx context.Context, about topic, sharesAnswers bool, timeout func() time.Duration,
+	call func(timeout time.Duration) (any, error),
+) *queryResult {
+	came := time.Now()
+	sharesTimeout := func(other *queryResult) bool {
+		own := timeout()
+		return other != nil && other.timedOut && other.timeout >= own && time.Since(came) >= own
+	}
+	queue := p.join(about)
+	defer p.leave(about, queue)
+	if ctx.Err() != nil || !queue.turns.enterUnless(ctx.Done()) {
+		return nil
+	}
+	defer queue.turns.leave()
+	other, _ := p.latestResults(queue)
+	if sharesTimeout(other) || sharesAnswers && other != nil && other.err == nil && other.begun.After(came) {
+		return other
+	}
+	if ctx.Err() != nil || !p.threads.enterUnless(ctx.Done()) {
+		return nil
+	}
+	defer p.threads.leave()
+	// Without a deadline, nothing else ends the wait behind other topics. Their silent members say nothing about this one.
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		if _, other := p.latestResults(queue); sharesTimeout(other) && !errors.Is(other.err, ErrUnclear) {
+			return other
+		}
+	}
+	result := &queryResult{begun: time.Now(), timeout: timeout()}
+	result.answer, result.err = call(result.timeout)
+	// An unknown host is unreachable too, but fails at once.
+	result.timedOut = isSilence(result.err) && time.Since(result.begun) >= result.timeout/2
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	queue.latest, p.latest = result, result
+	return result
+}
+
+func isSilence(err error) bool {
+	return errors.Is(err, ErrTimeout) || errors.Is(err, ErrUnresponsive) || errors.Is(err, ErrUnreachable) ||
+		errors.Is(err, ErrUnclear)
+}
+
+func (p *queryPool) latestResults(queue *topicQueue) (ofTopic, ofPool *queryResult) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return queue.latest, p.latest
+}
+
+func (p *queryPool) join(about topic) *topicQueue {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	queue := p.topics[about]
+	if queue == nil {
+		queue = &topicQueue{turns: newLimit(p.perTopic)}
+		p.topics[about] = queue
+	}
+	queue.callers++
+	return queue
+}
+
+func (p *queryPool) leave(about topic, queue *topicQueue) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if queue.callers--; queue.callers == 0 {
+		delete(p.topics, about)
+	}
+	if len(p.topics) == 0 {
+		p.latest = nil
+	}
+}

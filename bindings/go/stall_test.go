@@ -1,0 +1,318 @@
+package portalock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// relay carries connections to a server. It can stall some of a client's connections, as one node of a cluster does.
+type relay struct {
+	server
+	mu sync.Mutex
+	// Locked while the replies on the connections that were accepted under it stall.
+	valve *sync.RWMutex
+}
+
+type valveWriter struct {
+	io.Writer
+	valve *sync.RWMutex
+}
+
+func (w valveWriter) Write(data []byte) (int, error) {
+	w.valve.RLock()
+	defer w.valve.RUnlock()
+	return w.Writer.Write(data)
+}
+
+func (s *server) relay(t *testing.T) *relay {
+	r := &relay{server: server{dir: filepath.Join(s.dir, "r")}, valve: new(sync.RWMutex)}
+	must(t, os.Mkdir(r.dir, 0o700))
+	listener, err := net.Listen("unix", r.socket())
+	must(t, err)
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		for {
+			near, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			far, err := net.Dial("unix", s.socket())
+			if err != nil {
+				near.Close()
+				continue
+			}
+			r.mu.Lock()
+			replies := valveWriter{near, r.valve}
+			r.mu.Unlock()
+			go func() { io.Copy(far, near); far.Close() }()
+			go func() { io.Copy(replies, far); near.Close() }()
+		}
+	}()
+	return r
+}
+
+// stall holds back the replies on the present connections. Later connections work.
+func (r *relay) stall(t *testing.T) (resume func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	valve := r.valve
+	valve.Lock()
+	r.valve = new(sync.RWMutex)
+	var once sync.Once
+	resume = func() { once.Do(valve.Unlock) }
+	t.Cleanup(resume)
+	return resume
+}
+
+// These locks survive any stall of a test. Their releases wait for the server after untilDoubt.
+var enduring = []MutexOption{WithSessionTimeout(time.Hour), WithHealthCheckInterval(time.Hour)}
+
+const untilDoubt = 600 * time.Millisecond
+
+func within(t *testing.T, limit time.Duration) context.Context {
+	ctx, stop := context.WithTimeout(background, limit)
+	t.Cleanup(stop)
+	return ctx
+}
+
+// begin starts one call, as together does.
+func begin(t *testing.T, call func() error) (expect func(want error)) {
+	return together(t, 1, func(int) error { return call() })
+}
+
+func awaitVerifying(t *testing.T, mutex *Mutex) {
+	eventually(t, "the verify begins", func() bool {
+		mutex.core.mu.Lock()
+		defer mutex.core.mu.Unlock()
+		return mutex.core.verification != nil && !mutex.core.verification.ended
+	})
+}
+
+func (p *queryPool) callers() (count int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, queue := range p.topics {
+		count += queue.callers
+	}
+	return count
+}
+
+func TestVerifyAndUnlockDoNotWaitForTheStalledConnectionsOfOtherLocks(t *testing.T) {
+	const each = 30
+	s := start(t)
+	r := s.relay(t)
+	client, ctx := r.client(t, WithConnectTimeout(time.Hour)), within(t, time.Hour)
+	stalled := lockMany(t, client, 2*each, enduring...)
+	resume := r.stall(t)
+	healthy := named(t, client, "healthy", enduring...)
+	must(t, healthy.Lock(background))
+	time.Sleep(untilDoubt)
+	verifies := together(t, 10*each, func(i int) error { return stalled[i%each].Verify(ctx) })
+	releases := together(t, each, func(i int) error { return stalled[each+i].Unlock() })
+	for i := 0; i < each; i++ {
+		awaitVerifying(t, stalled[i])
+		eventually(t, "the release begins", func() bool { return s.members(t, stalled[each+i].Name()) == 0 })
+	}
+	together(t, 100, func(int) error { return healthy.Verify(ctx) })(nil)
+	time.Sleep(untilDoubt)
+	begin(t, healthy.Unlock)(nil)
+	resume()
+	verifies(nil)
+	releases(nil)
+}
+
+func TestVerifyDoesNotTrustAnAnswerFromBeforeItsCall(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	mutex := lockMany(t, client, 1, enduring...)[0]
+	time.Sleep(untilDoubt)
+	client.core.mu.Lock() // no event can be delivered while this is locked
+	asked := time.Now()
+	early := begin(t, func() error { return mutex.Verify(within(t, time.Hour)) })
+	eventually(t, "the server answers", func() bool {
+		age, _ := mutex.VerifiedAge()
+		return age < time.Since(asked)+untilDoubt/2
+	})
+	s.pause()
+	time.Sleep(100 * time.Millisecond)
+	late := together(t, 10, func(int) error { return mutex.Verify(within(t, time.Second)) })
+	time.Sleep(100 * time.Millisecond)
+	client.core.mu.Unlock()
+	early(nil)
+	late(context.DeadlineExceeded)
+}
+
+func TestEachCallerOfVerifyKeepsItsOwnTime(t *testing.T) {
+	s := start(t)
+	mutex := lockMany(t, s.client(t, WithConnectTimeout(time.Hour)), 1, enduring...)[0]
+	s.pause()
+	time.Sleep(100 * time.Millisecond)
+	hasty := together(t, 20, func(i int) error { return mutex.Verify(within(t, time.Duration(i)*50*time.Millisecond)) })
+	time.Sleep(20 * time.Millisecond)
+	patient := begin(t, func() error { return mutex.Verify(within(t, time.Hour)) })
+	hasty(context.DeadlineExceeded)
+	together(t, 20, func(int) error { return mutex.Verify(background) })(ErrTimeout)
+	s.resume()
+	patient(nil)
+}
+
+func TestAStalledVerifyEndsWithItsHoldOrItsMutex(t *testing.T) {
+	r := start(t).relay(t)
+	mutexes := lockMany(t, r.client(t), 2, WithSessionTimeout(time.Hour), WithUnavailableTimeout(time.Hour))
+	r.stall(t)
+	for i, end := range []struct {
+		call func(*Mutex) error
+		want error
+	}{{(*Mutex).Unlock, ErrNotHeld}, {(*Mutex).Close, ErrClosed}} {
+		mutex := mutexes[i]
+		verifies := together(t, 5, func(int) error { return mutex.Verify(within(t, time.Hour)) })
+		awaitVerifying(t, mutex)
+		must(t, end.call(mutex))
+		verifies(end.want)
+	}
+}
+
+func TestReleasesWithinAPeriodWaitForAFrozenServerTogether(t *testing.T) {
+	s := start(t)
+	mutexes := lockMany(t, s.client(t, WithSharedConnection()), 200, WithHoldAtLeast(time.Hour), WithSessionTimeout(time.Minute))
+	s.pause()
+	time.Sleep(untilDoubt)
+	begun := time.Now()
+	together(t, len(mutexes), func(i int) error { return mutexes[i].Unlock() })(ErrTimeout)
+	if took := time.Since(begun); took > atMost(1500*time.Millisecond) {
+		t.Fatal(took)
+	}
+}
+
+func TestAReleaseThatOutlastsCloseGetsItsResult(t *testing.T) {
+	s := start(t)
+	r := s.relay(t)
+	client := r.client(t, WithConnectTimeout(time.Hour))
+	mutex := lockMany(t, client, 1, enduring...)[0]
+	resume := r.stall(t)
+	time.Sleep(untilDoubt)
+	release := begin(t, mutex.Unlock)
+	eventually(t, "the release begins", func() bool { return s.members(t, mutex.Name()) == 0 })
+	begin(t, client.Close)(nil)
+	resume()
+	release(nil)
+	closes(t, "the goroutine of the client", client.core.ended)
+}
+
+func TestShutdownBeginsAllReleasesBeforeOneIsConfirmed(t *testing.T) {
+	s := start(t)
+	r := s.relay(t)
+	client := r.client(t, WithConnectTimeout(time.Hour))
+	mutexes := lockMany(t, client, 40, enduring...)
+	resume := r.stall(t)
+	shutdown := begin(t, func() error { return client.Shutdown(within(t, time.Hour)) })
+	for _, mutex := range mutexes {
+		eventually(t, "the release begins", func() bool { return s.members(t, mutex.Name()) == 0 })
+	}
+	resume()
+	shutdown(nil)
+}
+
+// frozenHolder holds the lock "frozen", and answers nobody until thaw.
+func frozenHolder(t *testing.T, s *server) (thaw func()) {
+	r := s.relay(t)
+	must(t, named(t, r.client(t), "frozen", enduring...).Lock(background))
+	return r.stall(t)
+}
+
+func TestSlowQueriesHoldUpNoOtherNameAndEndSoonAfterTheirCancellation(t *testing.T) {
+	const count = 300
+	s := start(t)
+	frozenHolder(t, s)
+	client := s.client(t)
+	asking := func() int { return client.core.threads.queries.callers() + client.core.threads.repeats.callers() }
+	requests, hangUp := context.WithTimeout(background, time.Hour)
+	defer hangUp()
+	slow := together(t, count, func(int) error { _, err := client.Holders(requests, "frozen"); return err })
+	eventually(t, "all ask", func() bool { return asking() == count })
+	_, err := client.Holders(within(t, atMost(500*time.Millisecond)), "other")
+	must(t, err)
+	hangUp()
+	slow(context.Canceled)
+	eventually(t, "the threads are free", func() bool { return asking() == 0 })
+}
+
+func TestAnEvictionWaitsForNoQuery(t *testing.T) {
+	client := start(t).client(t)
+	mutex := lockMany(t, client, 1)[0]
+	for _, pool := range []*queryPool{client.core.threads.queries, client.core.threads.repeats} {
+		for len(pool.threads) > 0 {
+			pool.threads.enter()
+		}
+	}
+	if count, err := client.Evict(within(t, time.Minute), mutex.Name()); count != 1 || err != nil {
+		t.Fatal(count, err)
+	}
+}
+
+func TestQueriesAboutAFrozenHolderAreUnclearOrWaitForItsAnswer(t *testing.T) {
+	s := start(t)
+	thaw, client := frozenHolder(t, s), s.client(t)
+	patient := together(t, 100, func(int) error {
+		holders, err := client.Holders(within(t, time.Hour), "frozen")
+		if err != nil || len(holders) != 1 || holders[0].Label != "" {
+			return fmt.Errorf("%v, %v", holders, err)
+		}
+		holders[0].Label = "no other caller sees this"
+		return nil
+	})
+	together(t, 1000, func(i int) error {
+		ctx := background
+		if i%2 == 0 {
+			ctx = within(t, 8*time.Second)
+		}
+		_, err := client.Holders(ctx, "frozen")
+		return err
+	})(ErrUnclear)
+	thaw()
+	patient(nil)
+}
+
+func TestASharedAnswerIsNotOlderThanItsQuery(t *testing.T) {
+	pool := newQueryPool(2, 2)
+	var clock atomic.Int64
+	together(t, 500, func(i int) error {
+		time.Sleep(time.Duration(i) * 100 * time.Microsecond)
+		came := clock.Add(1)
+		result := pool.run(background, topic{}, true, func() time.Duration { return time.Hour }, func(time.Duration) (any, error) {
+			defer time.Sleep(5 * time.Millisecond)
+			return clock.Load(), nil
+		})
+		if result.answer.(int64) < came {
+			return errors.New("an old answer")
+		}
+		return nil
+	})(nil)
+}
+
+func TestQueriesAboutManyNamesTakeFewThreadsDuringAStall(t *testing.T) {
+	s := start(t)
+	client, ctx := s.client(t), within(t, time.Hour)
+	before := pprof.Lookup("threadcreate").Count()
+	s.pause()
+	time.Sleep(100 * time.Millisecond)
+	patient := together(t, 50, func(i int) error { _, err := client.Permits(ctx, fmt.Sprint(i)); return err })
+	evictions := together(t, 200, func(i int) error { _, err := client.Evict(ctx, fmt.Sprint(i)); return err })
+	together(t, 1000, func(i int) error { _, err := client.Holders(background, fmt.Sprint(i)); return err })(ErrUnresponsive)
+	s.resume()
+	patient(nil)
+	evictions(nil)
+	if more := pprof.Lookup("threadcreate").Count() - before; more >= 100 {
+		t.Fatal(more, "more threads")
+	}
+}
