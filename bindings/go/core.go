@@ -140,7 +140,8 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 		return nil, nil, err
 	}
 	if held {
-		return c.hold(scoped, c.caller()), nil, nil
+		c.hold(scoped).owner = c.caller()
+		return c.held, nil, nil
 	}
 	c.attempt = &attempt{done: make(chan struct{}), scoped: scoped, owner: c.caller()}
 	return nil, c.attempt, nil
@@ -221,13 +222,14 @@ func (c *mutexCore) grant(a *attempt) {
 		go c.giveBack(a, c.handle, C.pl_lock_latest_hold(c.handle))
 		return
 	}
-	c.attempt, a.holding = nil, c.hold(a.scoped, a.owner)
+	c.attempt, a.holding = nil, c.hold(a.scoped)
+	a.holding.owner = a.owner
 	close(a.done)
 }
 
 // hold records that the lock is held from now on.
-func (c *mutexCore) hold(scoped bool, owner goroutine) *holding {
-	held := &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped, owner: owner}
+func (c *mutexCore) hold(scoped bool) *holding {
+	held := &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped}
 	if c.limit.span > 0 {
 		c.late.settle()
 		held.timer = time.AfterFunc(c.limit.span, func() { c.onLimit(held) })

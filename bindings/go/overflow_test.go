@@ -36,7 +36,7 @@ func flood(t *testing.T, mutexes []*Mutex) {
 
 func release(mutex *Mutex) {
 	mutex.core.gate <- struct{}{}
-	mutex.core.hold(false, 0)
+	mutex.core.hold(false)
 	mutex.Unlock()
 }
 
