@@ -1003,6 +1003,7 @@ public:
         // Only threads that went through acquire() have a phase. The lock may also be held through
         // acquire_start(), or not at all.
         const bool counted = is_counted(hold);
+        const phase before = phase_;
         if (counted)
             phase_ = phase::changing;
         guard.unlock();
@@ -1013,8 +1014,12 @@ public:
                        : confirm_ms < 0 ? ask(end, handle(), hold)
                                         : ask(pl_hold_release_wait, handle(), hold, confirm_ms);
         guard.lock();
+        // Without an event queue the release has not begun, so the caller keeps its turn.
+        const bool refused = pending != nullptr && left.is(errc::invalid);
+        if (counted && refused && has_limit())
+            owed_.add(hold);
         if (counted)
-            become(phase::idle);
+            become(refused ? before : phase::idle);
         return left;
     }
 
@@ -1615,7 +1620,7 @@ public:
     /// client::event_fd() was not called before.
     ///
     /// Until that event an acquire can fail with errc::active. So do not use this on an object that threads lock at
-    /// the same time.
+    /// the same time. A reader that is not the last one leaves as with release_nowait(), and gets no event.
     [[nodiscard]] bool release_begin()
     {
         bool pending = false;

@@ -22,8 +22,8 @@ const (
 	firstRound = time.Second
 	// They stop doubling here if the server answers, and only members are silent.
 	longestUnclearRound = 4 * time.Second
-	// A shorter rest of the time is added to the round before it.
-	shortestLastRound = 2 * time.Second
+	// A shorter rest of the time is added to the round before it. So usual deadlines are not split at all.
+	shortestLastRound = 5 * time.Second
 )
 
 // patienceOf returns how long the library may wait for a caller with this context.

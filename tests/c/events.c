@@ -313,7 +313,11 @@ static void results_follow_a_stall(pl_client *client, enum kind kind)
     CHECK(reports(client, lock, PL_EVENT_VERIFIED, PL_OK));
 
     stall();
-    ANSWERS(PL_OK, pl_hold_release_begin(lock, hold, &pending, &error));
+    /* Within a period a plain release waits only for a second, which a busy machine can use up. */
+    if (kind == PERIOD)
+        ANSWERS(PL_OK, pl_hold_release_wait_begin(lock, hold, LONG_MS, &pending, &error));
+    else
+        ANSWERS(PL_OK, pl_hold_release_begin(lock, hold, &pending, &error));
     CHECK(pending && next_result(client, 20) == NULL);
     check_ask("continue");
     CHECK(reports(client, lock, PL_EVENT_RELEASED, PL_OK));

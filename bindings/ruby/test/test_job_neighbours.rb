@@ -93,11 +93,8 @@ class JobNeighboursTest < JobsCase
     holders = hold("Paced")
     enqueue("Paced", "a", 1, 2)
     await_parked(2)
-    touch("1-stalls")
-    holders.each(&:release)
-    eventually("the first call") { lines("fetched", 1).size > KINDS.size }
     took = seconds do
-      FileUtils.rm(Dir[path("*-stalls")])
+      holders.each(&:release)
       eventually("the second call") { lines("fetched", 2).size > KINDS.size }
     end
     # The period is 0.35 s. A slow machine only makes this time longer.

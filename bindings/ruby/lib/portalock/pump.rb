@@ -46,6 +46,8 @@ module Portalock
 
     # Closes the handle of the client. It is freed after the pending releases, whose events would be dropped with it.
     def close(handle)
+      # If the GC took an inbox with a pending release, nothing would free the client.
+      @closing = inboxes
       handle.retire
       @closed_client = handle
       finish_close
