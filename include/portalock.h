@@ -77,11 +77,6 @@
 #define PL_HOLDER_ID_SIZE 33
 
 /**
- * How many pauses a single attempt waits out. A rolling update of three servers can change the master three times.
- */
-#define MOST_PAUSES 3
-
-/**
  * The settings for one Redis server, and the connections to it. Thread-safe.
  */
 typedef struct pl_client pl_client;

@@ -14,7 +14,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from
 const DEFER_SLACK: Duration = Duration::from_millis(100);
 
 /// How many pauses a single attempt waits out. A rolling update of three servers can change the master three times.
-pub const MOST_PAUSES: u8 = 3;
+pub(crate) const MOST_PAUSES: u8 = 3;
 
 /// The holder in a message, if it may be the very thread that waits.
 pub(crate) const THIS_PROCESS: &str = "this process";
