@@ -29,8 +29,9 @@ const LOOK_EVERY: Time = Time::from_secs(1);
 const ASK_EVERY: Time = Time::from_secs(4);
 /// A line with more waiters is long. They can rely on each other to notice a fault.
 const SHORT: u32 = 32;
-/// In a line with more waiters, short acquires that follow a timeout may give up their places early.
-const OVERLOADED: u32 = 2 * SHORT;
+/// In a line with more waiters, short acquires that follow a timeout give up their places early. It has to be well below the
+/// length at which they stay out of the line, because the line then settles at that length.
+const OVERLOADED: u32 = 40;
 /// A line of unknown length counts as long, but not as so long that a waiter gives up.
 const LEAST_GUESS: u32 = 40;
 /// Each call that passes over waiters goes to twice as many as the one before, up to this number.
@@ -216,7 +217,7 @@ impl Line {
     /// Waiters that all time out would only slow down the server, until nobody is served.
     fn is_hopeless(&self, now: Time, waiter: Waiter) -> bool {
         let needed = now.saturating_mul(self.length.saturating_mul(2));
-        self.length > 2 * OVERLOADED && waiter.gives_up_at.is_some_and(|end| end < needed)
+        self.length > 2 * SHORT && waiter.gives_up_at.is_some_and(|end| end < needed)
     }
 
     /// Leaves the line for a seat. Returns the id after which the contender has to join. Then it has to
