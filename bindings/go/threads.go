@@ -1,3 +1,5 @@
+//go:build cgo
+
 package portalock
 
 // threadLimit limits the calls of one kind that are in the library at a time. The runtime gives a thread of the operating
