@@ -30,8 +30,14 @@ use crate::runs::setting;
 const SEEDS: u64 = 200;
 
 /// Few seeds show these faults. So the search begins with one that has.
-const RARE: [(Slip, u64); 2] =
-    [(Slip::Client(Mutant::RenewAtArrival), 343), (Slip::Client(Mutant::KeepEarlyEntry), 76)];
+const RARE: [(Slip, u64); 6] = [
+    (Slip::Client(Mutant::RenewAtArrival), 336),
+    (Slip::Client(Mutant::KeepEarlyEntry), 76),
+    (Slip::Client(Mutant::LeaveAloud), 39),
+    (Slip::Client(Mutant::SendPeriodOnce), 18),
+    (Slip::Client(Mutant::SentinelMayBeAlone), 20),
+    (Slip::Client(Mutant::ThreeSentinelsAreAll), 174),
+];
 
 /// [`Plan::draw`] or [`Plan::varied`].
 type Draw = fn(u64, Option<&[Fault]>, Option<Slip>) -> Plan;
