@@ -108,7 +108,7 @@ pub(super) struct Attempt<C> {
     pub(super) ahead: Option<usize>,
     /// Whether that number is up to date.
     pub(super) is_queued: bool,
-    silence: Silence,
+    pub(super) silence: Silence,
     /// Before this time the server makes no reservation.
     deferred_until: Option<Instant>,
     /// What it waits for, if that is no holder.
@@ -195,7 +195,7 @@ impl<C: Clone> Acquire<C> {
         &mut self,
         event: RequestEvent,
         notices: &mut VecDeque<Notice>,
-        unavailable: Duration,
+        settings: &Settings,
         now: Instant,
     ) -> bool {
         let Stage::Attempting(attempt) = &mut self.stage else { return false };
@@ -209,7 +209,7 @@ impl<C: Clone> Acquire<C> {
         match event {
             RequestEvent::Blocked(obstacle) => {
                 attempt.obstacle = obstacle;
-                self.notify(RequestEvent::Queued(0), notices, unavailable, now);
+                self.notify(RequestEvent::Queued(0), notices, settings, now);
                 notices.extend(obstacle.map(|obstacle| match obstacle {
                     Obstacle::Period(end) => Notice::InPeriod(end),
                     Obstacle::Pause(end) => Notice::Deferred(end),
@@ -237,11 +237,14 @@ impl<C: Clone> Acquire<C> {
             RequestEvent::Unanswered => {
                 (self.has_waited, self.stalled_by) = (true, None);
                 attempt.silence.note_late();
-                if attempt.silence.is_lasting(unavailable, now) {
+                if attempt.silence.is_lasting(settings.timing.unavailable, now) {
                     self.tell_silence(notices);
                 }
             }
-            RequestEvent::Scanning(is_scanning) => attempt.silence.note_scan(is_scanning, now),
+            RequestEvent::Scanning(is_scanning) => {
+                attempt.silence.note_scan(is_scanning, now);
+                return is_scanning && settings.is_gate;
+            }
             RequestEvent::Hindered(what) => attempt.silence.note_hindrance(what),
             RequestEvent::Freed => attempt.is_hand_over = attempt.ahead.is_some(),
             _ => {}

@@ -169,6 +169,11 @@ impl<C: Clone> Machine<C> {
         self.acquiring()?.attempt()?.ahead
     }
 
+    /// Since when the current acquire scans for silent members.
+    pub fn scans_since(&self) -> Option<Instant> {
+        self.acquiring()?.attempt()?.silence.since
+    }
+
     /// The end of a new master's pause for which the current acquire waits.
     pub fn deferred_until(&self, now: Instant) -> Option<Instant> {
         self.acquiring()?.pause_ends(now).filter(|end| now < *end)
@@ -432,12 +437,7 @@ impl<C: Clone> Machine<C> {
                 notices.push_back(Notice::Orphaned(attempt, Orphan::Reservation(entry)));
             }
             (State::Acquiring(acquire), event) => {
-                return acquire.notify(
-                    event,
-                    notices,
-                    self.settings.timing.unavailable,
-                    now.instant,
-                );
+                return acquire.notify(event, notices, &self.settings, now.instant);
             }
             (State::Held(_) | State::Suspended(..), event) => {
                 return self.notify_holder(event, now);

@@ -44,6 +44,8 @@ pub struct Settings {
     pub(super) has_periods: bool,
     /// Whether a released hold stays a member until the end of a period that the server keeps.
     pub(super) lingers: bool,
+    /// Whether it is the gate of a semaphore, whose recipe acts on a scan.
+    pub(super) is_gate: bool,
     pub(super) tokens: Option<Tokens>,
     pub(super) usage: Usage,
 }
@@ -73,6 +75,7 @@ impl Settings {
             hold_at_most: options.hold_at_most,
             has_periods: options.has_periods(),
             lingers: options.linger,
+            is_gate: options.is_gate,
             tokens: options
                 .fencing_clock
                 .then_some(timed)

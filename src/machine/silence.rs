@@ -11,7 +11,7 @@ pub(super) struct Silence {
     /// Whether an answer was ever late.
     was_late: bool,
     /// Since when the waiter searches for silent members.
-    since: Option<Instant>,
+    pub(super) since: Option<Instant>,
     /// The command against them that the server refuses, with its error.
     hindrance: Option<Arc<str>>,
 }

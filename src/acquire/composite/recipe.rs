@@ -134,6 +134,8 @@ pub struct PartProgress {
     pub(crate) pause_ends: Option<Instant>,
     /// It cannot use its server, and goes on trying.
     pub(crate) is_stalled: bool,
+    /// Since when it scans for silent members. Only a few waiters of a lock do that.
+    pub(crate) scans_since: Option<Instant>,
 }
 
 impl PartProgress {
@@ -144,6 +146,7 @@ impl PartProgress {
             ahead: machine.ahead().unwrap_or(0),
             pause_ends: machine.deferred_until(now),
             is_stalled: machine.is_stalled(),
+            scans_since: machine.scans_since(),
         }
     }
 

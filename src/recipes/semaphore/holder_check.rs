@@ -1,4 +1,5 @@
-//! Asks the holders of all slots for a sign of life, for the whole queue. A client does that with its own slots in hand.
+//! Asks the holders of all slots for a sign of life, for the whole queue. A client does that with its own slots in hand,
+//! or while it waits for a silent member of the gate.
 //!
 //! It waits at each used slot until the holder answers. At a silent one that begins a reap scan, whose note on the server lets a
 //! later check end the holder.
@@ -6,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use super::census::{Counting, Scope};
-use super::demand::{Demand, SIZE, SLOTS};
+use super::demand::{Demand, SLOTS};
 use crate::acquire::{Limit, Parts};
 use crate::protocol::Terms;
 
@@ -25,11 +26,18 @@ pub(super) struct HolderCheck {
 }
 
 impl HolderCheck {
-    pub(super) fn new(own: &[usize], demand: &Demand, limit: Limit, now: Instant) -> Self {
+    /// It counts the slots on the connection of `part`, and leaves out the `own` ones.
+    pub(super) fn new(
+        part: usize,
+        own: &[usize],
+        demand: &Demand,
+        limit: Limit,
+        now: Instant,
+    ) -> Self {
         // A holder without a session timeout gets no note, so one check has to outlast its `unavailable_timeout`.
         let time = limit.bounded(now + demand.patience() * 3).saturating_duration_since(now) / 2;
         Self {
-            counting: Some(Counting::new(SIZE, Scope { slots: true, ..Scope::default() })),
+            counting: Some(Counting::new(part, Scope { slots: true, ..Scope::default() })),
             unanswered: (0..demand.permits()).filter(|slot| !own.contains(slot)).collect(),
             begun: now,
             ends_at: now + time.min(LONGEST),

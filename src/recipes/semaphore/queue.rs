@@ -6,6 +6,7 @@ use std::time::Instant;
 use super::census::{Census, Counting, Scope};
 use super::demand::{BUSY_GATE, Demand, PLAIN, SIZE, SLOTS};
 use super::gathering::Gathering;
+use super::holder_check::HolderCheck;
 use super::offers::Offers;
 use super::reservations::Reservations;
 use super::trial::{Outcome, SizeCheck, Trial};
@@ -25,7 +26,7 @@ pub(super) enum Entrance {
 }
 
 pub(super) struct Queue {
-    /// From when on a mere count can refuse it.
+    /// Before this time a count of the slots cannot refuse a try. The client to which it has yielded may still give the slot up.
     refusable_at: Instant,
     step: Step,
     offers: Offers,
@@ -42,11 +43,15 @@ pub(super) struct Queue {
     size: SizeCheck,
     /// Whether the holders of all slots have answered it.
     has_met_holders: bool,
+    /// The start of the latest scan at the gate during which it has checked the slots.
+    checked_scan: Option<Instant>,
 }
 
 enum Step {
     /// It waits for the gate, or for an offer.
     Waiting,
+    /// It waits likewise, and meanwhile looks for silent members of the slots.
+    Checking(HolderCheck),
     Offered(Trial),
     /// In the next two steps it holds the gate.
     Counting(Counting),
@@ -74,6 +79,7 @@ impl Queue {
             offered_by: None,
             size: SizeCheck::Joining,
             has_met_holders: false,
+            checked_scan: None,
         }
     }
 
@@ -148,8 +154,18 @@ impl Queue {
                     Some(Step::Offered(Trial::new(slot, false)))
                 }
                 _ if holds_gate => self.lead(demand, parts, limit),
-                _ => self.follow(demand, parts)?,
+                _ => match self.check_slots(demand, parts, limit) {
+                    Some(check) => Some(Step::Checking(check)),
+                    None => self.follow(demand, parts)?,
+                },
             },
+            (Step::Checking(check), _) => {
+                let has_offer = self.offers.takes_offers() && self.offers.offer().is_some();
+                (holds_gate || has_offer || check.advance(demand, parts)).then(|| {
+                    parts.give_up_from(SLOTS);
+                    Step::Waiting
+                })
+            }
             (Step::Offered(trial), _) => trial.advance(demand, parts, limit)?.map(|outcome| {
                 match outcome {
                     Outcome::Held => return Step::Done(vec![trial.slot]),
@@ -209,6 +225,25 @@ impl Queue {
         Ok(draws_now.then_some(Step::Waiting))
     }
 
+    /// Begins one check of the slots for each lasting silence at the gate. A dead host often has members at both. With the notes
+    /// of the check, their times to be reaped run side by side, and not one after the other.
+    fn check_slots(
+        &mut self,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+        limit: Limit,
+    ) -> Option<HolderCheck> {
+        let since = parts.progress(self.gate()).scans_since?;
+        if demand.is_try(limit)
+            || self.checked_scan == Some(since)
+            || !parts.is_due(since + demand.patience() / 2)
+        {
+            return None;
+        }
+        self.checked_scan = Some(since);
+        Some(HolderCheck::new(self.gate(), &[], demand, limit, parts.now()))
+    }
+
     /// Decides when the holder of the gate stops waiting for an offer. Only at the slots does it find silent holders, so a short
     /// acquire spends most of its time there.
     fn lead(&mut self, demand: &Demand, parts: &mut dyn Parts, limit: Limit) -> Option<Step> {
@@ -247,7 +282,7 @@ impl Queue {
     /// Names the pause, if that is why the time is up.
     fn explain(&self, error: Error, parts: &mut dyn Parts) -> Error {
         match (&self.step, &self.reservations) {
-            (Step::Waiting | Step::Offered(_), Some(reservations))
+            (Step::Waiting | Step::Checking(_) | Step::Offered(_), Some(reservations))
                 if error.status() == Status::Timeout =>
             {
                 reservations.pause(self.gate(), parts).unwrap_or(error)

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::demand::{Demand, LOBBY};
+use super::demand::{Demand, LOBBY, SIZE};
 use super::holder_check::HolderCheck;
 use super::lobby::{Exit, Lobby};
 use super::offers::OfferQueue;
@@ -159,7 +159,7 @@ impl Semaphore {
                     Some(slots) if queue.has_to_check() && !demand.is_try(limit) => {
                         queue.leave(demand, parts);
                         Step::Checking(
-                            Box::new(HolderCheck::new(&slots, demand, limit, now)),
+                            Box::new(HolderCheck::new(SIZE, &slots, demand, limit, now)),
                             slots,
                         )
                     }

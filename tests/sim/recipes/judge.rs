@@ -8,9 +8,6 @@ use portalock::{Error, Status, Wait};
 use super::plan::{Fault, Kind, Plan};
 use crate::agenda::{MS, Moment, SECOND};
 
-/// For how long a unit may stay with a holder that has stopped, while others wait for it all the time.
-const WITH_THE_DEAD: Moment = 10 * SECOND;
-
 struct Acquire {
     begun: Moment,
     /// When it last could not have been served.
@@ -37,6 +34,8 @@ pub struct Judge {
     doubtful: Vec<(usize, Moment)>,
     /// The units whose holders have stopped: since when others have wanted each, and when its holder goes on.
     pub with_the_dead: BTreeMap<u32, Range<Moment>>,
+    /// For how long a unit may stay with such a holder, while others wait for it all the time.
+    pub reclaim_within: Moment,
     pub grants: Vec<Grant>,
     pub refusals: u64,
     /// How many units were held in each millisecond.
@@ -56,6 +55,7 @@ impl Judge {
             doubtful,
             grants,
             with_the_dead: BTreeMap::new(),
+            reclaim_within: 10 * SECOND,
             refusals: 0,
             in_use,
         }
@@ -188,7 +188,7 @@ impl Judge {
         for (unit, time) in &mut self.with_the_dead {
             if self.acquires.is_empty() {
                 time.start = now;
-            } else if time.start + WITH_THE_DEAD < now {
+            } else if time.start + self.reclaim_within < now {
                 let what =
                     format!("dead: unit {unit} is with a stopped holder since {}", time.start);
                 self.violation.get_or_insert(what);

@@ -161,30 +161,39 @@ fn the_judge_finds_permits_that_stay_with_the_dead() {
     assert!(world.judge.violation.is_some_and(|what| what.starts_with("dead")));
 }
 
-/// The waiters of one process have one place at the gate. So the dead are threads of few processes, or of one each.
+/// The waiters of one process have one place at the gate. So the dead are threads of few processes, or of one each. The slots have
+/// silent members too if the holders die, or with `reconnect`, for which the first waiter has a second connection.
 #[test]
 fn free_permits_do_not_stay_with_any_number_of_dead_waiters() {
-    for (seed, (dead, processes)) in
-        (0..).zip([(30, 1), (30, 30), (100, 100), (100, 100), (1_000, 200)])
+    let crowds = [(30, 1), (30, 30), (100, 100)].into_iter().flat_map(|crowd| {
+        [(false, false), (true, false), (false, true), (true, true)].map(|kind| (crowd, kind))
+    });
+    for (seed, ((dead, processes), (reconnects, holders_die))) in
+        (0..).zip(crowds.chain([((1_000, 200), (false, true))]))
     {
         let once = |host, starts| Role { starts, think: 1 << 50, ..Role::busy(host, 2, MS) };
         let waiters =
             (0..dead).map(|number| once(2 + number % processes, 500 * MS + number as u64 * MS));
-        let roles = [once(1, 3 * SECOND), once(0, 0), once(0, 0)].into_iter().chain(waiters);
-        let (death, reconnects) = (4 * SECOND, seed == 3);
-        // With `reconnect`, the first waiter has a second connection at the slots, which is reaped after that at the gate.
-        let limit = if reconnects { 20 * SECOND } else { 15 * SECOND };
-        let stops = (2..2 + processes).map(|host| (death, Fault::Stop(host, 600 * SECOND)));
-        let world = run(Plan {
+        let live = || Role { starts: 3 * SECOND, ..Role::busy(1, 2, 600 * SECOND) };
+        let roles = [live(), live(), once(0, 0), once(0, 0)].into_iter().chain(waiters);
+        let (death, limit) = (4 * SECOND, 15 * SECOND);
+        let hosts = (2..2 + processes).chain(holders_die.then_some(0));
+        let stops = hosts.map(|host| (death, Fault::Stop(host, 600 * SECOND)));
+        let mut world = World::new(Plan {
             seed,
             distances: vec![MS; 2 + processes],
-            faults: stops.chain([(0, Fault::StallWork(death))]).collect(),
+            faults: stops.chain([(0, Fault::StallWork(death + MS))]).collect(),
             reconnects,
             ..Plan::calm(roles, death + limit)
         });
-        let grant = world.judge.grants.iter().find(|grant| grant.thread == 0);
-        println!("{dead} dead: {:?} ms", grant.map(|grant| (grant.at - death) / MS));
-        assert!(grant.is_some_and(|grant| grant.at > death), "seed {seed}");
+        world.judge.reclaim_within = limit;
+        world.run_until(world.plan.end);
+        assert_eq!(world.judge.violation, None, "seed {seed}");
+        for thread in [0, 1] {
+            let grant = world.judge.grants.iter().find(|grant| grant.thread == thread);
+            println!("{dead} dead: {:?} ms", grant.map(|grant| (grant.at - death) / MS));
+            assert!(grant.is_some_and(|grant| grant.at > death), "seed {seed}");
+        }
     }
 }
 
