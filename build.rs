@@ -20,6 +20,8 @@ mod pages;
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rustc-check-cfg=cfg(instrumented)"); // set by `./dev sanitize`
+    println!("cargo:rustc-check-cfg=cfg(portalock_prebuilt)"); // set by `./dev package`
+    println!("cargo:rustc-check-cfg=cfg(like_macos)"); // set by `./dev check`
     name_the_shared_object();
     #[cfg(feature = "command")]
     assets::make();

@@ -15,6 +15,8 @@ mod resolver;
 mod socket;
 mod stream;
 #[cfg(feature = "tls")]
+mod system_roots;
+#[cfg(feature = "tls")]
 mod tls;
 #[cfg(not(feature = "tls"))]
 #[path = "no_tls.rs"]

@@ -16,6 +16,7 @@ use rustls::{
 };
 
 use super::pem::{self, certificates, directory, unreadable};
+use super::system_roots;
 pub(crate) use super::tls_fault::tls_error_text;
 use super::tls_files::TlsFiles;
 use super::validity::{HORIZON, Validity};
@@ -144,7 +145,7 @@ fn roots(ca_file: Option<&Path>) -> Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     let Some(path) = ca_file else {
         // Some systems have certificates that cannot be parsed. They are left out.
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(system_roots::load());
         if roots.is_empty() {
             let text = "the system has no CA certificates; set tls_ca_file to a file that has some";
             let none = || Error::new(Status::Tls, text);
