@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
+
+use once_cell::race::OnceBox;
 
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
@@ -60,7 +62,7 @@ pub enum EventKind {
 
 /// The events of a client and its locks. The queue exists only after the application has asked for it.
 #[derive(Debug, Default)]
-pub(crate) struct EventQueue(OnceLock<Events>);
+pub(crate) struct EventQueue(OnceBox<Events>);
 
 impl EventQueue {
     /// Returns the queue, and creates it at the first call.
@@ -69,7 +71,7 @@ impl EventQueue {
             return Ok(events);
         }
         let new = Events::new()?;
-        Ok(self.0.get_or_init(|| new))
+        Ok(self.0.get_or_init(|| Box::new(new)))
     }
 
     /// The queue, if it exists.

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
+
+use once_cell::race::OnceBox;
 
 use super::callbacks::{AcquiredCallback, Callback, CallbackSlot, LostCallback, Retired};
 use super::events::{Event, EventKind, EventQueue};
@@ -14,6 +15,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::loss::Loss;
 use crate::base::mutex::lock;
+use crate::base::oneshot::Sender;
 use crate::base::options::{LockOptions, Wait};
 use crate::keepalive::{Pool, dispatch};
 use crate::machine::{HoldId, closed_error, lost_error, not_held_error};
@@ -40,7 +42,7 @@ pub(crate) struct Handle {
     /// Whether the present acquire, or else the next, is a campaign after a lost term.
     follows_term: AtomicBool,
     latest_hold: AtomicU64,
-    pub(crate) on_wait: OnceLock<fn(WaitReason<'_>)>,
+    pub(crate) on_wait: OnceBox<fn(WaitReason<'_>)>,
     on_lost: CallbackSlot<Loss>,
     on_acquired: CallbackSlot<Result<()>>,
     reports: Mutex<Reports>,
@@ -91,7 +93,7 @@ impl Handle {
             closed: AtomicBool::new(false),
             follows_term: AtomicBool::new(false),
             latest_hold: AtomicU64::new(0),
-            on_wait: OnceLock::new(),
+            on_wait: OnceBox::new(),
             on_lost: CallbackSlot::default(),
             on_acquired: CallbackSlot::default(),
             reports: Mutex::default(),
@@ -193,7 +195,7 @@ impl Handle {
         reports.troubles.clear();
         match reports.outlet.take() {
             None => {}
-            Some(Outlet::Thread(sender)) => drop(sender.send(outcome)),
+            Some(Outlet::Thread(sender)) => sender.send(outcome),
             Some(Outlet::Queue) => self.report(EventKind::Acquired(outcome)),
             Some(Outlet::Callback(done)) => {
                 let handle = self.clone();

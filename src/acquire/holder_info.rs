@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use once_cell::sync::Lazy;
+use once_cell::race::OnceBox;
 
 use crate::base::fork::PerProcess;
 use crate::base::options::LockOptions;
 use crate::protocol::wire::HolderInfo;
 
-static HOST: Lazy<Arc<str>> = Lazy::new(host_name);
+static HOST: OnceBox<Arc<str>> = OnceBox::new();
 
 /// The information about a lock, if its options allow it. The time comes later, because it changes.
 pub(crate) fn of(options: &LockOptions) -> Option<HolderInfo> {
     options.disclose.then(|| HolderInfo {
-        host: Some(HOST.clone()),
+        host: Some(HOST.get_or_init(|| Box::new(host_name())).clone()),
         pid: pid(),
         label: options.label.clone(),
         ..HolderInfo::default()

@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::alarm::Alarm;
@@ -15,6 +15,7 @@ use super::process_holds::ProcessHold;
 use super::tally::Tally;
 use super::wait_reason::WaitReason;
 use crate::base::error::{Error, Status};
+use crate::base::first_time::FirstTime;
 use crate::base::mutex::lock;
 use crate::keepalive::{Connection, LoginRetry, Pool, uptime, wake};
 use crate::machine::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, pause_hint};
@@ -427,7 +428,7 @@ pub(super) fn now() -> Now {
 }
 
 fn warn_of_invisible_period() {
-    static SAID: Once = Once::new();
+    static SAID: FirstTime = FirstTime::new();
     SAID.call_once(|| log::warn!(
         target: "portalock::setup",
         "this client cannot see periods, so a job can run again during a period whose holder has exited: allow \

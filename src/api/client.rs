@@ -1,8 +1,10 @@
 //! The client: it makes locks, and asks the server single questions.
 
 use std::os::fd::RawFd;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use once_cell::race::OnceBox;
 
 use super::lock::Lock;
 use crate::acquire::{
@@ -25,7 +27,7 @@ use crate::server::Dialogue;
 pub struct Client {
     pub(crate) pool: Arc<Pool>,
     pub(crate) events: Arc<EventQueue>,
-    sharing: Arc<OnceLock<Arc<Pool>>>,
+    sharing: Arc<OnceBox<Arc<Pool>>>,
     pub(crate) lingering: Arc<Lingering>,
     pub(crate) refusals: Arc<Refusals>,
 }
@@ -184,7 +186,7 @@ impl Client {
 
     /// Returns the pool whose locks share connections, whatever the options of the client say.
     pub(crate) fn sharing_pool(&self) -> &Arc<Pool> {
-        self.sharing.get_or_init(|| self.pool.sharing())
+        self.sharing.get_or_init(|| Box::new(self.pool.sharing()))
     }
 
     /// The pool for a few locks with these options. A program can have any number of periods, also after it has dropped

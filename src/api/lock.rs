@@ -101,7 +101,7 @@ impl Lock {
     /// first one counts. For the command.
     #[doc(hidden)]
     pub fn on_wait(&self, listener: fn(WaitReason<'_>)) {
-        let _ = self.core.handle().on_wait.set(listener);
+        let _ = self.core.handle().on_wait.set(Box::new(listener));
     }
 
     /// Ends a hold without a question to the server. So nothing can clear the doubt about a hold that is past its deadline.

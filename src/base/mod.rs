@@ -5,6 +5,7 @@
 
 pub(crate) mod descriptors;
 pub(crate) mod error;
+pub(crate) mod first_time;
 pub(crate) mod fork;
 pub(crate) mod glob;
 pub(crate) mod log_entry;

@@ -1,40 +1,81 @@
 //! Lets a thread wait for one value from another thread.
+//!
+//! A channel would park the thread. On macOS, a thread that has parked before a fork crashes when it parks in the child,
+//! which does not inherit the Mach semaphore. A mutex with a condition variable is safe.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::mutex::lock;
 
+#[derive(Debug)]
 pub(crate) struct Oneshot<T> {
-    value: Mutex<Option<T>>,
-    is_set: Condvar,
+    state: Mutex<State<T>>,
+    sender_gone: Condvar,
 }
 
-impl<T: Send> Oneshot<T> {
-    /// Returns the callback that sets the value, and the place to wait for it.
-    pub(crate) fn with_sender() -> (impl FnOnce(T) + Send, Arc<Self>) {
-        let receiver = Arc::new(Self { value: Mutex::new(None), is_set: Condvar::new() });
-        let own = receiver.clone();
-        let send = move |value| {
-            *lock(&own.value) = Some(value);
-            own.is_set.notify_one();
-        };
-        (send, receiver)
+#[derive(Debug)]
+struct State<T> {
+    value: Option<T>,
+    has_sender: bool,
+}
+
+/// Dropping it ends all waits, also after a panic.
+pub(crate) struct Sender<T>(Arc<Oneshot<T>>);
+
+impl<T> Oneshot<T> {
+    pub(crate) fn with_sender() -> (Sender<T>, Arc<Self>) {
+        let state = Mutex::new(State { value: None, has_sender: true });
+        let receiver = Arc::new(Self { state, sender_gone: Condvar::new() });
+        (Sender(receiver.clone()), receiver)
     }
 
-    pub(crate) fn wait(&self) -> T {
-        let mut value = lock(&self.value);
-        loop {
-            if let Some(value) = value.take() {
-                return value;
-            }
-            value = self.is_set.wait(value).unwrap_or_else(PoisonError::into_inner);
-        }
+    /// Waits without a limit. `None` if the sender is gone and no value is left.
+    pub(crate) fn wait(&self) -> Option<T> {
+        let woken = self.sender_gone.wait_while(lock(&self.state), |state| state.has_sender);
+        woken.unwrap_or_else(PoisonError::into_inner).value.take()
     }
 
     pub(crate) fn wait_for(&self, timeout: Duration) -> Option<T> {
-        let woken =
-            self.is_set.wait_timeout_while(lock(&self.value), timeout, |value| value.is_none());
-        woken.unwrap_or_else(PoisonError::into_inner).0.take()
+        let state = lock(&self.state);
+        let woken = self.sender_gone.wait_timeout_while(state, timeout, |state| state.has_sender);
+        woken.unwrap_or_else(PoisonError::into_inner).0.value.take()
+    }
+}
+
+impl<T> Sender<T> {
+    pub(crate) fn send(self, value: T) {
+        lock(&self.0.state).value = Some(value);
+    }
+}
+
+impl<T> Drop for Sender<T> {
+    fn drop(&mut self) {
+        lock(&self.0.state).has_sender = false;
+        self.0.sender_gone.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_waits_end_with_the_sender_and_one_gets_its_value() {
+        for value in [Some(7), None] {
+            let (sender, receiver) = Oneshot::with_sender();
+            std::thread::scope(|scope| {
+                let waits = [(); 2].map(|()| scope.spawn(|| receiver.wait()));
+                assert_eq!(receiver.wait_for(Duration::from_millis(20)), None);
+                assert!(!waits.iter().any(|wait| wait.is_finished()));
+                match value {
+                    Some(value) => sender.send(value),
+                    None => drop(sender),
+                }
+                let mut results = waits.map(|wait| wait.join().unwrap());
+                results.sort_unstable();
+                assert_eq!(results, [None, value]);
+            });
+        }
     }
 }

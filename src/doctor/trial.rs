@@ -1,12 +1,12 @@
 //! Takes a lock that nobody else uses, contends for it, and hands it over.
 
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use super::finding::Finding;
 use super::scripts::unused_name;
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
+use crate::base::oneshot::Oneshot;
 use crate::base::options::{LockOptions, MAX_SPAN, Wait};
 use crate::base::threads;
 use crate::server::GARBLING_SETTING;
@@ -21,13 +21,12 @@ impl Client {
     pub fn try_a_lock(&self, name: Option<&str>, timeout: Duration) -> Finding {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let (client, unused) = (self.without_events(), unused_name(name.unwrap_or("portalock")));
-        let (done, outcome) = mpsc::channel();
+        let (done, outcome) = Oneshot::with_sender();
         // An acquire can outlast its timeout at a silent server, and the doctor must not.
-        let started = threads::spawn("portalock-trial", move || {
-            drop(done.send(run(&client, &unused, until)))
-        });
+        let started =
+            threads::spawn("portalock-trial", move || done.send(run(&client, &unused, until)));
         let outcome = match started {
-            Ok(()) => outcome.recv_timeout(timeout).unwrap_or_else(|_| Ok(out_of_time())),
+            Ok(()) => outcome.wait_for(timeout).unwrap_or_else(|| Ok(out_of_time())),
             Err(error) => Err(Error::new(Status::Internal, format!("no thread: {error}"))),
         };
         let finding = outcome.unwrap_or_else(|error| of_failure(&error, name.is_some()));
@@ -48,14 +47,19 @@ fn run(client: &Client, name: &str, until: Instant) -> Result<Finding> {
         Err(error) => return Err(error),
         Ok(()) => return holder.verify(left()).map(|()| of_two_holders()),
     }
-    let (done, granted) = mpsc::channel();
-    let tell = Box::new(move |outcome: &Result<()>| drop(done.send(outcome.clone())));
+    let (done, granted) = Oneshot::with_sender();
+    let mut done = Some(done);
+    let tell = Box::new(move |outcome: &Result<()>| {
+        if let Some(done) = done.take() {
+            done.send(outcome.clone());
+        }
+    });
     waiter.start_acquire(None, Wait::For(left()), Some(tell))?;
     // The waiter joins and pings during these round trips.
     holder.verify(left())?;
     holder.verify(left())?;
     holder.release()?;
-    let Ok(outcome) = granted.recv_timeout(left()) else { return Ok(out_of_time()) };
+    let Some(outcome) = granted.wait_for(left()) else { return Ok(out_of_time()) };
     outcome?;
     waiter.release_wait(left())?;
     Ok(Finding::fine(NAME, "a lock was acquired, refused to a second client, and handed over"))

@@ -3,23 +3,20 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+#[cfg(all(any(target_os = "linux", target_os = "android"), not(like_macos)))]
+const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+/// On macOS this one counts suspends. Other systems may leave them out.
+#[cfg(not(all(any(target_os = "linux", target_os = "android"), not(like_macos))))]
+const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
+
 /// The time since the start of the machine.
-#[cfg(any(target_os = "linux", target_os = "android"))]
 pub(crate) fn uptime() -> Duration {
     // rustix would bypass the C library, through which `Instant` reads. A program that replaces the clocks there, as
     // libfaketime does, has to change both.
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid place for the result.
-    unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &mut time) };
+    unsafe { libc::clock_gettime(CLOCK, &mut time) };
     Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec.try_into().unwrap_or(0))
-}
-
-/// The time since the first call. Here, suspends are not noticed.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
-pub(crate) fn uptime() -> Duration {
-    use std::{sync::LazyLock, time::Instant};
-    static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
-    FIRST.elapsed()
 }
 
 /// An uptime that only moves forward, and that threads share without a mutex.

@@ -1,15 +1,14 @@
 //! An election: the leader is the holder of a lock, and the other candidates wait for it.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use crate::api::{Client, Event, EventKind, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
-use crate::base::mutex::lock;
+use crate::base::oneshot::Oneshot;
 use crate::base::options::{LockOptions, Wait};
 use crate::keepalive::{Awaiting, KeepAlive, spawn};
 use crate::protocol::Mode;
@@ -42,7 +41,7 @@ pub struct Election {
     client: Client,
     thread: ThreadId,
     /// Its sender is dropped at the end of the thread.
-    ended: Mutex<Receiver<()>>,
+    ended: Arc<Oneshot<()>>,
 }
 
 impl Client {
@@ -71,19 +70,19 @@ impl Client {
         client.event_descriptor()?;
         // A campaign that this call has accepted must not end for lack of a thread.
         KeepAlive::get()?;
-        let ((end, ended), (start, started)) = (channel(), channel());
+        let ((end, ended), (start, started)) = (Oneshot::with_sender(), Oneshot::with_sender());
         let candidate = Candidate { lock: lock.clone(), client: client.clone(), wait };
         let work = move || {
-            let _ = start.send(thread::current().id());
+            start.send(thread::current().id());
             candidate.run(tell);
-            drop::<Sender<()>>(end);
+            drop(end);
         };
-        let no_thread = |why: &dyn std::error::Error| {
+        let no_thread = |why: &dyn std::fmt::Display| {
             Error::new(Status::Internal, format!("no thread for the election: {why}"))
         };
         spawn("portalock-elect", work).map_err(|error| no_thread(&error))?;
-        let thread = started.recv().map_err(|error| no_thread(&error))?;
-        Ok(Election { lock, client, thread, ended: Mutex::new(ended) })
+        let thread = started.wait().ok_or_else(|| no_thread(&"it has ended"))?;
+        Ok(Election { lock, client, thread, ended })
     }
 }
 
@@ -104,7 +103,7 @@ impl Election {
             events.push(Event { kind, name: String::new(), tag: 0 }, &AtomicBool::new(false));
         }
         if let Some(_awaiting) = Awaiting::begin(self.thread) {
-            let _ = lock(&self.ended).recv();
+            self.ended.wait();
         }
     }
 }

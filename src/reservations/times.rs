@@ -1,10 +1,13 @@
 //! The reservation times that a client knows of. A new master has to pause for the longest one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, OnceLock};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use once_cell::race::OnceBox;
+
 use super::own_times::{OwnTime, OwnTimes};
+use crate::base::first_time::FirstTime;
 use crate::base::mutex::lock;
 use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
 
@@ -15,10 +18,10 @@ const MOST_REMEMBERED: usize = 4_096;
 #[derive(Debug, Default)]
 pub struct ReservationTimes {
     /// The parameter `reservation_time` of the URL.
-    least: OnceLock<Duration>,
+    least: OnceBox<Duration>,
     /// By the name of a lock, the longest time that its members announce, if that is not the own one.
     longest: Mutex<BTreeMap<String, Duration>>,
-    warning: OnceLock<()>,
+    warning: FirstTime,
     own: Mutex<OwnTimes>,
 }
 
@@ -28,7 +31,7 @@ impl ReservationTimes {
     }
 
     pub(crate) fn set_least(&self, span: Duration) {
-        self.least.get_or_init(|| span);
+        self.least.get_or_init(|| Box::new(span));
     }
 
     /// Notes the time of a lock object before its first claim. The object has to keep the result.
@@ -72,14 +75,14 @@ impl ReservationTimes {
         let more = announced.checked_sub(announced_in(own.id.0)?)?;
         let longer = Some(own.needed + self.extension(own) + more + drift_in(more))
             .filter(|longer| *longer > own.life)?;
-        if self.warning.set(()).is_ok() {
+        self.warning.call_once(|| {
             log::warn!(
                 target: "portalock::setup", channel = names.channel();
                 "another client has longer times, which a new client cannot know after a restart or a failover: \
                  add reservation_time={} to the URL of all clients",
                 longer.as_secs() + 1
             );
-        }
+        });
         Some(longer)
     }
 }

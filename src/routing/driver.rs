@@ -36,8 +36,8 @@ impl Target {
         reserves: bool,
         timeout: Duration,
     ) -> Result<Vec<Address>> {
-        let (send, addresses) = Oneshot::with_sender();
-        self.route(slot, reserves, send);
+        let (sender, addresses) = Oneshot::with_sender();
+        self.route(slot, reserves, |found| sender.send(found));
         addresses.wait_for(timeout).unwrap_or_else(|| Err(self.not_found_in_time()))
     }
 
@@ -47,7 +47,7 @@ impl Target {
         listener: Weak<dyn SentinelListener>,
     ) -> Result<()> {
         let Some(sentinels) = self.sentinels() else { return Ok(()) };
-        sentinels.listener.get_or_init(|| listener);
+        sentinels.listener.get_or_init(|| Box::new(listener));
         self.try_drive(|router, now| _ = router.sentinels().map(|sentinels| sentinels.watch(now)))
     }
 

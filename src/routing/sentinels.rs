@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Shutdown;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, OnceLock, Weak};
+use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
+
+use once_cell::race::OnceBox;
 
 use super::master_report;
 use super::router::{MasterReport, Poller, SentinelRoutes};
@@ -36,7 +38,7 @@ pub(crate) struct Sentinels {
     pub(super) subscribes: AtomicBool,
     /// Whether the log has said that they are too few.
     pub(super) has_warned: AtomicBool,
-    pub(super) listener: OnceLock<Weak<dyn SentinelListener>>,
+    pub(super) listener: OnceBox<Weak<dyn SentinelListener>>,
     pub(super) sockets: Mutex<BTreeMap<Poller, Weak<OwnSocket>>>,
 }
 
@@ -48,7 +50,7 @@ impl Sentinels {
             accepts_minority,
             subscribes: AtomicBool::new(true),
             has_warned: AtomicBool::new(false),
-            listener: OnceLock::new(),
+            listener: OnceBox::new(),
             sockets: Mutex::default(),
         }
     }

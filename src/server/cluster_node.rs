@@ -4,12 +4,13 @@
 //! the server is a node, and fails. Later logins ask for the number of masters. Because a user may not be allowed to ask
 //! that, each attempt also touches a key of its lock, which only one node of a cluster accepts.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
 
 use redis::Value;
 
 use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::FirstTime;
 use crate::resp::{NodeQuestions, refusal, rule, text_of};
 
 /// The node that all clients use, by the URL parameter `cluster_node`.
@@ -18,7 +19,7 @@ enum Pin {
     /// Each connection has to lead to the node with this id.
     Id(Arc<str>),
     /// The URL does not say which node it is. It has been warned of that if this is done.
-    Unverified(Once),
+    Unverified(FirstTime),
 }
 
 /// What the connections of a client know together.
@@ -32,7 +33,7 @@ impl ClusterNode {
     /// Reads the value of the URL parameter.
     pub(crate) fn pinned(value: &str) -> Option<Self> {
         let pin = match value {
-            "pinned" => Pin::Unverified(Once::new()),
+            "pinned" => Pin::Unverified(FirstTime::new()),
             id if is_id(id) => Pin::Id(id.to_ascii_lowercase().into()),
             _ => return None,
         };

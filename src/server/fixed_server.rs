@@ -1,20 +1,13 @@
 //! What `INFO` shows against the URL parameter `fixed_server=yes`.
 
-use std::sync::Once;
-
+use crate::base::first_time::FirstTime;
 use crate::resp::field;
 
 /// The warnings of one client. It gives each once.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct FixedServer {
-    of_replicas: Once,
-    of_promotion: Once,
-}
-
-impl Default for FixedServer {
-    fn default() -> Self {
-        Self { of_replicas: Once::new(), of_promotion: Once::new() }
-    }
+    of_replicas: FirstTime,
+    of_promotion: FirstTime,
 }
 
 impl FixedServer {

@@ -1,10 +1,9 @@
 //! A server may refuse `CLIENT SETNAME`. Exclusion needs no name, but other clients find a connection only by it.
 
-use std::sync::Once;
-
 use redis::{ServerError, Value};
 
 use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::FirstTime;
 use crate::resp::{Expect, refusal, rule};
 
 /// What has become of the names of a connection's members.
@@ -54,7 +53,7 @@ impl Naming {
 
 /// Warns once in a process.
 fn warn(answer: &str) {
-    static SAID: Once = Once::new();
+    static SAID: FirstTime = FirstTime::new();
     SAID.call_once(|| {
         log::warn!(
             target: "portalock::setup", answer;

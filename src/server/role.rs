@@ -6,7 +6,7 @@
 //! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a write goes with these commands,
 //! which a replica refuses as `READONLY`.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redis::Value;
@@ -15,6 +15,7 @@ use super::cluster_node::NodeCheck;
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::server::Server;
 use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::FirstTime;
 use crate::protocol::Names;
 use crate::resp::{
     Commands, Expect, NodeQuestions, RoleQuestion, hello, refusal, reply, rule, text_of, writer,
@@ -188,7 +189,7 @@ impl RoleWatch {
 
     /// Handles a reply without a role. Warns once in a process.
     fn note_refusal(&mut self, question: RoleQuestion, reply: &Value) {
-        static SAID: Once = Once::new();
+        static SAID: FirstTime = FirstTime::new();
         // The login of RESP2 asks both ways, `ROLE` last, and one answer is enough.
         let has_other_way =
             self.question.map_or(question == RoleQuestion::Hello2, |its| its != question);

@@ -1,11 +1,10 @@
 //! Warns of replies that weaken locks without making an acquire fail. Most warnings come once in a process, because every lock
 //! would repeat them.
 
-use std::sync::Once;
-
 use redis::{ServerError, Value};
 
 use crate::base::error::Status;
+use crate::base::first_time::FirstTime;
 use crate::resp::{Expect, hello, refusal, rule, script};
 
 /// Warns if the library goes on without the refused command, and the user should know.
@@ -25,7 +24,7 @@ pub(super) fn warn_of_refusal(expect: Expect, error: &ServerError, in_cluster: b
 }
 
 pub(super) fn warn_if_untested(hello: &Value) {
-    static SAID: Once = Once::new();
+    static SAID: FirstTime = FirstTime::new();
     if let Some(name) = hello::untested_name(hello) {
         SAID.call_once(|| {
             log::warn!(target: "portalock::setup", server = name.as_str(); "locks are untested on this kind of server");
@@ -39,7 +38,7 @@ pub(super) fn warn_of_refused_login(status: Status) {
 }
 
 fn warn_without_reaping(command: &str, error: &ServerError) {
-    static SAID: Once = Once::new();
+    static SAID: FirstTime = FirstTime::new();
     SAID.call_once(|| {
         let answer = refusal::shown(error);
         log::warn!(command, answer = answer.as_str(); "the server refuses a command, so silent clients cannot be \
@@ -48,7 +47,7 @@ fn warn_without_reaping(command: &str, error: &ServerError) {
 }
 
 fn warn_without_notes(error: &ServerError) {
-    static SAID: Once = Once::new();
+    static SAID: FirstTime = FirstTime::new();
     SAID.call_once(|| {
         let answer = refusal::shown(error);
         log::warn!(
@@ -60,7 +59,7 @@ fn warn_without_notes(error: &ServerError) {
 }
 
 fn warn_without_period(error: &ServerError, in_cluster: bool) {
-    static SAID: Once = Once::new();
+    static SAID: FirstTime = FirstTime::new();
     SAID.call_once(|| {
         let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
         let why = script::failure("the period", error, keys, in_cluster);

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use super::local::LocalServer;
 use super::resolver::{Found, resolve};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result, Status};
 use crate::base::oneshot::Oneshot;
 
 /// The location of a server, as it was named.
@@ -93,9 +93,11 @@ impl Location {
     /// All addresses of this location. Can block if [`needs_lookup`](Self::needs_lookup) is true. Fails if the host is
     /// unknown or has no address.
     pub(crate) fn addresses(&self) -> Result<Vec<Address>> {
-        let (send, found) = Oneshot::with_sender();
-        self.look_up(send);
-        found.wait().map(|found| found.addresses)
+        let (sender, found) = Oneshot::with_sender();
+        self.look_up(|found| sender.send(found));
+        let abandoned =
+            || Error::new(Status::Internal, "the look-up of the host has ended without a result");
+        found.wait().ok_or_else(abandoned)?.map(|found| found.addresses)
     }
 
     /// Does the same without blocking. `then` must not block either.

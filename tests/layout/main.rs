@@ -1,5 +1,6 @@
 //! The files of `src` use each other in one direction: there is no circle of files, and no layer reaches up.
 
+mod parking;
 mod retries;
 mod sources;
 

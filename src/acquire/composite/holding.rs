@@ -1,6 +1,6 @@
 //! A composite as a lock object: each function acts on all parts that are held.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::parts::loss_of_whole;
@@ -13,6 +13,7 @@ use crate::acquire::lockable::Lockable;
 use crate::acquire::operation::Operation;
 use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
+use crate::base::oneshot::Oneshot;
 use crate::base::options::Wait;
 use crate::machine::{HoldId, Release, cancelled_error, lost_error, not_held_error};
 use crate::protocol::Mode;
@@ -80,9 +81,9 @@ impl Lockable for Composite {
     }
 
     fn acquire(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<HoldId> {
-        let (sender, receiver) = mpsc::channel();
+        let (sender, receiver) = Oneshot::with_sender();
         let hold = self.begin(mode, wait, || self.handle.report_to_thread(sender))?;
-        receiver.recv().unwrap_or_else(|_| Err(cancelled_error())).map(|()| hold)
+        receiver.wait().unwrap_or_else(|| Err(cancelled_error())).map(|()| hold)
     }
 
     fn start(

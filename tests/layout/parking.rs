@@ -1,0 +1,45 @@
+//! On macOS, a thread that parks before and after a fork crashes. src/base/oneshot.rs has the safe way to wait.
+
+use std::path::Path;
+
+/// What parks a thread. `Wait::Once` does not, so `Once` is found by its constructor.
+const PARKING: [&str; 8] = [
+    "mpsc",
+    "thread::park",
+    "thread::scope",
+    "Once::new",
+    "OnceLock",
+    "LazyLock",
+    "once_cell::sync",
+    "parking_lot",
+];
+
+const EXEMPT: [&str; 4] = [
+    // The guard, which is the command's only fork, has one thread.
+    "src/bin",
+    // Only a thread that each process starts for itself receives from the channel.
+    "src/keepalive/dispatch.rs",
+    // Its `Once` is complete before the library does anything else, so a child does not wait for it again.
+    "src/base/fork.rs",
+    // Only the simulator has this file.
+    "src/resp/catalog.rs",
+];
+
+#[test]
+fn the_library_uses_no_channel_or_cell_that_parks_its_caller() {
+    let mut ahead = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    while let Some(path) = ahead.pop() {
+        if EXEMPT.iter().any(|exempt| path.ends_with(exempt)) {
+            continue;
+        }
+        if path.is_dir() {
+            ahead.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).unwrap();
+        let code = text.split("\nmod tests {").next().unwrap();
+        for word in PARKING {
+            assert!(!code.contains(word), "{path:?} has {word}: use Oneshot, FirstTime or OnceBox");
+        }
+    }
+}
