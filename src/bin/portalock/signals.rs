@@ -8,11 +8,15 @@ use std::ptr::null;
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use signal_hook::iterator::backend::SignalDelivery;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
 use crate::exit;
+
+/// Whether `si_code` tells the signals of a process from those of the system. On macOS it is 0 for both.
+const HAS_ORIGIN_CODES: bool =
+    cfg!(all(any(target_os = "linux", target_os = "android"), not(like_macos)));
 
 /// A signal that this process has received.
 #[derive(Clone, Copy, Debug)]
@@ -26,13 +30,17 @@ pub struct Notice {
 }
 
 impl Notice {
-    fn of(info: &libc::siginfo_t) -> Option<Self> {
+    fn of(info: &libc::siginfo_t, terminal_session: Option<i32>) -> Option<Self> {
         let signal = Signal::from_named_raw(info.si_signo)?;
-        let is_of_process = info.si_code <= 0;
-        // SAFETY: the system fills in this field for the signal of a process.
-        let sender = is_of_process
-            .then(|| unsafe { info.si_pid() })
-            .and_then(|pid| Pid::from_raw(pid.max(0)));
+        // SAFETY: the system fills in the whole structure, and the field is a plain number.
+        let origin = Pid::from_raw(unsafe { info.si_pid() }.max(0));
+        let is_of_process = if HAS_ORIGIN_CODES {
+            info.si_code <= 0
+        } else {
+            signal != Signal::CHILD
+                && !terminal_session.is_some_and(|session| seems_typed(signal, origin, session))
+        };
+        let sender = if is_of_process { origin } else { None };
         // When a terminal closes, only the process that leads the session gets these two signals.
         let is_for_all = !matches!(signal, Signal::HUP | Signal::CONT) || !leads_session();
         Some(Self { signal, is_known: !is_of_process && is_for_all, sender })
@@ -49,10 +57,27 @@ impl Notice {
     }
 }
 
-/// In a pid namespace the number of the session can be 0, which rustix does not allow.
+/// Guesses whether a signal comes from the terminal of this session. As its origin macOS names the terminal emulator, which
+/// lives outside the session. So does the guard, but that is a child of this process.
+///
+/// The foreground group is no evidence: if the same key ends the parent, the shell has taken the terminal back by now.
+fn seems_typed(signal: Signal, origin: Option<Pid>, session: i32) -> bool {
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    let is_child = |pid| waitid(WaitId::Pid(pid), peek).is_ok();
+    let lives_outside = |pid| session_of(Some(pid)).is_some_and(|other| other != session);
+    matches!(signal, Signal::INT | Signal::QUIT | Signal::TSTP | Signal::WINCH)
+        && origin.is_none_or(|pid| lives_outside(pid) && !is_child(pid))
+}
+
 fn leads_session() -> bool {
+    session_of(None) == Some(std::process::id().cast_signed())
+}
+
+/// The session of a process, by default of this one. In a pid namespace its number can be 0, which rustix does not allow.
+fn session_of(pid: Option<Pid>) -> Option<i32> {
     // SAFETY: a plain system call.
-    unsafe { libc::getsid(0) == std::process::id().cast_signed() }
+    let session = unsafe { libc::getsid(Pid::as_raw(pid)) };
+    (session >= 0).then_some(session)
 }
 
 /// The signals that are handled. One that was ignored at the start stays ignored, as `nohup` wants it.
@@ -72,6 +97,8 @@ const HANDLED: [Signal; 9] = [
 pub struct Signals {
     delivery: SignalDelivery<UnixStream, WithRawSiginfo>,
     handled: Mask,
+    /// For [`seems_typed`]: the session in which the process has started, if that has a terminal. The guard leaves it later.
+    terminal_session: Option<i32>,
     /// The handlers for TTIN and TTOU, while these signals have their default actions.
     parked: Vec<(i32, libc::sigaction)>,
 }
@@ -88,7 +115,9 @@ impl Signals {
         // The parent may have set SIGCHLD to be ignored. Then the system would not keep the exit status of children.
         let numbers: Vec<_> = handled.chain([Signal::CHILD]).map(Signal::as_raw).collect();
         let delivery = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
-        Ok(Self { delivery, handled: Mask::of(&numbers), parked: Vec::new() })
+        let has_to_guess = !HAS_ORIGIN_CODES && std::fs::File::open("/dev/tty").is_ok();
+        let terminal_session = if has_to_guess { session_of(None) } else { None };
+        Ok(Self { delivery, handled: Mask::of(&numbers), terminal_session, parked: Vec::new() })
     }
 
     /// Begins or ends to receive the signals by which a terminal stops a job in the background.
@@ -110,7 +139,7 @@ impl Signals {
 
     /// The signals that have come since the last call.
     pub fn pending(&mut self) -> impl Iterator<Item = Notice> {
-        self.delivery.pending().filter_map(|info| Notice::of(&info))
+        self.delivery.pending().filter_map(|info| Notice::of(&info, self.terminal_session))
     }
 
     /// Sleeps until a signal comes, until one of the files can be read, or until this time.
