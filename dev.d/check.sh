@@ -7,6 +7,18 @@ need_for_check() {
         need_redis && need_ruby && need_peers
 }
 
+# Runs the code for other systems than Linux. Its build has a folder of its own, also for the manual pages, so that it does
+# not replace files that other steps use.
+tests_like_macos() {
+    local run=(env -u PORTALOCK_ASSETS RUSTC_WORKSPACE_WRAPPER="$PWD/dev.d/rustc-like-macos"
+        "${RUN[@]}" --target-dir "$TARGET/like-macos" --test command --)
+    REPEAT=${run[*]@Q} tests "the code for macOS, imitated" "${run[@]}" macos:: \
+        terminal::{ctrl_c_,ctrl_z_stops,a_closed_terminal} \
+        signals::{signals_,a_signal_,the_command_dies} \
+        run::{the_exit_status,a_waiter_runs,the_lock_is_free} \
+        loss::{a_loss_ends,children_of_the_command,with_reconnect}
+}
+
 cmd_check() {
     [ $# = 0 ] || misused
     count_steps
@@ -25,10 +37,12 @@ cmd_check() {
     check "API pages for C and C++" ./dev docs c
     finish check clippy
     finish check "build of tests/repository" || exit
+    dev.d/link-dependencies "$TARGET/debug" "$TARGET/like-macos/debug"
     begin "the bench" ./dev bench --quick
     tests "tests/repository" "${RUN[@]}" --test repository
     tests "API pages for Rust, and their examples" \
         env RUSTDOC="$PWD/dev.d/rustdoc-with-pages" cargo test "${FEATURES[@]}" --doc
+    tests_like_macos
     finish check "the bench"
     exit 0
 }

@@ -126,7 +126,7 @@ impl Stream {
         let keepalive =
             TcpKeepalive::new().with_time(probes * 2).with_interval(probes).with_retries(2);
         let tuned = self.socket.set_tcp_keepalive(&keepalive);
-        #[cfg(any(target_os = "linux", target_os = "android"))]
+        #[cfg(all(any(target_os = "linux", target_os = "android"), not(like_macos)))]
         let tuned = tuned.and_then(|()| self.socket.set_tcp_user_timeout(Some(patience)));
         if let Err(error) = tuned {
             log::warn!(error:%; "the connection's keepalive cannot be set");

@@ -23,6 +23,7 @@ mod failover;
 mod killed;
 mod look;
 mod loss;
+mod macos;
 mod observers;
 mod orphans;
 mod pages;

@@ -18,7 +18,7 @@ static IS_READY: AtomicBool = AtomicBool::new(false);
 static ASKED_FOR_WATCHDOG: AtomicBool = AtomicBool::new(false);
 
 /// Notes a line of the job that the manager hears, if its effect outlasts the job.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(like_macos)))]
 pub fn note(line: &[u8]) {
     IS_READY.fetch_or(line == b"READY=1", Ordering::Relaxed);
     ASKED_FOR_WATCHDOG.fetch_or(line.starts_with(b"WATCHDOG_USEC="), Ordering::Relaxed);

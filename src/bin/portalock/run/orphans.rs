@@ -16,7 +16,7 @@ pub fn are_adopted() -> bool {
 
 /// Makes this process the parent of such processes. Works only on Linux, and a sandbox can refuse it.
 pub fn adopt() {
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(like_macos)))]
     {
         let outcome = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         ARE_ADOPTED.store(outcome.is_ok(), Ordering::Relaxed);

@@ -36,7 +36,7 @@ pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid
     if !setup.shares_group {
         command.process_group(0);
     }
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(like_macos)))]
     {
         let heir = setup.manager.heritage.clone().map(|it| (it, command_of(setup, token, slots)));
         prepare_process(&mut command, setup.arguments, heir);
@@ -96,7 +96,7 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
 ///
 /// The variables of `command` are fixed before its process has a number. So if they need that number, the new process
 /// runs the copy in `heir`.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(like_macos)))]
 fn prepare_process(
     command: &mut Command,
     arguments: &Run,

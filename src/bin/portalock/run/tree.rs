@@ -153,7 +153,8 @@ fn every_process() -> impl Iterator<Item = Process> {
 /// In the /proc of another pid namespace, the numbers mean other processes.
 fn is_usable() -> bool {
     let own = std::process::id().to_string();
-    std::fs::read_link("/proc/self").is_ok_and(|link| link.to_str() == Some(&own))
+    !cfg!(like_macos)
+        && std::fs::read_link("/proc/self").is_ok_and(|link| link.to_str() == Some(&own))
 }
 
 #[cfg(test)]

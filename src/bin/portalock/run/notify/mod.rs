@@ -1,8 +1,8 @@
 //! The notifications of a service manager, as in sd_notify(3): portalock tells its own status, and passes on what the job says.
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(like_macos)))]
 mod heritage;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(like_macos)))]
 mod relay;
 mod socket;
 
@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(like_macos)))]
 pub use self::heritage::Heritage;
-use self::socket::{Socket, WATCHDOG_VARIABLE, has_watchdog};
+use self::socket::{Socket, has_watchdog};
 use crate::arguments::Run;
 use crate::output::quote;
 use crate::service::{self, SOCKET_VARIABLE};
@@ -29,9 +29,9 @@ const MORE_TIME: &str = "EXTEND_TIMEOUT_USEC=90000000\n";
 /// The service manager, if there is one. Without it, nothing here has an effect.
 pub struct Manager {
     socket: Option<Arc<Socket>>,
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(like_macos)))]
     relay: Option<relay::Relay>,
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(like_macos)))]
     pub heritage: Option<Heritage>,
 }
 
@@ -41,22 +41,23 @@ impl Manager {
         let socket = std::env::var_os(SOCKET_VARIABLE).and_then(|name| Socket::to(&name).ok());
         let socket = socket.map(Arc::new);
         Self {
-            #[cfg(target_os = "linux")]
+            #[cfg(all(target_os = "linux", not(like_macos)))]
             relay: socket.clone().and_then(|socket| relay::Relay::open(socket).ok()),
-            #[cfg(target_os = "linux")]
+            #[cfg(all(target_os = "linux", not(like_macos)))]
             heritage: Heritage::find(),
             socket,
         }
     }
 
     /// Gives the job the variables with which it reaches the manager.
+    #[cfg_attr(any(not(target_os = "linux"), like_macos), allow(unused_variables))]
     pub fn introduce_to(&self, job: &mut Command) {
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
             job.env(SOCKET_VARIABLE, relay.name());
             // The variable names portalock, and the job would take the watchdog for that of another process.
             if relay.has_watchdog() {
-                job.env_remove(WATCHDOG_VARIABLE);
+                job.env_remove(socket::WATCHDOG_VARIABLE);
             }
         }
     }
@@ -78,7 +79,7 @@ impl Manager {
     /// Shows that the job starts, and passes on its messages until [`finish`](Self::finish).
     pub fn start_job(&self, arguments: &Run) {
         self.socket.iter().for_each(|socket| socket.send(&message(&status("holds", arguments))));
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
             let has_period = arguments.hold_at_least.is_some_and(|span| !span.is_zero());
             relay.start(arguments.campaign || has_period);
@@ -87,7 +88,7 @@ impl Manager {
 
     /// Passes on the last messages of the job.
     pub fn finish(&self) {
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(like_macos)))]
         self.relay.iter().for_each(relay::Relay::finish);
     }
 }

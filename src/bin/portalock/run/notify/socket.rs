@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(like_macos)))]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -28,7 +28,7 @@ impl Socket {
     pub(super) fn to(name: &OsStr) -> io::Result<Self> {
         let manager = match name.as_bytes() {
             [b'/', ..] => SocketAddr::from_pathname(name)?,
-            #[cfg(target_os = "linux")]
+            #[cfg(all(target_os = "linux", not(like_macos)))]
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
             _ => return Err(io::ErrorKind::Unsupported.into()),
         };
