@@ -7,32 +7,36 @@ declare -A GO_TARGETS=(
     [x86_64-linux-gnu]='linux && amd64 && !musl'
     [aarch64-linux-gnu]='linux && arm64 && !musl'
     [x86_64-linux-musl]='linux && amd64 && musl'
+    [aarch64-linux-musl]='linux && arm64 && musl'
+    [aarch64-apple-darwin]='darwin && arm64 && !ios'
 )
 
 # go_bundle NAME FOLDER: adds the library of an archive to a module. All files lie beside the Go files, because
 # `go mod vendor` copies no others.
 go_bundle() {
-    local archive libraries="\${SRCDIR}/libportalock-$1.a" wrong='#ifndef __GLIBC__' advice=with
-    archive=$PACKING/$1/portalock-$(package_version)-$1
-    cp "$archive/lib/libportalock.a" "$2/libportalock-$1.a" &&
-        cp "$archive/share/doc/portalock/THIRD-PARTY" "$2/THIRD-PARTY-$1" || return
-    if [[ $1 = *-musl ]]; then
+    local archive preamble=("#cgo LDFLAGS: \${SRCDIR}/libportalock-$1.a")
+    archive=portalock-$(package_version)-$1
+    tar -xzOf "$PACKAGES/$archive.tar.gz" "$archive/lib/libportalock.a" >"$2/libportalock-$1.a" &&
+        tar -xzOf "$PACKAGES/$archive.tar.gz" "$archive/share/doc/portalock/THIRD-PARTY" >"$2/THIRD-PARTY-$1" || return
+    # On macOS the library needs only libSystem, which every program has.
+    case $1 in
+    *-musl)
         go_unwinder "$1" "$2" || return
-        libraries+=" \${SRCDIR}/libunwind-$1.a" wrong='#ifdef __GLIBC__' advice=without
-    else
+        preamble+=("#cgo LDFLAGS: \${SRCDIR}/libunwind-$1.a" '#include <stdlib.h>'
+            '#ifdef __GLIBC__' '#error "portalock: for this C library, build without -tags musl"' '#endif')
+        ;;
+    *-gnu)
         # With the static unwinder, the program needs no libgcc_s.
-        libraries+=' -lgcc_eh -lpthread -ldl -lm -lrt -lutil'
-    fi
+        preamble+=('#cgo LDFLAGS: -lgcc_eh -lpthread -ldl -lm -lrt -lutil' '#include <stdlib.h>'
+            '#ifndef __GLIBC__' '#error "portalock: for this C library, build with -tags musl"' '#endif')
+        ;;
+    esac
     cat >"$2/link-$1.go" <<END
 //go:build ${GO_TARGETS[$1]} && !portalock_static && !portalock_shared
 
 package portalock
 
-// #cgo LDFLAGS: $libraries
-// #include <stdlib.h>
-// $wrong
-// #error "portalock: for this C library, build $advice -tags musl"
-// #endif
+$(printf '// %s\n' "${preamble[@]}")
 import "C"
 END
 }
@@ -78,5 +82,7 @@ package_go() {
     # On other systems the module uses an installed library, as a checkout does.
     { echo "//go:build !portalock_static && (portalock_shared || !($bundled))" &&
         tail -n +2 "$PACKING/source/bindings/go/link.go"; } >"$tree/link.go" &&
-        go_publish "$GO_MODULE" && go_publish "$GO_MODULE/portalockprom"
+        go_publish "$GO_MODULE" && go_publish "$GO_MODULE/portalockprom" || return
+    # The modules are the last of the packages.
+    record_origin
 }

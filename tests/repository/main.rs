@@ -12,5 +12,6 @@ mod docs;
 mod go;
 mod header;
 mod install;
+mod release;
 mod ruby;
 mod symbols;
