@@ -15,7 +15,9 @@ import (
 	"time"
 )
 
-// server is a redis-server for one test on a unix socket. It dies with the test process.
+var serverAttributes syscall.SysProcAttr
+
+// server is a redis-server for one test on a unix socket.
 type server struct {
 	dir      string
 	settings []string
@@ -44,7 +46,7 @@ func (s *server) run() error {
 	}
 	s.process = exec.Command(program, append([]string{"--port", "0", "--unixsocket", s.socket(),
 		"--save", "", "--appendonly", "no", "--dir", s.dir, "--loglevel", "warning"}, s.settings...)...)
-	s.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	s.process.SysProcAttr = &serverAttributes
 	if err := s.process.Start(); err != nil {
 		return err
 	}

@@ -3,6 +3,9 @@ package portalock
 import (
 	"fmt"
 	"os"
+	"os/exec"
+	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -43,6 +46,12 @@ func TestNoUpdateIsLost(t *testing.T) {
 }
 
 func threads(t *testing.T) int {
+	if runtime.GOOS == "darwin" {
+		// It prints a heading, and a line for each thread.
+		list, err := exec.Command("ps", "-M", "-p", fmt.Sprint(os.Getpid())).Output()
+		must(t, err)
+		return strings.Count(string(list), "\n") - 1
+	}
 	tasks, err := os.ReadDir("/proc/self/task")
 	must(t, err)
 	return len(tasks)

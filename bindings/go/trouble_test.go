@@ -7,8 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"regexp"
 	"runtime"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -169,11 +169,12 @@ func TestSignalsDoNotDisturbLocks(t *testing.T) {
 func TestChildProcessesInheritNoConnection(t *testing.T) {
 	mutex := named(t, start(t).client(t), "inherited")
 	must(t, mutex.WithLock(background, func(context.Context) error {
-		list, err := exec.Command("ls", "-l", "/proc/self/fd").Output()
-		if words := string(list); strings.Contains(words, "socket:") || strings.Contains(words, "eventfd") {
-			t.Error(words)
+		// On macOS a socket has the type s, and ls can fail at its own descriptors.
+		list, err := exec.Command("ls", "-l", "/dev/fd/").Output()
+		if len(list) == 0 || regexp.MustCompile(`(?m)^s|socket:|eventfd`).Match(list) {
+			t.Error(string(list), err)
 		}
-		return err
+		return nil
 	}))
 }
 

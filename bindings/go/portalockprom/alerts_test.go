@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
+var serverAttributes syscall.SysProcAttr
+
 // An alert of the manual: the metric, and the pattern for its outcome if it has one.
 var alert = regexp.MustCompile(`(?m)^increase\((\w+)(?:\{outcome=~"(.*)"\})?\[\w+\]\) > 0$`)
 
@@ -43,7 +45,7 @@ func TestTheManualsAlertsFire(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	server := exec.Command("redis-server", "--port", "0", "--save", "", "--unixsocket", "s")
 	server.Dir = filepath.Dir(socket)
-	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	server.SysProcAttr = &serverAttributes
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ class GcTest < PortalockTest
   end
 
   def descriptors
-    Dir.children("/proc/self/fd").size
+    Dir.children("/dev/fd").size
   end
 
   def pumps

@@ -137,7 +137,7 @@ class JobBacklogsTest < JobsCase
       await_parked(5)
       worker("b", queue: "a") if rolling
       signal("a", :TERM)
-      eventually("the end of the worker") { !File.exist?("/proc/#{old}") }
+      eventually("the end of the worker") { !system("kill -0 #{old} 2>/dev/null") }
       open_all
       worker("b", queue: "a") unless rolling
       assert_drained 0..5

@@ -184,7 +184,7 @@ class RecipesTest < PortalockTest
       end
       puts "terms: \#{terms}"
     RUBY
-    eventually { File.read("/proc/#{child.pid}/stat").include?(") T ") }
+    Process.wait(child.pid, Process::WUNTRACED)
     sleep 1.2
     Process.kill(:CONT, child.pid)
     assert_match(/^terms: 2$/, child.read)

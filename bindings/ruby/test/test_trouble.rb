@@ -237,8 +237,9 @@ class TroubleTest < PortalockTest
   # Otherwise the lock would stay held after its holder's death.
   def test_child_processes_inherit_no_connection
     client.lock(lock_name).synchronize do
-      list = IO.popen(%w[ls -l /proc/self/fd], &:read)
-      refute_match(/socket:|eventfd/, list)
+      list = IO.popen(%w[ls -l /dev/fd/], &:read)
+      refute_empty list
+      refute_match(/^s|socket:|eventfd/, list)
     end
   end
 
