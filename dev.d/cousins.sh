@@ -54,16 +54,7 @@ from_source() {
 }
 
 # The package has the name of its program.
-from_conda() {
-    local dir=$1 package=$2 version=$3 conda
-    if ! conda=$(command -v micromamba || command -v mamba || command -v conda); then
-        echo "dev: $package $version comes from conda-forge; please install micromamba, mamba or conda" >&2
-        return 1
-    fi
-    echo "dev: installing $package $version from conda-forge into $dir"
-    CONDA_PKGS_DIRS=$COUSINS/conda "$conda" create -q -y -p "$dir/env" --override-channels -c conda-forge \
-        "$package=$version" >/dev/null && ln -s "env/bin/$package" "$dir/server"
-}
+from_conda() { conda_install "$1/env" "$2" "$3" && ln -s "env/bin/$2" "$1/server"; }
 
 # Runs the server with the libraries of its own Debian release.
 from_debian() {

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # `./dev lint`: the linters and type checkers. Their settings are in .config.
 
-LINTERS=(format clippy lock-files shellcheck rubocop clang-tidy ruff mypy)
+LINTERS=(format clippy lock-files shellcheck actionlint rubocop clang-tidy ruff mypy)
 
 # Prints the files of the project, also those that are not committed yet.
 project_files() {
@@ -49,6 +49,14 @@ lint_shellcheck() {
     mapfile -t scripts < <(grep -rlE '^(#!.*sh$|# shellcheck shell=)' dev dev.d .ci packaging tests/install)
     need shellcheck shellcheck && shellcheck "${scripts[@]}"
 }
+
+# Debian has no package of it.
+need_actionlint() {
+    PATH=$PATH:$TARGET/actionlint/bin
+    command -v actionlint >/dev/null || conda_install "$TARGET/actionlint" actionlint 1.7.12
+}
+
+lint_actionlint() { need_actionlint && actionlint .github/workflows/*.yml; }
 
 lint_rubocop() {
     choose_files '\.(rb|gemspec)$' || return 0

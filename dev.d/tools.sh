@@ -89,6 +89,17 @@ need_tools() {
         echo "${packages[*]}" >"$dir/versions"
 }
 
+# conda_install FOLDER PACKAGE VERSION: installs a package from conda-forge in a folder.
+conda_install() {
+    local dir=$1 package=$2 version=$3 conda
+    if ! conda=$(command -v micromamba || command -v mamba || command -v conda); then
+        echo "dev: $package $version comes from conda-forge; please install micromamba, mamba or conda" >&2
+        return 1
+    fi
+    echo "dev: installing $package $version from conda-forge into $dir"
+    CONDA_PKGS_DIRS=$TARGET/conda "$conda" create -q -y -p "$dir" --override-channels -c conda-forge "$package=$version" >/dev/null
+}
+
 # need_pip: sets PIP to a pip of our own. It serves several folders, because each new copy of it takes seconds.
 need_pip() {
     PIP=$TARGET/pip/bin/pip
