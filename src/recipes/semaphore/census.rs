@@ -49,6 +49,8 @@ impl Census {
 pub(super) struct Counting {
     part: usize,
     scope: Scope,
+    /// Whether other commands of the connection come first. The whole queue waits for a count of the gate's holder.
+    pub(super) is_of_crowd: bool,
     mailbox: Option<Mailbox>,
     /// When the server has to have answered, and when it may be asked again after a refusal.
     answer_by: Option<Instant>,
@@ -59,7 +61,15 @@ pub(super) struct Counting {
 
 impl Counting {
     pub(super) fn new(part: usize, scope: Scope) -> Self {
-        Self { part, scope, mailbox: None, answer_by: None, rests_until: None, partial: None }
+        Self {
+            part,
+            scope,
+            is_of_crowd: scope.slots && part != PLAIN,
+            mailbox: None,
+            answer_by: None,
+            rests_until: None,
+            partial: None,
+        }
     }
 
     /// Gives the server its whole time again.
@@ -123,7 +133,7 @@ impl Counting {
     fn question(&self, demand: &Demand) -> Question {
         let (plain, slots) = (&*demand.plain, (0..demand.shape.slots()).map(Role::Slot));
         let (mut channels, mut keys) = (Vec::new(), Vec::new());
-        let is_of_crowd = self.scope.slots && self.part != PLAIN;
+        let is_of_crowd = self.is_of_crowd;
         if let Some(census) = &self.partial {
             keys.extend(
                 census.free.iter().map(|slot| vec![Role::Slot(*slot as u32).key_under(plain)]),

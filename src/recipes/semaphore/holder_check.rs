@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::census::{Counting, Scope};
 use super::demand::{Demand, SLOTS};
-use crate::acquire::{Limit, Parts};
+use crate::acquire::{ConnectionId, Limit, Parts};
 use crate::protocol::Terms;
 
 /// The acquire keeps its permit from the program during the check. So that lasts only as long as a scan needs to leave a note,
@@ -21,6 +21,8 @@ pub(super) struct HolderCheck {
     /// `None` once it knows which slots are used. Joining a free one would spoil its offer.
     counting: Option<Counting>,
     unanswered: Vec<usize>,
+    /// The connection on which it has joined slots.
+    pub(super) connection: Option<ConnectionId>,
     begun: Instant,
     ends_at: Instant,
 }
@@ -36,9 +38,12 @@ impl HolderCheck {
     ) -> Self {
         // A holder without a session timeout gets no note, so one check has to outlast its `unavailable_timeout`.
         let time = limit.bounded(now + demand.patience() * 3).saturating_duration_since(now) / 2;
+        let mut counting = Counting::new(part, Scope { slots: true, ..Scope::default() });
+        counting.is_of_crowd = true;
         Self {
-            counting: Some(Counting::new(part, Scope { slots: true, ..Scope::default() })),
+            counting: Some(counting),
             unanswered: (0..demand.permits()).filter(|slot| !own.contains(slot)).collect(),
+            connection: None,
             begun: now,
             ends_at: now + time.min(LONGEST),
         }
@@ -66,6 +71,7 @@ impl HolderCheck {
             let stays = !is_over
                 && matches!(limit.acquire(parts, part), Ok(false))
                 && !parts.progress(part).is_blocked();
+            self.connection = self.connection.or_else(|| parts.connection(part));
             if !stays {
                 parts.give_up(part);
             }

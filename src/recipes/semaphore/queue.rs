@@ -7,12 +7,13 @@ use super::census::{Census, Counting, Scope};
 use super::demand::{BUSY_GATE, Demand, PLAIN, SIZE, SLOTS};
 use super::gathering::Gathering;
 use super::holder_check::HolderCheck;
-use super::offers::Offers;
+use super::offers::{OfferQueue, Offers};
 use super::reservations::Reservations;
 use super::trial::{Outcome, SizeCheck, Trial};
 use super::turn::Turn;
-use crate::acquire::{Limit, Parts};
+use crate::acquire::{ConnectionId, Limit, Parts};
 use crate::base::error::{Error, Result, Status};
+use crate::resp::OfferStep;
 
 /// How a client comes into the queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,8 +44,8 @@ pub(super) struct Queue {
     size: SizeCheck,
     /// Whether the holders of all slots have answered it.
     has_met_holders: bool,
-    /// The start of the latest scan at the gate during which it has checked the slots.
-    checked_scan: Option<Instant>,
+    /// When it last began to check the slots from the gate.
+    checked_at: Option<Instant>,
 }
 
 enum Step {
@@ -79,7 +80,7 @@ impl Queue {
             offered_by: None,
             size: SizeCheck::Joining,
             has_met_holders: false,
-            checked_scan: None,
+            checked_at: None,
         }
     }
 
@@ -161,10 +162,10 @@ impl Queue {
             },
             (Step::Checking(check), _) => {
                 let has_offer = self.offers.takes_offers() && self.offers.offer().is_some();
-                (holds_gate || has_offer || check.advance(demand, parts)).then(|| {
-                    parts.give_up_from(SLOTS);
-                    Step::Waiting
-                })
+                let is_over = holds_gate || has_offer || check.advance(demand, parts);
+                let connection = check.connection;
+                (is_over || self.follow(demand, parts)?.is_some())
+                    .then(|| self.end_check(connection, demand, parts))
             }
             (Step::Offered(trial), _) => trial.advance(demand, parts, limit)?.map(|outcome| {
                 match outcome {
@@ -225,7 +226,7 @@ impl Queue {
         Ok(draws_now.then_some(Step::Waiting))
     }
 
-    /// Begins one check of the slots for each lasting silence at the gate. A dead host often has members at both. With the notes
+    /// Begins a check of the slots during a lasting silence at the gate. A dead host often has members at both. With the notes
     /// of the check, their times to be reaped run side by side, and not one after the other.
     fn check_slots(
         &mut self,
@@ -234,14 +235,31 @@ impl Queue {
         limit: Limit,
     ) -> Option<HolderCheck> {
         let since = parts.progress(self.gate()).scans_since?;
-        if demand.is_try(limit)
-            || self.checked_scan == Some(since)
-            || !parts.is_due(since + demand.patience() / 2)
-        {
+        // A check can end before it has left its notes. So it is repeated, ever less often.
+        let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
+        if demand.is_try(limit) || !parts.is_due(since + (latest * 4).max(demand.patience() / 2)) {
             return None;
         }
-        self.checked_scan = Some(since);
+        self.checked_at = Some(parts.now());
         Some(HolderCheck::new(self.gate(), &[], demand, limit, parts.now()))
+    }
+
+    /// Leaves the slots. Those that were released meanwhile have not looked free, so it has them offered. On their own
+    /// `connection` that call cannot overtake the leaves.
+    fn end_check(
+        &self,
+        connection: Option<ConnectionId>,
+        demand: &Demand,
+        parts: &mut dyn Parts,
+    ) -> Step {
+        parts.give_up_from(SLOTS);
+        if self.offers.has_ticket()
+            && let Some(queue) =
+                connection.and_then(|connection| OfferQueue::new(demand, connection))
+        {
+            queue.tell(OfferStep::Serve(0), demand, parts);
+        }
+        Step::Waiting
     }
 
     /// Decides when the holder of the gate stops waiting for an offer. Only at the slots does it find silent holders, so a short
