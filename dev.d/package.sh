@@ -3,9 +3,9 @@
 
 PACKAGES=$TARGET/packages # what is handed out
 PACKING=$TARGET/package   # what making it takes
-# The order matters, because the gems and the Go module contain the archives. gem-x86_64-linux-musl can be built by name. docs/building.md
-# says what is tested of them.
-PARTS=(x86_64-linux-gnu debian aarch64-linux-gnu x86_64-linux-musl crate gem-x86_64-linux gem-aarch64-linux gem-ruby go)
+# The order matters, because the gems and the Go module contain the archives.
+PARTS=(x86_64-linux-gnu debian aarch64-linux-gnu {x86_64,aarch64}-linux-musl aarch64-apple-darwin crate
+    gem-{x86_64-linux,aarch64-linux,arm64-darwin,ruby} go)
 # The versions are fixed, so that the same sources give the same bytes.
 PACKING_TOOLS=(ziglang==0.17.1 cargo-zigbuild==0.24.1 conan==2.35.0 cyclonedx-python-lib==11.12.0)
 
@@ -47,21 +47,30 @@ packed() {
 cmake_for() {
     printf '%s\n' "-DCARGO=$PACKING/source/packaging/cargo" -DCMAKE_BUILD_TYPE=Release \
         "-DPORTALOCK_RUST_TARGET=${1/-linux/-unknown-linux}" "-DPORTALOCK_CARGO_TARGET_DIR=$PACKING/cargo-$1"
+    [[ $1 != *-darwin ]] || printf '%s\n' -DCMAKE_SYSTEM_NAME=Darwin '-DCMAKE_C_COMPILER=python-zig;cc;-target;aarch64-macos'
 }
 
 # inside PROGRAM NAME: runs a program of packaging/ on the list of crates in a build.
 inside() { (cd "$PACKING/source" && "packaging/$1" "${2/-linux/-unknown-linux}"); }
 
+# finish_static_library NAME FILE: removes debug information, and makes sure that no symbol can clash with a program's.
+finish_static_library() {
+    case $1 in
+    *-darwin) packaging/static-macos "$2" ;;
+    *) llvm-objcopy --strip-debug "$2" && packaging/check-exports "$2" ;;
+    esac
+}
+
 # installed NAME: installs the library and the command for one target in $PACKING/NAME/portalock-VERSION-NAME.
 installed() {
     local dir=$PACKING/$1 processor=${1%%-*} settings tree
-    need "$processor-linux-gnu-ld" "binutils-${processor/_/-}-linux-gnu" || return
+    [[ $1 = *-darwin ]] || need "$processor-linux-gnu-ld" "binutils-${processor/_/-}-linux-gnu" || return
     tree=$dir/portalock-$(package_version)-$1
     need_std "${1/-linux/-unknown-linux}" && mapfile -t settings < <(cmake_for "$1") && rm -rf "$tree" || return
     cmake -S "$PACKING/source" -B "$dir/build" "${settings[@]}" -DCMAKE_INSTALL_LIBDIR=lib \
         "-DCMAKE_INSTALL_PREFIX=$tree" &&
         cmake --build "$dir/build" && cmake --install "$dir/build" &&
-        llvm-objcopy --strip-debug "$tree/lib/libportalock.a" && packaging/check-exports "$tree/lib/libportalock.a" &&
+        finish_static_library "$1" "$tree/lib/libportalock.a" &&
         cp "$PACKING/source/packaging/archive.md" "$tree/README.md" &&
         inside notices "$1" >"$tree/share/doc/portalock/THIRD-PARTY" &&
         inside sbom "$1" >"$tree/share/doc/portalock/portalock.cdx.json"
@@ -96,23 +105,34 @@ package_crate() {
         ! grep -E '^warning' "$dir.log" | grep -v 'ignoring test' && cp "$dir/package/$file" "$PACKAGES"
 }
 
-# package_gem PLATFORM: makes a gem with the library of an archive, or for the platform ruby with the crate.
+# gem_library NAME FILE: copies the shared library of an archive into the gem, under this name.
+gem_library() {
+    local archive
+    archive=$PACKING/$1/portalock-$(package_version)-$1
+    [ -d "$archive" ] || { echo "dev: this gem needs an archive: ./dev package $1" >&2 && return 1; }
+    cp -L "$archive/lib/libportalock.${2##*.}" "$PACKING/gem/lib/portalock/$2" &&
+        cp "$archive/share/doc/portalock/THIRD-PARTY" "$PACKING/gem"
+}
+
+# package_gem PLATFORM: makes a gem with the libraries of the archives, or for the platform ruby with the crate.
 package_gem() {
-    local tree=$PACKING/gem name archive file
+    local tree=$PACKING/gem file
     file=$PACKAGES/portalock-$(package_version)-$1.gem
     rm -rf "$tree" && cp -r "$PACKING/source/bindings/ruby" "$tree" || return
-    if [ "$1" = ruby ]; then
+    case $1 in
+    ruby)
         file=$PACKAGES/portalock-$(package_version).gem
         mkdir "$tree/ext/portalock/crate" &&
             tar -xzf "$PACKAGES/portalock-$(package_version).crate" --strip-components 1 -C "$tree/ext/portalock/crate"
-    else
-        name=${1/%-linux/-linux-gnu}
-        archive=$PACKING/$name/portalock-$(package_version)-$name
-        [ -d "$archive" ] || { echo "dev: this gem needs an archive: ./dev package $name" >&2 && return 1; }
-        cp -L "$archive/lib/libportalock.so" "$tree/lib/portalock" &&
-            cp "$archive/share/doc/portalock/THIRD-PARTY" "$tree"
-    fi || return
-    (cd "$tree" && gem build portalock.gemspec --platform "$1" --output "$file")
+        ;;
+    # One gem serves both C libraries. If there were a gem for musl, the RubyGems of Debian 12 would choose it for glibc too.
+    *-linux) gem_library "$1-musl" libportalock.musl.so && gem_library "$1-gnu" libportalock.so ;;
+    arm64-darwin) gem_library aarch64-apple-darwin libportalock.dylib ;;
+    *) die "no such package: gem-$1" ;;
+    esac || return
+    # `gem build --platform` ignores the platform of this machine, and would mark that gem as the one for all platforms.
+    sed -i "/^  spec.name = /a\\  spec.platform = \"$1\"" "$tree/portalock.gemspec" &&
+        (cd "$tree" && gem build portalock.gemspec --output "$file")
 }
 
 # --- Repeated facts -------------------------------------------------------------------------------
@@ -144,7 +164,7 @@ same() {
 package_part() {
     case $1 in
     gem-*) package_gem "${1#gem-}" ;;
-    *-linux-*) package_archive "$1" ;;
+    *-linux-* | aarch64-apple-darwin) package_archive "$1" ;;
     debian | crate | go) "package_$1" ;;
     *) die "no such package: $1" ;;
     esac

@@ -133,9 +133,10 @@ test_aarch64() {
         return
     fi
     prepare "Debian 12 for aarch64" need_system bookworm-arm64 \
-        gcc g++ cmake make pkg-config ruby ruby-ffi redis-server
+        gcc g++ cmake make pkg-config musl-tools ruby ruby-bundler ruby-ffi redis-server
     in_system bookworm-arm64 archive
     in_system bookworm-arm64 gem
+    in_system bookworm-arm64 musl
 }
 
 test_container() {
@@ -149,19 +150,20 @@ test_packages() {
     count_steps
     prepare "packages to be tested" tested_packages || exit
     prepare "Debian 12" need_system bookworm-amd64 \
-        gcc g++ cmake make pkg-config golang-go musl-tools ruby ruby-ffi redis-server
+        gcc g++ cmake make pkg-config golang-go musl-tools ruby ruby-bundler ruby-ffi redis-server
     in_system bookworm-amd64 archive
     in_system bookworm-amd64 debian
     in_system bookworm-amd64 gem
     in_system bookworm-amd64 musl
     in_system bookworm-amd64 go
     prepare "Debian 13, which has Ruby 3.3, Rails 7.2, Sidekiq 7 and log/slog" need_system trixie-amd64 \
-        gcc libc6-dev pkg-config golang-go musl-tools ruby ruby-ffi redis-server \
+        gcc libc6-dev pkg-config golang-go musl-tools ruby ruby-bundler ruby-ffi redis-server \
         ruby-minitest ruby-activejob ruby-railties ruby-sidekiq
     in_system trixie-amd64 gem
     in_system trixie-amd64 jobs
     in_system trixie-amd64 go
     test_aarch64
+    tests "packaging/test/macos" packaging/test/macos "$PACKAGES" "$(package_version)"
     prepare "cargo-semver-checks" need_semver_checks
     prepare "Ruby's libraries, for the gem that cargo builds" need_ruby
     prepare "a server, for the container and the earlier versions" need_redis
@@ -170,9 +172,7 @@ test_packages() {
     check "the Rust API" bash -c rust_api
     check "the gem that cargo builds" bash -c source_gem
     check "the recipe for Conan" bash -c conan_package
-    for triple in {x86_64,aarch64}-apple-darwin x86_64-unknown-freebsd; do compiles_for "$triple"; done
-    has_std aarch64-apple-darwin "names of the library on macOS" &&
-        check "names of the library on macOS" packaging/test/macos "$PACKING/macos"
+    for triple in x86_64-apple-darwin x86_64-unknown-freebsd; do compiles_for "$triple"; done
     local revision
     for revision in "${BEFORE[@]}"; do tests "this version meets $revision" bash -c "before_and_now $revision"; done
     exit 0

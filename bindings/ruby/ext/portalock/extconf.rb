@@ -44,7 +44,7 @@ def do_without_cargo(words)
   abort <<~WORDS
     portalock: #{words}
     This gem builds its library with Rust #{NEEDED} or newer, from https://rustup.rs or your distribution. For Linux
-    with glibc on x86_64 and aarch64 there are gems that contain the library, and need no Rust.
+    on x86_64 and aarch64, and for macOS on arm64, there are gems that contain the library, and need no Rust.
   WORDS
 end
 

@@ -9,6 +9,8 @@ module Portalock
     # The name with the version of the ABI, which programs are linked with.
     SONAME = RUBY_PLATFORM.include?("darwin") ? "libportalock.0.dylib" : "libportalock.so.0"
     PLAIN = RUBY_PLATFORM.include?("darwin") ? "libportalock.dylib" : "libportalock.so"
+    # A prebuilt gem for Linux has this library for musl, beside the one for glibc.
+    MUSL = "libportalock.musl.so"
 
     class << self
       # @yieldparam path [String] the path to try. The block raises LoadError if it cannot load the library
@@ -40,7 +42,8 @@ module Portalock
       def bundled
         built = Gem.loaded_specs["portalock"]&.extension_dir if defined?(Gem.loaded_specs)
         folders = [__dir__, built && File.join(built, "portalock")].compact
-        folders.product([PLAIN, SONAME]).map { |parts| File.join(parts) }.select { |path| File.exist?(path) }
+        names = RUBY_PLATFORM.include?("musl") ? [MUSL, PLAIN, SONAME] : [PLAIN, SONAME]
+        folders.product(names).map { |parts| File.join(parts) }.select { |path| File.exist?(path) }
       end
 
       def from_pkg_config
