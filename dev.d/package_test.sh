@@ -145,6 +145,13 @@ test_container() {
         tests "examples/container" packaging/test/container "$SYSTEMS/minimal/bookworm-amd64" "$PACKAGES"
 }
 
+test_release() {
+    local SYSTEMS=$SYSTEMS/release
+    prepare "Debian 12 without pkg-config" need_system bookworm-amd64 \
+        gcc libc6-dev golang-go git zip unzip file lld qemu-user redis-server golang-github-prometheus-client-golang-dev &&
+        in_system bookworm-amd64 release
+}
+
 test_packages() {
     local triple
     count_steps
@@ -168,6 +175,7 @@ test_packages() {
     prepare "Ruby's libraries, for the gem that cargo builds" need_ruby
     prepare "a server, for the container and the earlier versions" need_redis
     test_container
+    test_release
     released_tests
     check "the Rust API" bash -c rust_api
     check "the gem that cargo builds" bash -c source_gem
