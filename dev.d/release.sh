@@ -78,12 +78,17 @@ commit_go_modules() {
         unzip -q "$PACKAGES/goproxy/$GO_MODULE$inner/@v/v$1.zip" -d "$3" &&
             mv "$3/$GO_MODULE$inner@v$1" "$3/tree/bindings/go$inner" || return
     done
+    tree=$(store_tree "$3/tree") || return
+    # GitHub lets no workflow push a commit that changes the workflows, so they stay.
+    tree=$({ git ls-tree "$tree" && git ls-tree "$2" .github; } | git mktree) || return
     # A workflow's checkout has no git identity.
-    tree=$(store_tree "$3/tree") && git -c user.name='portalock release' -c user.email=release@portalock.invalid \
+    git -c user.name='portalock release' -c user.email=release@portalock.invalid \
         commit-tree -p "$2" -m "Release the Go modules $1 with their libraries" "$tree"
 }
 
 cmd_release() {
+    local only_checks=
+    [ "${1:-}" != --check ] || { only_checks=1 && shift; }
     [[ $# = 1 && $1 = [!-]* ]] || misused
     local version url tags sources modules
     need git git unzip unzip && version=$(package_version) && sources=$(git rev-parse --verify HEAD) || exit
@@ -93,6 +98,7 @@ cmd_release() {
     require_clean_tree
     require_version "$version"
     require_new_tags "$url" "${tags[@]}"
+    [ -z "$only_checks" ] || exit 0
     require_packages "$version"
 
     # New objects go to a temporary folder. The repository's settings, such as its credentials, still apply.

@@ -20,6 +20,7 @@ jobs:
         with:
           fetch-depth: 0 # for the tests of earlier releases
       - run: .ci/setup
+      - run: ./dev release --check origin
       - run: ./dev package
       - run: ./dev package test
       - uses: actions/upload-artifact@v4
@@ -49,6 +50,10 @@ jobs:
           fetch-depth: 0
       - uses: actions/download-artifact@v5
         with: { name: packages, path: target/packages }
+      - run: .ci/upload check
+        env:
+          GEM_HOST_API_KEY: ${{ secrets.GEM_HOST_API_KEY }}
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
       - run: ./dev release origin
 
   # Each upload is a job, so that one that fails can be repeated alone.

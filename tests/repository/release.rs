@@ -11,7 +11,7 @@ const START: &str = r###"
     mkdir work tmp
     mv dev dev.d work
     cd work
-    tar -c -C "$ROOT" .gitignore Cargo.toml LICENSE include packaging/{debian,vcpkg} bindings/ruby/lib/portalock/version.rb \
+    tar -c -C "$ROOT" .github .gitignore Cargo.toml LICENSE include packaging/{debian,vcpkg} bindings/ruby/lib/portalock/version.rb \
         bindings/go/{go.mod,link.go,portalockprom/go.mod} | tar -x
     CARGO_TARGET_DIR=target
     . ./dev help >/dev/null
@@ -82,6 +82,7 @@ fn a_shallow_clone_releases_the_files_of_the_proxy_and_stays_as_it_was() {
 
         cd "$TOP"
         git -C remote fsck --strict
+        git -C remote diff --exit-code main "bindings/go/v$version" -- .github
         [ "$(git -C remote for-each-ref | wc -l)" = 4 ]
         [ "$(git -C remote rev-parse main "v$version" "bindings/go/v$version^" | uniq)" = "$(git -C work rev-parse HEAD)" ]
         for inner in '' /portalockprom; do
@@ -105,6 +106,19 @@ fn a_later_fetch_or_clone_of_main_gets_no_library() {
             [ "$(git -C $clone tag)" = "v$version" ]
             [ "$(git -C $clone cat-file --batch-check <<<"$library")" = "$library missing" ]
         done"#,
+    );
+}
+
+#[test]
+fn a_check_needs_no_packages_and_pushes_nothing() {
+    check(
+        r#"
+        ./dev release --check origin
+        [ -z "$(git -C ../remote tag)" ]
+        rm -r "$PACKAGES"
+        ./dev release --check origin
+        git -C ../remote tag "v$version" main
+        if ./dev release --check origin; then exit 1; fi"#,
     );
 }
 
