@@ -21,28 +21,23 @@
 #![warn(missing_docs)]
 #![warn(unsafe_op_in_unsafe_fn)]
 
-mod acquire;
 mod api;
 mod base;
+mod connection;
 mod doctor;
 #[doc(hidden)]
 pub mod ffi;
-mod keepalive;
-mod machine;
-mod memory;
+mod lock;
 mod observe;
 #[doc(hidden)]
 pub mod protocol;
 mod recipes;
-mod reservations;
-mod resp;
+mod redis;
 mod routing;
-mod server;
-mod session;
+mod runtime;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
-mod transport;
 
 pub use api::*;
 pub use doctor::{Finding, Severity};

@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use once_cell::race::OnceBox;
 
 use super::lock::Lock;
-use crate::acquire::{
-    Composite, Event, EventQueue, Events, Handle, Lingering, LockCore, Plan, Refusals,
-};
 use crate::base::error::{Error, Result};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
-use crate::keepalive::{Pool, Via};
-use crate::machine::{pause_hint, worth_another};
+use crate::connection::{Pool, Via};
+use crate::lock::driver::{
+    Composite, Event, EventQueue, Events, Handle, Lingering, LockCore, Plan, Refusals,
+};
+use crate::lock::state::{pause_hint, worth_another};
 use crate::protocol::Names;
-use crate::resp::Login;
+use crate::redis::resp::Login;
+use crate::redis::server::Dialogue;
 use crate::routing::Target;
-use crate::server::Dialogue;
 
 /// The settings for one Redis server, and the connections to it.
 ///

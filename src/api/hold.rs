@@ -4,10 +4,10 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use super::lock::Lock;
-use crate::acquire::{Operation, start_async};
 use crate::base::error::{Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
-use crate::machine::{HoldId, Release, not_held_error};
+use crate::lock::driver::{Operation, start_async};
+use crate::lock::state::{HoldId, Release, not_held_error};
 use crate::protocol::Mode;
 
 /// A guard for exactly one grant of a [`Lock`]. After a loss it neither sees nor ends a later hold of the same

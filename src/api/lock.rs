@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::acquire::{
-    AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Operation, Tally, WaitReason,
-};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{MAX_SPAN, Wait};
-use crate::machine::{HoldId, Release};
+use crate::lock::driver::{
+    AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Operation, Tally, WaitReason,
+};
+use crate::lock::state::{HoldId, Release};
 use crate::protocol::Mode;
 
 /// A named lock of a client. All threads can use the same lock. Dropping it releases the lock.

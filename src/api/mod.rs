@@ -16,15 +16,15 @@ pub use hold::Hold;
 pub use lock::Lock;
 pub use log_line::log_line;
 
-#[doc(hidden)]
-pub use crate::acquire::WaitReason;
-pub use crate::acquire::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
 pub use crate::base::error::{Error, Result, Status};
 pub use crate::base::loss::{Loss, LossReason};
 pub use crate::base::options::{
     ClientOptions, LockOptions, MAX_LABEL_BYTES, MAX_SPAN, MAX_TEXT_BYTES, Wait,
 };
 pub use crate::base::stats::{Stats, Waits};
+#[doc(hidden)]
+pub use crate::lock::driver::WaitReason;
+pub use crate::lock::driver::{AcquiredCallback, Event, EventKind, LostCallback, MAX_EVENTS};
 #[doc(hidden)]
 pub use crate::protocol::StoredEntry;
 pub use crate::protocol::{Mode, State};

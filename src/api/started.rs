@@ -1,8 +1,8 @@
 //! Verifications and releases that leave the waiting to the keep-alive thread.
 
 use super::hold::Hold;
-use crate::acquire::{EventKind, Operation};
 use crate::base::error::Result;
+use crate::lock::driver::{EventKind, Operation};
 
 impl Hold<'_> {
     /// Begins an operation. Returns `true` if it goes on, and the event queue gets its result.

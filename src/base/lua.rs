@@ -37,20 +37,23 @@ impl Script {
     }
 }
 
-/// The text of a Lua file as it travels to the server: a constant of one line, without comments. Two hyphens begin a
+/// The text of a file in `src/redis/scripts` as it travels to the server: a constant of one line, without comments. Two hyphens begin a
 /// comment, also inside a string. With `named_errors`, the script has what `named_errors.lua` offers. Each
 /// file sees the names of those before it.
 macro_rules! lua {
     ($($file:literal),+) => {
-        lua!(@compact concat!($(include_str!($file)),+))
+        lua!(@compact concat!($(lua!(@file $file)),+))
     };
     (named_errors, $($file:literal),+) => {
         lua!(@compact concat!(
-            include_str!("../base/named_errors.lua"),
+            lua!(@file "named_errors.lua"),
             "return run(function()\n",
-            $(include_str!($file),)+
+            $(lua!(@file $file),)+
             "end)"
         ))
+    };
+    (@file $file:literal) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/redis/scripts/", $file))
     };
     (@compact $source:expr) => {{
         const SOURCE: &str = $source;

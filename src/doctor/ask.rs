@@ -7,8 +7,8 @@ use super::seen::{Map, Reading, ServerInfo, number};
 use crate::base::error::{Cause, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::resp::{Commands, Said, rule};
-use crate::server::Dialogue;
+use crate::redis::resp::{Commands, Said, rule};
+use crate::redis::server::Dialogue;
 
 const ROUND_TRIPS: usize = 15;
 const SECTIONS: [&str; 4] = ["server", "replication", "clients", "stats"];

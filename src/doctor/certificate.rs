@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::finding::Finding;
-use crate::transport::{HORIZON, Validity};
+use crate::redis::transport::{HORIZON, Validity};
 
 const SUBJECT: &str = "certificate";
 const DAY: Duration = Duration::from_secs(24 * 3600);

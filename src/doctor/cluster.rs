@@ -8,8 +8,8 @@ use super::seen::ServerInfo;
 use super::{ask, certificate, judge, rights};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
+use crate::redis::server::Dialogue;
 use crate::routing::{Dissent, Layout, Role, Target};
-use crate::server::Dialogue;
 
 /// The result for one node.
 struct Examined {

@@ -13,7 +13,7 @@ use crate::base::options::MAX_SPAN;
 use crate::base::random::unique_id;
 use crate::observe::{Member, UnknownSubscribers};
 use crate::protocol::Names;
-use crate::server::Dialogue;
+use crate::redis::server::Dialogue;
 
 impl Client {
     /// Checks the server, or each node of a cluster, for problems that endanger locks. Returns the findings, the worst

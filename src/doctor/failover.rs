@@ -8,9 +8,9 @@ use super::seen::span;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
-use crate::resp::{SENTINELS_CHANNEL, Said};
+use crate::redis::resp::{SENTINELS_CHANNEL, Said};
+use crate::redis::server::{DEMOTED_WITHIN, Dialogue};
 use crate::routing::Target;
-use crate::server::{DEMOTED_WITHIN, Dialogue};
 
 /// The default session timeout and grace of the command, which are longer than those of the library.
 const OF_COMMAND: Duration = Duration::from_secs(20);

@@ -4,9 +4,9 @@ use super::ask::{info_fields, questions};
 use super::finding::Finding;
 use super::seen::number;
 use crate::base::error::Result;
-use crate::resp::Said;
+use crate::redis::resp::Said;
+use crate::redis::server::{Dialogue, has_replicas, was_replica};
 use crate::routing::Target;
-use crate::server::{Dialogue, has_replicas, was_replica};
 
 const NAME: &str = "fixed_server";
 

@@ -8,8 +8,8 @@ use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::observe::Pause;
 use crate::protocol::Names;
+use crate::redis::server::{DEMOTED_WITHIN, Dialogue};
 use crate::routing::Target;
-use crate::server::{DEMOTED_WITHIN, Dialogue};
 
 /// The default session timeout of the command, and also its grace.
 const OF_COMMAND: Duration = Duration::from_secs(10);

@@ -12,8 +12,8 @@ use crate::api::Client;
 use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Mode, Names};
-use crate::resp::rule;
-use crate::server::Dialogue;
+use crate::redis::resp::rule;
+use crate::redis::server::Dialogue;
 
 /// Stands for the key of the lock's writer, for the key of the master, and for the fencing counter.
 const HOLD: &str = "HOLD";

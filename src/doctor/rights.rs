@@ -1,7 +1,7 @@
 //! Judges whether the user has the rights that locks need. `docs/operations.md` has the rules.
 
 use super::finding::Finding;
-use crate::resp::{Said, rule};
+use crate::redis::resp::{Said, rule};
 
 /// A right that a member needs on the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use super::finding::Finding;
 use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::resp::{Commands, Said, refusal, rule};
-use crate::server::Dialogue;
+use crate::redis::resp::{Commands, Said, refusal, rule};
+use crate::redis::server::Dialogue;
 
 const NAME: &str = "scripts";
 

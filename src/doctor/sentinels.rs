@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
     use crate::base::error::{Error, Status};
-    use crate::transport::Validity;
+    use crate::redis::transport::Validity;
 
     #[test]
     fn the_certificate_of_each_sentinel_is_judged() {

@@ -9,7 +9,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::oneshot::Oneshot;
 use crate::base::options::{LockOptions, MAX_SPAN, Wait};
 use crate::base::threads;
-use crate::server::GARBLING_SETTING;
+use crate::redis::server::GARBLING_SETTING;
 
 const NAME: &str = "trial";
 

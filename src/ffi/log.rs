@@ -13,13 +13,13 @@ use super::event::{fetch, pl_event};
 use super::sanitizer;
 use super::shield::invalid;
 use super::status::pl_status;
-use crate::acquire::Events;
 use crate::api::log_line::{log_entry, log_line};
 use crate::api::{Event, EventKind};
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::PerProcess;
 use crate::base::mutex::lock;
-use crate::keepalive::dispatch;
+use crate::lock::driver::Events;
+use crate::runtime::dispatch;
 
 /// The level of a log line: one of the `PL_LOG_…` numbers, the most urgent first.
 pub type pl_log_level = i32;

@@ -8,10 +8,10 @@ use super::hold::pl_hold;
 use super::lock::{ours, pl_lock};
 use super::sanitizer;
 use super::status::pl_status;
-use crate::acquire::Operation;
 use crate::api::{EventKind, Hold};
 use crate::base::error::Result;
-use crate::machine::Release;
+use crate::lock::driver::Operation;
+use crate::lock::state::Release;
 
 /// Like `pl_hold_release`, but never waits for the server. Usually the result is known at once. Otherwise a
 /// `PL_EVENT_RELEASED` brings it, and until then an acquire of this object can fail with `PL_ACTIVE`.

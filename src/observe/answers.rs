@@ -7,7 +7,7 @@ use super::member::{Holder, Member, state_of};
 use super::period::Period;
 use crate::base::error::{Error, Result};
 use crate::protocol::{KnownBy, MemberId, Standing, State, Suspect, Ticket, wire};
-use crate::resp::ListedEntry;
+use crate::redis::resp::ListedEntry;
 
 /// What a client says of itself, in an answer or in an entry.
 #[derive(Clone)]

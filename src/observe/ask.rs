@@ -9,10 +9,10 @@ use super::ping::{Heard, Pings, Reach};
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::random::unique_id;
-use crate::keepalive::Via;
+use crate::connection::Via;
 use crate::protocol::{Name, Names};
-use crate::resp::{Answer, Commands, Frame, Said, refusal};
-use crate::server::Dialogue;
+use crate::redis::resp::{Answer, Commands, Frame, Said, refusal};
+use crate::redis::server::Dialogue;
 
 /// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The locks of
 /// one semaphore fit.

@@ -6,7 +6,7 @@ use super::ask::{Observer, accepted};
 use crate::base::error::Result;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
-use crate::resp::Said;
+use crate::redis::resp::Said;
 
 /// The channels of the line, the readers and the writers of all locks.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";

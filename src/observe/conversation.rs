@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use super::period::unix_time;
 use crate::base::error::{Error, Result};
 use crate::protocol::Names;
-use crate::resp::{Commands, Frame};
-use crate::server::Dialogue;
+use crate::redis::resp::{Commands, Frame};
+use crate::redis::server::Dialogue;
 
 /// A [`Dialogue`], or its counterpart in the simulator. The functions are those of `Dialogue`.
 pub(crate) trait Conversation {

@@ -16,7 +16,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names};
-use crate::resp::rule;
+use crate::redis::resp::rule;
 
 impl Client {
     /// Ends the holds of a lock, and returns their holders. Each is told of a loss with the reason `Evicted`, and has

@@ -13,7 +13,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::protocol::client_list::{self, Line};
 use crate::protocol::shape::Shape;
 use crate::protocol::{HolderId, ListLimit, MemberId, Mode, Names, eviction};
-use crate::resp::{Answer, Commands, Frame, Said, rule};
+use crate::redis::resp::{Answer, Commands, Frame, Said, rule};
 
 /// How long members have to answer before the others are told.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(500);

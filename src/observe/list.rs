@@ -19,9 +19,9 @@ use crate::base::options::{MAX_SPAN, check_length};
 use crate::base::random::unique_id;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
-use crate::resp::{Said, rule};
+use crate::redis::resp::{Said, rule};
+use crate::redis::server::Dialogue;
 use crate::routing;
-use crate::server::Dialogue;
 
 /// How long members have to answer the second and last ping.
 const LAST_CHANCE: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use super::ask::{Observer, accepted};
 use crate::base::error::{Error, Result};
 use crate::protocol::shape::Role;
 use crate::protocol::{Mode, Names};
-use crate::resp::{PauseLeft, rule};
+use crate::redis::resp::{PauseLeft, rule};
 
 /// The time in which a server that has started or become master grants a lock to nobody new, so that holders with
 /// [`reconnect`](crate::LockOptions::reconnect) can return. An observer sees it once an acquire has met it.

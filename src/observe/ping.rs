@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::answers::{Answers, Statement};
 use crate::protocol::{Asker, Audience, Count, MemberId, Names, Ping, ReplyTo, wire};
-use crate::resp::{Answer, Commands, Frame};
+use crate::redis::resp::{Answer, Commands, Frame};
 
 /// Who is asked.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, Suspect};
-use crate::resp::{Answer, rule};
+use crate::redis::resp::{Answer, rule};
 
 /// The longest announced silence for which a reap waits.
 pub(super) const LONGEST_REAP: Duration = Duration::from_secs(60);

@@ -13,7 +13,7 @@ use crate::base::random::unique_id;
 use crate::protocol::client_list::{self, ClientList};
 use crate::protocol::shape::{Shape, slots_under};
 use crate::protocol::{Names, SharedConnectionId, Suspect};
-use crate::resp::{Answer, rule};
+use crate::redis::resp::{Answer, rule};
 
 /// How many candidates a message lists.
 const MAX_SHOWN: usize = 5;

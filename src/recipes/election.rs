@@ -10,8 +10,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::Loss;
 use crate::base::oneshot::Oneshot;
 use crate::base::options::{LockOptions, Wait};
-use crate::keepalive::{Awaiting, KeepAlive, spawn};
 use crate::protocol::Mode;
+use crate::runtime::{Awaiting, KeepAlive, spawn};
 
 /// How long the server has to confirm a resignation.
 const RELEASE: Duration = Duration::from_secs(2);

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::acquire::{Granted, Limit, Parts, Plan, Recipe};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::LockOptions;
+use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe};
 use crate::protocol::{Mode, Names};
 
 /// The most names that a lock set can have.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::router::{SLOTS, SlotRange};
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Said, refusal};
-use crate::server::{Dialogue, NodeTimeout, Server};
-use crate::transport::Location;
+use crate::redis::resp::{Commands, Said, refusal};
+use crate::redis::server::{Dialogue, NodeTimeout, Server};
+use crate::redis::transport::Location;
 
 /// How long connecting to one node, and its answers, may take.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
@@ -123,7 +123,7 @@ fn nonsense(server: &Server) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::Access;
+    use crate::redis::server::Access;
 
     #[test]
     fn ranges_with_wrong_slots_are_refused() {

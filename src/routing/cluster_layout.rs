@@ -4,9 +4,9 @@ use super::cluster::{ClusterReport, PATIENCE, hear, is_host};
 use super::router::{SLOTS, SlotRange};
 use super::target::Target;
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Said, refusal};
-use crate::server::{Dialogue, Server};
-use crate::transport::Location;
+use crate::redis::resp::{Commands, Said, refusal};
+use crate::redis::server::{Dialogue, Server};
+use crate::redis::transport::Location;
 
 /// All nodes of a cluster, as one of them sees it.
 pub(crate) struct Layout {

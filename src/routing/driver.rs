@@ -13,8 +13,8 @@ use super::target::Target;
 use crate::base::error::Result;
 use crate::base::oneshot::Oneshot;
 use crate::base::threads::spawn_finder;
-use crate::server::Server;
-use crate::transport::{Address, Location};
+use crate::redis::server::Server;
+use crate::redis::transport::{Address, Location};
 
 impl Target {
     /// Finds the addresses for a new connection, in the order in which to try them. `then` may run at once, or on a thread

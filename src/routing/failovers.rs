@@ -8,7 +8,7 @@ use super::router::SentinelRoutes;
 use super::target::{Target, Topology};
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Terms, reservation_life};
-use crate::reservations::VOUCHES_FOR;
+use crate::redis::reservations::VOUCHES_FOR;
 
 /// How late the timers of a node may run.
 const NODE_SLACK: Duration = Duration::from_millis(500);

@@ -8,7 +8,7 @@ use super::target::Target;
 use crate::base::descriptors;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{ClientOptions, MAX_TEXT_BYTES};
-use crate::resp::Login;
+use crate::redis::resp::Login;
 
 pub(crate) struct LoginFile {
     /// Absolute, because the program may change its directory.

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use super::router::MasterReport;
 use crate::base::error::{Error, Result, Status};
-use crate::resp::{Commands, Frame, Said, refusal};
-use crate::server::Dialogue;
-use crate::transport::{Address, Location};
+use crate::redis::resp::{Commands, Frame, Said, refusal};
+use crate::redis::server::Dialogue;
+use crate::redis::transport::{Address, Location};
 
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";

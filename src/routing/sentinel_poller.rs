@@ -9,7 +9,7 @@ use super::router::{MasterReport, Poller, SPACING, SentinelReply};
 use super::sentinels::{PATIENCE, Sentinels};
 use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
-use crate::server::Dialogue;
+use crate::redis::server::Dialogue;
 
 /// A connection is unused for so long only if the process has stood still. The network may have forgotten it by then.
 const STALE: Duration = Duration::from_secs(5);

@@ -14,8 +14,8 @@ use super::router::{MasterReport, Poller, SentinelRoutes};
 use crate::base::error::{Error, Status};
 use crate::base::mutex::lock;
 use crate::protocol::Mutation;
-use crate::server::{Dialogue, Server};
-use crate::transport::{OwnSocket, Validity};
+use crate::redis::server::{Dialogue, Server};
+use crate::redis::transport::{OwnSocket, Validity};
 
 /// How long connecting to one sentinel, and its answers, may take.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime};
 use super::router::{Router, SentinelRoutes};
 use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
-use crate::server::RouteObserver;
-use crate::transport::{Address, Location};
+use crate::redis::server::RouteObserver;
+use crate::redis::transport::{Address, Location};
 
 /// If the time of day gains more than this, the machine may have been suspended.
 const SUSPENDED: Duration = Duration::from_millis(250);

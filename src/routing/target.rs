@@ -11,9 +11,9 @@ use super::sentinels::Sentinels;
 use super::shared_router::SharedRouter;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Mutation;
-use crate::reservations::ReservationTimes;
-use crate::server::{Access, CurrentLogin, Kind, Server};
-use crate::transport::{Address, Location, Tls, Validity};
+use crate::redis::reservations::ReservationTimes;
+use crate::redis::server::{Access, CurrentLogin, Kind, Server};
+use crate::redis::transport::{Address, Location, Tls, Validity};
 
 /// The topology of the servers, and the login. Its text form does not contain the login.
 pub(crate) struct Target {

@@ -8,43 +8,45 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 pub use self::operator::{Operator, Surroundings};
-pub use crate::acquire::{
-    Blueprint, ConnectionId, Granted, HoldStatus, Limit, PartProgress, Parts, Plan, Recipe,
-    Refusals,
-};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::{ClientOptions, LockOptions};
-pub use crate::keepalive::AtomicUptime;
-pub use crate::machine::{
+use crate::connection::session::{
+    self, Ask, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedDirectory,
+};
+pub use crate::connection::session::{
+    AttemptId, BusyLocks, Inquiry, MasterCheck, Obstacle, Orphan, RequestEvent, Stopped, Usage,
+};
+pub use crate::lock::driver::{
+    Blueprint, ConnectionId, Granted, HoldStatus, Limit, PartProgress, Parts, Plan, Recipe,
+    Refusals,
+};
+pub use crate::lock::state::{
     Action, Arrival, Call, HoldId, Input, Job, Join, Machine, Notice, Now, Release, Settings,
     pause_error,
 };
-pub use crate::memory::call::{ScriptHost, run_call, run_call_strays};
-pub use crate::memory::pings::run_ping;
-pub use crate::memory::{Hash, MemoryConnection, Reply, Reservations};
 pub use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
 use crate::protocol::{Entry, HolderId, Mode, Names, Phase, SharedConnectionId};
 pub use crate::recipes::lock_set::plan as plan_set;
 pub use crate::recipes::semaphore::places::plan as plan_places;
 pub use crate::recipes::semaphore::recipe::plan as plan_semaphore;
-pub use crate::reservations::{Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key};
-pub use crate::resp::catalog::{SCRIPTS, script_of};
+pub use crate::redis::memory::call::{ScriptHost, run_call, run_call_strays};
+pub use crate::redis::memory::pings::run_ping;
+pub use crate::redis::memory::{Hash, MemoryConnection, Reply, Reservations};
+pub use crate::redis::reservations::{
+    Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key,
+};
+pub use crate::redis::resp::catalog::{SCRIPTS, script_of};
+use crate::redis::server::{Kind, RespVersion};
+pub use crate::redis::transport::{Address, Found, Location, Transport};
 use crate::routing::Target;
 pub use crate::routing::router::{
     Lookup, MasterReport, Need, NodeQuestion, NodeStep, Output, Poller, Router, SentinelReply,
     SentinelRoutes, SlotRange, Worker,
 };
-use crate::server::{Kind, RespVersion};
-use crate::session::{
-    self, Ask, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedDirectory,
-};
-pub use crate::session::{
-    AttemptId, BusyLocks, Inquiry, MasterCheck, Obstacle, Orphan, RequestEvent, Stopped, Usage,
-};
-pub use crate::transport::{Address, Found, Location, Transport};
+pub use crate::runtime::AtomicUptime;
 
 /// What leads a client to its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,10 +8,10 @@ use crate::base::options::ClientOptions;
 use crate::observe::{Conversation, Observer, Reaped, View};
 use crate::protocol::Names;
 use crate::protocol::shape::Shape;
-use crate::resp::{Commands, Frame, Owner};
+use crate::redis::resp::{Commands, Frame, Owner};
+use crate::redis::server::{RespStream, Server};
+use crate::redis::transport::Transport;
 use crate::routing::Target;
-use crate::server::{RespStream, Server};
-use crate::transport::Transport;
 
 /// The simulated world around an [`Operator`]. It runs while the operator waits.
 pub trait Surroundings {

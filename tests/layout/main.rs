@@ -9,25 +9,30 @@ use std::path::Path;
 
 use sources::{Arrow, arrows};
 
-/// Each layer, by its modules at the top of `src`, and those that it may use. What is not in here may use everything.
-const LAYERS: [(&str, &str); 16] = [
+/// Each layer, and those that it may use. A layer is a folder at the top of `src`, or one of [`INNER_LAYERS`]. What is not in here may use
+/// everything.
+const LAYERS: [(&str, &str); 17] = [
     ("protocol", ""),
     ("base", "protocol"),
     ("transport", "base"),
+    ("runtime", "transport base"),
     ("reservations", "protocol base"),
     ("resp", "reservations protocol base"),
     ("server", "resp reservations transport protocol base"),
     ("memory", "resp reservations transport base"),
     ("routing", "memory server resp reservations transport protocol base"),
     ("session", "server resp reservations transport protocol base"),
-    ("keepalive", "session routing server resp transport protocol base"),
-    ("machine", "session protocol base"),
-    ("acquire", "machine keepalive session transport protocol base"),
-    ("api", "acquire machine keepalive routing server resp protocol base"),
-    ("recipes", "api acquire machine keepalive session resp protocol base"),
-    ("observe", "api keepalive routing server resp protocol base"),
+    ("connection", "session routing runtime server resp transport protocol base"),
+    ("state", "session protocol base"),
+    ("lock", "state connection session runtime transport protocol base"),
+    ("api", "lock state connection routing runtime server resp protocol base"),
+    ("recipes", "api lock state connection session runtime resp protocol base"),
+    ("observe", "api connection routing runtime server resp protocol base"),
     ("doctor", "observe api routing server resp transport protocol base"),
 ];
+
+/// Where a folder of the second level is a layer.
+const INNER_LAYERS: [&str; 3] = ["redis/", "connection/session/", "lock/state/"];
 
 fn of_src(root: &str) -> Vec<Arrow> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -35,10 +40,10 @@ fn of_src(root: &str) -> Vec<Arrow> {
     arrows(root, &read)
 }
 
-/// The first module of a file's path below `src`.
 fn layer_of(file: &str) -> &str {
     let below = file.strip_prefix("src/").unwrap_or(file);
-    below.split(['/', '.']).next().unwrap_or(below)
+    let is_inner = INNER_LAYERS.iter().any(|folder| below.starts_with(folder));
+    below.split(['/', '.']).nth(usize::from(is_inner)).unwrap_or(below)
 }
 
 fn has(words: &str, word: &str) -> bool {
@@ -117,14 +122,14 @@ const CLOCKS_AND_MUTEXES: [&str; 6] =
 
 #[test]
 fn the_machines_have_no_clock_no_mutex_and_no_log() {
-    has_none(Path::new("machine"), &[&CLOCKS_AND_MUTEXES[..], &["Atomic", "log::"]].concat());
+    has_none(Path::new("lock/state"), &[&CLOCKS_AND_MUTEXES[..], &["Atomic", "log::"]].concat());
     has_none(Path::new("protocol"), &[&CLOCKS_AND_MUTEXES[..], &["log::"]].concat());
 }
 
 #[test]
 fn the_codec_has_no_time_no_shared_state_and_no_log() {
     let more = ["Instant", "sync::atomic", "log::", "MasterTerm"];
-    has_none(Path::new("resp"), &[&CLOCKS_AND_MUTEXES[..], &more].concat());
+    has_none(Path::new("redis/resp"), &[&CLOCKS_AND_MUTEXES[..], &more].concat());
 }
 
 #[test]
@@ -138,7 +143,7 @@ fn a_semaphore_has_no_clock_and_no_random_numbers_of_its_own() {
 #[test]
 fn a_session_has_no_clock_and_no_mutex() {
     let shared_state = [" lock(", "login.get(", "Ballot", "ReservationTimes"];
-    has_none(Path::new("session"), &[&CLOCKS_AND_MUTEXES[..], &shared_state].concat());
+    has_none(Path::new("connection/session"), &[&CLOCKS_AND_MUTEXES[..], &shared_state].concat());
 }
 
 /// A crate of these files.

@@ -18,11 +18,11 @@ const EXEMPT: [&str; 4] = [
     // The guard, which is the command's only fork, has one thread.
     "src/bin",
     // Only a thread that each process starts for itself receives from the channel.
-    "src/keepalive/dispatch.rs",
+    "src/runtime/dispatch.rs",
     // Its `Once` is complete before the library does anything else, so a child does not wait for it again.
     "src/base/fork.rs",
     // Only the simulator has this file.
-    "src/resp/catalog.rs",
+    "src/redis/resp/catalog.rs",
 ];
 
 #[test]

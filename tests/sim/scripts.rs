@@ -181,8 +181,8 @@ pub fn number(word: &[u8]) -> u64 {
 
 #[test]
 fn every_lua_file_is_known_here_and_none_calls_info() {
-    let folder = |name| std::fs::read_dir(format!("{}/src/{name}", env!("CARGO_MANIFEST_DIR")));
-    let files = ["base", "reservations", "resp"].into_iter().flat_map(|name| folder(name).unwrap());
+    let files =
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/redis/scripts")).unwrap();
     let files = files.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     for name in files.filter_map(|file| Some(file.strip_suffix(".lua")?.to_owned())) {
         let is_part = ["named_errors", "term", "tickets"].contains(&&*name);

@@ -11,10 +11,10 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
-use crate::keepalive::spawn;
 use crate::observe::member::{Holder, Member};
 use crate::protocol::Names;
-use crate::server::Dialogue;
+use crate::redis::server::Dialogue;
+use crate::runtime::spawn;
 
 /// How long members may be silent if nothing else is known: at the beginning, and if the leader announces no time.
 const PATIENCE: Duration = Duration::from_secs(2);

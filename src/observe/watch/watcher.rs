@@ -10,8 +10,8 @@ use crate::observe::answers::Answers;
 use crate::observe::ask::Observer;
 use crate::observe::ping::{Heard, Reach};
 use crate::protocol::{HolderId, Mode, Names};
-use crate::resp::{Answer, Commands, Frame, Said};
-use crate::server::Dialogue;
+use crate::redis::resp::{Answer, Commands, Frame, Said};
+use crate::redis::server::Dialogue;
 
 /// The token of the watchers' channel. No ping has it.
 const WATCHERS: u128 = u128::MAX;

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::demand::{Demand, PLAIN};
-use crate::acquire::{Limit, Mailbox, Parts};
 use crate::base::error::{Error, Result, Status};
+use crate::connection::session::{Counts, Question, Response};
+use crate::lock::driver::{Limit, Mailbox, Parts};
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
-use crate::session::{Counts, Question, Response};
 
 /// The time before a count that the server has refused is repeated.
 const AFTER_REFUSAL: Duration = Duration::from_millis(250);

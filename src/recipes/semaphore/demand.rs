@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::acquire::{Limit, Refusals, Refused};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::{LockOptions, check_permits};
+use crate::lock::driver::{Limit, Refusals, Refused};
 use crate::protocol::shape::{Role, Shape};
 use crate::protocol::{Mode, Names};
 

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use super::demand::{Demand, PLAIN, SLOTS, is_taken};
-use crate::acquire::{Limit, Parts};
 use crate::base::error::Result;
+use crate::lock::driver::{Limit, Parts};
 
 /// The search for slots. It takes a free slot only when enough others are free or held, and no more than it needs. So it is
 /// in nobody's way for longer than necessary.

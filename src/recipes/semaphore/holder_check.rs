@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::census::{Counting, Scope};
 use super::demand::{Demand, SLOTS};
-use crate::acquire::{ConnectionId, Limit, Parts};
+use crate::lock::driver::{ConnectionId, Limit, Parts};
 use crate::protocol::Terms;
 
 /// The acquire keeps its permit from the program during the check. So that lasts only as long as a scan needs to leave a note,

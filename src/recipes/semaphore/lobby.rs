@@ -4,8 +4,8 @@ use super::census::{Census, Counting, Scope};
 use super::demand::{Demand, LOBBY};
 use super::queue::Entrance;
 use super::trial::{Outcome, Trial};
-use crate::acquire::{Limit, Parts};
 use crate::base::error::Result;
+use crate::lock::driver::{Limit, Parts};
 
 /// How many slots a client tries before it queues.
 const MOST_TRIES: usize = 16;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::demand::Demand;
-use crate::acquire::{ConnectionId, Mailbox, Parts, Refused};
+use crate::connection::session::{Inquiry, Question, Response};
+use crate::lock::driver::{ConnectionId, Mailbox, Parts, Refused};
 use crate::protocol::Names;
 use crate::protocol::shape::Role;
-use crate::resp::{OfferNews, OfferStep};
-use crate::session::{Inquiry, Question, Response};
+use crate::redis::resp::{OfferNews, OfferStep};
 
 /// The time between two calls of the waiter that holds the gate. They find the slots of holders that have crashed, or have
 /// left without a call.

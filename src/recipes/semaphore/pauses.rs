@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use super::demand::Demand;
-use crate::machine::MOST_PAUSES;
+use crate::lock::state::MOST_PAUSES;
 
 /// Reports of the end of one pause differ by less than this.
 const SAME_PAUSE: Duration = Duration::from_secs(1);

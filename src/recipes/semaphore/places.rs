@@ -8,10 +8,10 @@ use std::sync::Arc;
 use super::census::{Counting, Scope};
 use super::demand::{Demand, SIZE};
 use super::gathering::Gathering;
-use crate::acquire::{Granted, Limit, Parts, Plan, Recipe, Refusals};
 use crate::api::{Client, Lock};
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
+use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe, Refusals};
 use crate::protocol::Names;
 use crate::protocol::shape::Shape;
 

@@ -11,9 +11,9 @@ use super::offers::{OfferQueue, Offers};
 use super::reservations::Reservations;
 use super::trial::{Outcome, SizeCheck, Trial};
 use super::turn::Turn;
-use crate::acquire::{ConnectionId, Limit, Parts};
 use crate::base::error::{Error, Result, Status};
-use crate::resp::OfferStep;
+use crate::lock::driver::{ConnectionId, Limit, Parts};
+use crate::redis::resp::OfferStep;
 
 /// How a client comes into the queue.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -13,14 +13,14 @@ use super::lobby::{Exit, Lobby};
 use super::offers::OfferQueue;
 use super::pauses::Pauses;
 use super::queue::{Entrance, Queue};
-use crate::acquire::{Granted, Limit, Parts, Plan, Recipe, Refusals};
 use crate::api::{Client, Lock};
 use crate::base::error::{Error, Result};
 use crate::base::options::LockOptions;
-use crate::machine::is_passing;
+use crate::lock::driver::{Granted, Limit, Parts, Plan, Recipe, Refusals};
+use crate::lock::state::is_passing;
 use crate::protocol::Names;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
-use crate::resp::OfferStep;
+use crate::redis::resp::OfferStep;
 
 impl Client {
     /// Makes a lock object for one permit of a semaphore with 1 to [`MAX_PERMITS`](crate::MAX_PERMITS). Sends nothing to the server. At

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::demand::Demand;
-use crate::acquire::{Mailbox, Parts};
 use crate::base::error::Error;
+use crate::connection::session::{Question, Response};
+use crate::lock::driver::{Mailbox, Parts};
 use crate::protocol::shape::slots_under;
-use crate::session::{Question, Response};
 
 /// The time between two questions of the first waiters.
 const EVERY: Duration = Duration::from_secs(1);

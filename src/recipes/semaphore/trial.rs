@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use super::census::{Counting, Scope};
 use super::demand::{Demand, SIZE, SLOTS, is_taken};
-use crate::acquire::{Limit, Parts};
 use crate::base::error::Result;
+use crate::lock::driver::{Limit, Parts};
 
 /// Reads the lock with the own number of permits, and then counts the other numbers. So of two clients that come at the same
 /// time with different numbers, at least one sees the other.

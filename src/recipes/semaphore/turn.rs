@@ -7,8 +7,8 @@ use super::census::{Counting, Scope};
 use super::demand::{BUSY_GATE, Demand};
 use super::offers::Offers;
 use super::reservations::Reservations;
-use crate::acquire::{Limit, Parts};
 use crate::base::error::{Error, Result, Status};
+use crate::lock::driver::{Limit, Parts};
 
 /// The time between two counts of the slots.
 const COUNT_EVERY: Duration = Duration::from_millis(100);

@@ -10,7 +10,7 @@ use super::io::{Need, NodeQuestion, NodeStep, Request, SPACING, Worker};
 use super::slot_map::{SlotMap, SlotRange};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Mutant, Mutation};
-use crate::transport::{Address, Location};
+use crate::redis::transport::{Address, Location};
 
 /// How long a map stays valid for new connections.
 const FRESH: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::report::MasterReport;
 use crate::base::error::{Error, Result};
-use crate::transport::{Address, Location};
+use crate::redis::transport::{Address, Location};
 
 /// The least time between two searches for a master, however many callers ask.
 pub(in crate::routing) const SPACING: Duration = Duration::from_millis(25);

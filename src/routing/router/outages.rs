@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
-use crate::transport::Address;
+use crate::redis::transport::Address;
 
 /// How many tries of a client go to such an address in each `WINDOW`.
 const TRIES: u32 = 4;

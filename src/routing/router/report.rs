@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::reservations::Vote;
-use crate::transport::{Address, Location};
+use crate::redis::reservations::Vote;
+use crate::redis::transport::{Address, Location};
 
 /// The answer of a sentinel about the master.
 #[derive(Clone, Debug)]

@@ -12,8 +12,8 @@ use super::report::MasterReport;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::protocol::{Mutant, Mutation};
-use crate::reservations::{Ballot, VOTE_EVERY, VOUCHES_FOR};
-use crate::transport::{Address, Found, Location};
+use crate::redis::reservations::{Ballot, VOTE_EVERY, VOUCHES_FOR};
+use crate::redis::transport::{Address, Found, Location};
 
 /// How long an answer stays valid for new connections. Longer than the time between two questions.
 const FRESH: Duration = Duration::from_secs(2);

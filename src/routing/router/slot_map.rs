@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::transport::{Address, Location};
+use crate::redis::transport::{Address, Location};
 
 /// The number of slots.
 pub(in crate::routing) const SLOTS: u16 = 16_384;

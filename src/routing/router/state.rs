@@ -13,7 +13,7 @@ use super::sentinels::{SentinelRoutes, Verdict};
 use super::slot_map::SlotRange;
 use crate::base::error::{Error, Result};
 use crate::protocol::Mutation;
-use crate::transport::{Address, Found, Location};
+use crate::redis::transport::{Address, Found, Location};
 
 /// The router of one client. After each call, take its outputs with [`poll`](Self::poll).
 pub struct Router<C> {

@@ -5,9 +5,9 @@
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
+use crate::redis::server::Server;
+use crate::redis::transport::StreamOptions;
 use crate::routing::target::{Target, Topology};
-use crate::server::Server;
-use crate::transport::StreamOptions;
 
 /// Reads a URL. `rest` is the part after the scheme and its colon.
 pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {

@@ -21,8 +21,8 @@ pub use spelling::normalize_url;
 use super::target::{Target, Topology};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::ClientOptions;
-use crate::server::Server;
-use crate::transport::{StreamOptions, Tls};
+use crate::redis::server::Server;
+use crate::redis::transport::{StreamOptions, Tls};
 
 impl Target {
     /// Reads a URL. Errors contain no part of it except the scheme, because the rest can be secret.

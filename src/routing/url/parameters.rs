@@ -10,7 +10,7 @@ use super::scheme::Kind;
 use super::{go_redis, tls};
 use crate::base::error::Result;
 use crate::base::options::{ClientOptions, MAX_SPAN};
-use crate::resp::Login;
+use crate::redis::resp::Login;
 
 const OPTIONS: [&str; 6] = [
     "fixed_server",

@@ -5,9 +5,9 @@
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
+use crate::redis::transport::StreamOptions;
 use crate::routing::sentinels::Sentinels;
 use crate::routing::target::{Target, Topology};
-use crate::transport::StreamOptions;
 
 const PORT: u16 = 26379;
 

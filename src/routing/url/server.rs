@@ -9,10 +9,10 @@ use url::Url;
 use super::error::{invalid, unknown};
 use super::scheme::unknown_scheme;
 use crate::base::error::Result;
-use crate::memory::Memory;
-use crate::resp::Login;
-use crate::server::{Access, ClusterNode, RespVersion, Server};
-use crate::transport::{Location, StreamOptions};
+use crate::redis::memory::Memory;
+use crate::redis::resp::Login;
+use crate::redis::server::{Access, ClusterNode, RespVersion, Server};
+use crate::redis::transport::{Location, StreamOptions};
 
 /// Reads the URL of one server. The parameters for TLS are already removed.
 pub(super) fn parse(url: &str, options: &StreamOptions) -> Result<Server> {

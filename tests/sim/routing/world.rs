@@ -185,7 +185,7 @@ impl World {
         }
     }
 
-    /// Passes the router's answers on, and ends connections as `src/keepalive/master_monitor.rs` does.
+    /// Passes the router's answers on, and ends connections as `src/connection/master_monitor.rs` does.
     fn route(&mut self) {
         let now = self.clock.instant(self.now);
         while let Some(news) = self.workers.poll(&self.deployment, self.now) {

@@ -1,0 +1,173 @@
+//! Runs commands on the master of a slot, for all that is not a lock: observers, witnesses, removals and checks of a password.
+
+use std::cell::Cell;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::idle_connections::{IdleConnections, PooledDialogue};
+use crate::base::error::{Error, Result, Status};
+use crate::base::stats::Counters;
+use crate::connection::session::MasterCheck;
+use crate::redis::resp::Login;
+use crate::redis::server::Dialogue;
+use crate::redis::transport::Address;
+use crate::routing::Target;
+use crate::runtime::uptime;
+
+/// How long work in the background waits for addresses. The system's resolver usually gives up earlier.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Which connection carries the commands, and how much time they have.
+#[derive(Clone, Copy)]
+pub(crate) enum Via<'a> {
+    /// One that stays open for the next question. After a success there must be no subscription left, and no answer to wait for.
+    Pooled { until: Instant },
+    /// One that ends with the call.
+    New { until: Instant },
+    /// The same for a thread of the library. Each address has `patience`, and the next one is tried after any error. `login`
+    /// replaces that of the client.
+    Background { patience: Duration, login: Option<&'a Login> },
+}
+
+impl Via<'_> {
+    fn deadline(self) -> Instant {
+        match self {
+            Self::Pooled { until } | Self::New { until } => until,
+            Self::Background { patience, .. } => Instant::now() + patience,
+        }
+    }
+
+    fn time_left(self) -> Duration {
+        self.deadline().saturating_duration_since(Instant::now())
+    }
+}
+
+/// A client's way to its servers. Unlike a pool, a thread can keep it without keeping the client open.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub(super) target: Arc<Target>,
+    pub(super) idle: Arc<IdleConnections>,
+    pub(super) counters: Arc<Counters>,
+    pub(super) master_check: Arc<Mutex<MasterCheck>>,
+    pub(super) connect_timeout: Duration,
+}
+
+type Talk<'a, T> = &'a dyn Fn(&mut Dialogue) -> Result<T>;
+
+impl Connector {
+    /// Runs `talk` with the master of the slot, at the first address that works. Blocks.
+    pub(crate) fn run<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Result<T> {
+        // A client without locks does not listen to its sentinels, and a former master would answer that nobody holds the lock.
+        if self.target.sentinels().is_none()
+            && let Some(outcome) = self.run_pooled(slot, via, talk)
+        {
+            return outcome;
+        }
+        let addresses = self.addresses(slot, via)?;
+        // The look-up may have confirmed the address of a pooled connection.
+        if let Some(outcome) = self.run_pooled(slot, via, talk) {
+            return outcome;
+        }
+        let is_background = matches!(via, Via::Background { .. });
+        let mut outcome = Err(Error::new(Status::Unreachable, "the server has no address"));
+        for (at, address) in addresses.iter().enumerate() {
+            let mut server = self.target.at(address);
+            if let Via::Background { login: Some(login), .. } = via {
+                server.access.login = Arc::new(login.clone().into());
+            }
+            // A silent address must leave time for the others.
+            let shares = if is_background { 1 } else { addresses.len() - at };
+            let is_reached = Cell::new(false);
+            outcome = server.access.try_in(|| {
+                let login = self.target.login().revision();
+                let mut dialogue = Dialogue::open(&server, address, via.deadline())?;
+                let begun = Instant::now();
+                dialogue.has_to_connect_by(begun + via.time_left() / shares as u32);
+                let outcome = talk(&mut dialogue);
+                is_reached.set(dialogue.is_logged_in());
+                if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome) {
+                    self.give_back(dialogue, login, begun);
+                }
+                outcome
+            });
+            let is_final = outcome.is_ok() || is_reached.get() && !is_background;
+            if let Err(error) = &outcome
+                && (is_of_connection(error) || is_background && error.is_retryable())
+            {
+                self.note_failure(address, !is_final);
+            }
+            if is_final {
+                if !is_background {
+                    self.counters.connected();
+                }
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Closes the connections that wait for the next question.
+    pub(crate) fn close_pooled(&self) {
+        self.idle.close_dialogues(|_| true);
+    }
+
+    /// Returns `None` if a new connection has to do the work.
+    fn run_pooled<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Option<Result<T>> {
+        let Via::Pooled { until } = via else { return None };
+        // The network may have dropped the connection in silence. A new one then needs time too.
+        let patience = (via.time_left() / 2).min(self.connect_timeout);
+        let pooled = self.idle.take_dialogue(slot).filter(|pooled| pooled.took < patience)?;
+        let address = pooled.dialogue.address().clone();
+        let (server, begun) = (self.target.at(&address), Instant::now());
+        let mut dialogue = pooled.dialogue.resume(&server, until);
+        dialogue.has_to_connect_by(begun + patience);
+        let outcome = talk(&mut dialogue);
+        match &outcome {
+            Ok(_) => self.give_back(dialogue, pooled.login, begun),
+            Err(error) if error.status() == Status::Unclear => {}
+            // The server may have closed its connections, or may be a master no more.
+            Err(error) => {
+                self.idle.close_dialogues(|other| *other.dialogue.address() == address);
+                if is_of_connection(error) {
+                    self.note_failure(&address, false);
+                }
+                if Instant::now() < until {
+                    return None;
+                }
+            }
+        }
+        Some(outcome)
+    }
+
+    fn give_back(&self, dialogue: Dialogue, login: u32, begun: Instant) {
+        if let Some(dialogue) = dialogue.into_idle() {
+            let (since, took) = (uptime(), begun.elapsed());
+            self.idle.put_dialogue(PooledDialogue { dialogue, login, since, took });
+        }
+    }
+
+    fn addresses(&self, slot: Option<u16>, via: Via) -> Result<Vec<Address>> {
+        let Via::Background { login, .. } = via else {
+            return self.target.route_within(slot, false, via.time_left());
+        };
+        self.target.route_within(slot, false, LOOKUP_PATIENCE).or_else(|error| {
+            // The nodes may no longer tell their layout to the current login.
+            let seeds = login.and(self.target.cluster()).ok_or(error)?;
+            Ok(seeds.iter().flat_map(|seed| seed.location.addresses()).flatten().collect())
+        })
+    }
+
+    /// Doubts that the master is at this address.
+    fn note_failure(&self, address: &Address, prefers_others: bool) {
+        if prefers_others {
+            self.target.missed(address);
+        }
+        self.target.doubt(None, Some(address));
+    }
+}
+
+/// Whether the connection has failed, or has led to the wrong node of a cluster.
+fn is_of_connection(error: &Error) -> bool {
+    use Status::*;
+    matches!(error.status(), Refused | Unreachable | Unresponsive | Disconnected)
+}

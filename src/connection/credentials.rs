@@ -1,0 +1,178 @@
+//! Brings new credentials to the connections of a client: from the program, or from files that have changed.
+//!
+//! A file system can block. So a client with such files has a thread that reads them.
+
+use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use super::connector::{Connector, Via};
+use super::driver::Connection;
+use crate::base::error::{Error, Result, Status};
+use crate::base::mutex::lock;
+use crate::base::options::ClientOptions;
+use crate::redis::resp::Login;
+use crate::redis::transport::Tls;
+use crate::routing::{LoginFile, Target};
+use crate::runtime::spawn;
+
+/// The time between two readings of the files.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest and the longest pause after a refused login.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+
+/// The credentials of one client.
+pub(crate) struct Credentials {
+    target: Arc<Target>,
+    connections: Mutex<Vec<Weak<Connection>>>,
+    has_login_file: bool,
+    has_tls_files: bool,
+    /// How long a refused call waits for new credentials.
+    patience: Duration,
+    readings: Mutex<Readings>,
+    woken: Condvar,
+}
+
+/// Requests to read the files at once, by their numbers.
+#[derive(Default)]
+struct Readings {
+    asked: u64,
+    done: u64,
+    is_over: bool,
+}
+
+/// What one call remembers of its refused logins.
+pub(crate) struct LoginRetry {
+    revision: u32,
+    /// When the refusals began, and the reading of the files that the call waits for.
+    refused: Option<(Instant, Option<u64>)>,
+    /// Whether the call is a campaign after a lost term.
+    pub(crate) follows_term: bool,
+}
+
+impl Credentials {
+    /// Reads the password file, and begins to follow the files, if there are any.
+    pub(super) fn start(connector: &Connector, options: &ClientOptions) -> Result<Arc<Self>> {
+        let target = &connector.target;
+        let file = LoginFile::open(target, options)?;
+        let credentials = Arc::new(Self {
+            target: target.clone(),
+            connections: Mutex::default(),
+            has_login_file: file.is_some(),
+            has_tls_files: target.tls().is_some_and(Tls::has_files),
+            patience: options.connect_timeout,
+            readings: Mutex::default(),
+            woken: Condvar::new(),
+        });
+        if credentials.has_login_file || credentials.has_tls_files {
+            let (own, connector) = (credentials.clone(), connector.clone());
+            spawn("portalock-files", move || own.follow(file, &connector)).map_err(|error| {
+                Error::new(Status::Internal, format!("no thread to read changed files: {error}"))
+            })?;
+        }
+        Ok(credentials)
+    }
+
+    /// All connections of the client's locks.
+    pub(super) fn connections(&self) -> Vec<Arc<Connection>> {
+        lock(&self.connections).iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Ends the thread. Does not wait for it.
+    pub(super) fn end(&self) {
+        lock(&self.readings).is_over = true;
+        self.woken.notify_one();
+    }
+
+    /// Keeps the login of a new connection up to date. `revision` is from before it was opened.
+    pub(super) fn add(&self, connection: &Arc<Connection>, revision: u32) {
+        let mut connections = lock(&self.connections);
+        if connections.len() == connections.capacity() {
+            connections.retain(|other| other.strong_count() > 0);
+        }
+        connections.push(Arc::downgrade(connection));
+        drop(connections);
+        if self.target.login().revision() != revision {
+            connection.log_in_again();
+        }
+    }
+
+    /// Sets the login of new connections, and sends it on the open ones.
+    pub(crate) fn set(&self, login: Login) {
+        self.target.login().set(login);
+        self.connections().iter().for_each(|connection| connection.log_in_again());
+    }
+
+    /// Begins a call that may have to log in.
+    pub(crate) fn begin(&self) -> LoginRetry {
+        LoginRetry { revision: self.target.login().revision(), refused: None, follows_term: false }
+    }
+
+    /// The pause before another attempt, if new credentials may mend this error. The server can be ahead of the client in
+    /// a rotation. So a call waits for one reading of the files, and a waiter that has lost its connection waits longer.
+    /// So does a former leader, because the rotation may be what has ended its term.
+    pub(crate) fn retry_after(
+        &self,
+        retry: &mut LoginRetry,
+        error: &Error,
+        is_waiter: bool,
+    ) -> Option<Duration> {
+        let refused = retry.refused.take();
+        let has_files = match error.status() {
+            Status::Auth if retry.revision != self.target.login().revision() => {
+                retry.revision = self.target.login().revision();
+                return Some(Duration::ZERO);
+            }
+            Status::Auth => self.has_login_file,
+            Status::Tls if self.has_tls_files => true,
+            _ => return None,
+        };
+        let (since, reading) =
+            refused.unwrap_or_else(|| (Instant::now(), has_files.then(|| self.ask_for_reading())));
+        retry.refused = Some((since, reading.filter(|number| lock(&self.readings).done < *number)));
+        let waited = since.elapsed();
+        ((is_waiter || retry.follows_term || reading.is_some()) && waited < self.patience)
+            .then(|| waited.clamp(PAUSES.0, PAUSES.1))
+    }
+
+    fn ask_for_reading(&self) -> u64 {
+        let mut readings = lock(&self.readings);
+        readings.asked += 1;
+        self.woken.notify_one();
+        readings.asked
+    }
+
+    /// Waits until a reading is due, and returns the latest request. `None` at the end.
+    fn next_reading(&self) -> Option<u64> {
+        let rests = |readings: &mut Readings| !readings.is_over && readings.done == readings.asked;
+        let woken = self.woken.wait_timeout_while(lock(&self.readings), INTERVAL, rests);
+        let readings = woken.unwrap_or_else(PoisonError::into_inner).0;
+        (!readings.is_over).then_some(readings.asked)
+    }
+
+    fn follow(&self, mut file: Option<LoginFile>, connector: &Connector) {
+        let mut logged = [None, None];
+        while let Some(number) = self.next_reading() {
+            let errors = [
+                self.target.tls().and_then(|tls| tls.reload().err()),
+                file.as_mut().and_then(|file| self.read_login(file, connector).err()),
+            ];
+            for error in errors.iter().filter(|error| !logged.contains(error)).flatten() {
+                log::warn!(target: "portalock::setup", "the old credentials stay in use: {error}");
+            }
+            logged = errors;
+            lock(&self.readings).done = number;
+        }
+    }
+
+    fn read_login(&self, file: &mut LoginFile, connector: &Connector) -> Result<()> {
+        let try_login = |login: &Login| {
+            let via = Via::Background { patience: self.patience, login: Some(login) };
+            connector.run(None, via, &|dialogue| dialogue.round_trip().map(drop))
+        };
+        if let Some(login) = file.read_again(&self.target, try_login)? {
+            self.set(login);
+            log::info!("the client uses the credentials from the changed file");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! What the locks ask of a connection: to add an attempt, to check its hold, and to end it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::caller::Reader;
+use super::{Connection, Core, Guard, Rest, ServedBy};
+use crate::base::error::Result;
+use crate::connection::session::{Ask, AttemptId, Inquiry, Membership, Session, Stopped};
+use crate::protocol::{Entry, HolderId, Names, Stop, Terms};
+use crate::redis::transport::Stream;
+
+/// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
+const REST: Duration = Duration::from_millis(250);
+/// How long they can stay unread if no other member counts on an answer.
+const LONG_REST: Duration = Duration::from_secs(1);
+/// How long a caller may serve a shared connection. One that runs stops by itself before that.
+const CALLERS_TURN: Duration = Duration::from_millis(40);
+/// The most calls whose commands one write carries.
+const CALLS_IN_A_WRITE: u8 = 16;
+
+impl Connection {
+    /// Locks the mutex for a call that ends with [`write_or_pass`](Self::write_or_pass).
+    fn lock_to_write(&self) -> Guard<'_> {
+        self.writers.fetch_add(1, Ordering::SeqCst);
+        let mut core = self.lock();
+        self.writers.fetch_sub(1, Ordering::SeqCst);
+        if core.session.is_shared() && core.session.is_logged_in() {
+            core.session.cork();
+        }
+        core
+    }
+
+    /// Writes the commands, or leaves that to a thread that is about to write its own. Returns `false` in that case.
+    fn write_or_pass(&self, core: &mut Core, now: Instant) -> bool {
+        core.session.uncork();
+        // A process may end right after its release. That frees a subscription, but not a reservation.
+        let passes = self.writers.load(Ordering::SeqCst) > 0
+            && core.put_off < CALLS_IN_A_WRITE
+            && core.session.is_open()
+            && !core.session.may_reserve();
+        core.put_off = if passes { core.put_off + 1 } else { 0 };
+        if !passes {
+            core.session.write(now);
+        }
+        !passes
+    }
+
+    /// Adds a membership and lets it join. Fails without an effect if the connection has ended or was unused for too long,
+    /// or if the server has not confirmed an earlier leave. The connection then retires.
+    pub(crate) fn add(self: &Arc<Self>, membership: Box<Membership>) -> Result<Reader> {
+        let mut core = self.lock_to_write();
+        let now = core.now();
+        let attempt = membership.attempt();
+        let limit = membership.silence_limit();
+        let is_alone = core.session.has_no_locks();
+        let added = self.begin_reuse(&mut core).and_then(|reused_at| {
+            core.session.add(membership, now, Instant::now).map(|()| reused_at)
+        });
+        self.write_or_pass(&mut core, now);
+        if let Ok(Some(reused_at)) = added {
+            core.begin_doubt(reused_at, now);
+        }
+        if added.is_err() || !core.session.is_open() {
+            core.retired = true;
+            self.takes_locks.store(false, Ordering::Release);
+            self.update(&mut core);
+            return added.map(|_| Reader::Other);
+        }
+        core.session.transports().for_each(|transport| transport.tune(limit));
+        core.rest = Rest::No;
+        let ServedBy::KeepAlive(polled) = core.served_by else {
+            core.watch_caller();
+            return Ok(Reader::Other);
+        };
+        core.served_by = ServedBy::Caller(attempt);
+        core.take_over_at = core.session.is_shared().then(|| now + CALLERS_TURN);
+        if !is_alone {
+            core.watch_caller();
+        }
+        if polled.is_some() {
+            // After a failure, the keep-alive thread may look at the connection meanwhile, which does no harm.
+            let _ = self.keep_alive.disarm(self.key, &self.sockets);
+        }
+        Ok(Reader::Caller(self.clone()))
+    }
+
+    /// When the server last showed progress towards the first join of an attempt.
+    pub(crate) fn progressed_at(&self, names: &Names, attempt: AttemptId) -> Option<Instant> {
+        self.lock().session.progressed_at(names, attempt)
+    }
+
+    /// Reads everything that has arrived. Returns `true` if the server has answered a command that is younger than
+    /// `limit`.
+    pub(crate) fn catch_up(&self, limit: Duration) -> bool {
+        let mut core = self.lock();
+        core.now();
+        let is_fresh = core.session.catch_up(limit, Instant::now);
+        self.update(&mut core);
+        is_fresh
+    }
+
+    /// Reads what has arrived, and returns whether the server still owes answers.
+    pub(in crate::connection) fn owes_answers(&self) -> bool {
+        self.catch_up(Duration::MAX);
+        !self.lock().session.is_quiet()
+    }
+
+    /// Lets the session send commands whose answers have to be read at once.
+    fn send(&self, send: impl FnOnce(&mut Session<Stream>, Instant)) {
+        let mut core = self.lock();
+        core.rest = Rest::No;
+        let now = core.now();
+        send(&mut core.session, now);
+        self.update(&mut core);
+    }
+
+    /// Sends a health check for a held lock.
+    pub(crate) fn verify(&self, names: &Names) {
+        self.send(|session, now| session.verify(names, now));
+    }
+
+    /// Asks the server for the full list of the directory.
+    pub(in crate::connection) fn fetch_directory(&self) {
+        self.send(Session::fetch_directory);
+    }
+
+    /// Sends the question of a semaphore.
+    pub(crate) fn inquire(&self, inquiry: Inquiry) {
+        self.send(|session, now| session.inquire(inquiry, now));
+    }
+
+    /// Lets the hold of this attempt go by shorter times.
+    pub(crate) fn shorten(&self, names: &Names, attempt: AttemptId, terms: Terms) {
+        self.send(|session, now| session.shorten(names, attempt, terms, now));
+    }
+
+    /// Sends a period for the hold of this attempt, unless it has one.
+    pub(crate) fn begin_period(&self, names: &Names, attempt: AttemptId, span: Duration) {
+        self.send(|session, now| session.begin_period(names, attempt, span, now));
+    }
+
+    /// Removes the period that the writer with this id has sent.
+    pub(crate) fn remove_period(&self, names: &Names, attempt: AttemptId, sender: HolderId) {
+        self.send(|session, now| session.remove_period(names, attempt, sender, now));
+    }
+
+    /// The reservation of the hold of this attempt.
+    pub(crate) fn entry_of(&self, names: &Names, attempt: AttemptId) -> Option<Entry> {
+        self.lock().session.entry_of(names, attempt)
+    }
+
+    /// Releases a held lock.
+    pub(crate) fn release(&self, names: &Names, attempt: AttemptId, ask: Ask) -> Stopped {
+        let mut core = self.lock_to_write();
+        let now = core.now();
+        core.rest = Rest::No;
+        if matches!(ask, Ask::After(_)) && !core.session.is_shared() && !core.session.is_busy(names)
+        {
+            self.rest(&mut core, REST);
+        }
+        let stopped = core.session.release(names, attempt, ask, Instant::now);
+        if !self.write_or_pass(&mut core, now) {
+            return stopped;
+        }
+        // All other releases are rare, or somebody waits for their end.
+        if stopped != Stopped::Held || !core.session.has_sent_all() {
+            core.rest = Rest::No;
+        }
+        self.update(&mut core);
+        stopped
+    }
+
+    /// Ends a hold that is lost, or a return that is not wanted any more.
+    pub(crate) fn desert(&self, names: &Names, attempt: AttemptId) {
+        let mut core = self.lock();
+        let now = core.now();
+        core.session.desert(names, attempt, now);
+        self.update(&mut core);
+    }
+
+    /// Leaves a connection to the keep-alive thread after [`add`](Self::add), in place of [`serve`](Self::serve).
+    pub(crate) fn serve_in_background(&self, attempt: AttemptId) {
+        let core = self.lock();
+        if core.served_by == ServedBy::Caller(attempt) {
+            self.leave_to_keep_alive(core);
+        }
+    }
+
+    /// Stops an attempt, unless it holds the lock.
+    pub(crate) fn stop(&self, names: &Names, attempt: AttemptId, stop: Stop) -> Stopped {
+        let mut core = self.lock();
+        core.now();
+        core.drop_answered_doubt();
+        self.suspect_path(&core);
+        let stopped = core.session.stop(names, attempt, stop, Instant::now);
+        // A process that is about to end may wait for the removal of a reservation.
+        if !core.session.is_shared()
+            && core.session.has_no_locks()
+            && !core.session.may_reserve()
+            && core.session.has_sent_all()
+        {
+            self.rest(&mut core, LONG_REST);
+        }
+        self.update(&mut core);
+        stopped
+    }
+}

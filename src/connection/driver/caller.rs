@@ -1,0 +1,122 @@
+//! A thread that waits in an acquire serves its connection itself.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::{Connection, Core, Guard, ServedBy};
+use crate::connection::session::AttemptId;
+use crate::protocol::{Names, Phase};
+use crate::redis::transport::await_any;
+use crate::runtime::Waker;
+
+/// An acquire whose thread can serve the connection while it waits.
+pub(crate) trait Waiter {
+    /// The names of its lock.
+    fn names(&self) -> &Names;
+    /// The current attempt.
+    fn attempt(&self) -> AttemptId;
+    /// Whether the thread has to act on a change.
+    fn has_news(&self) -> bool;
+    /// Sets the waker that wakes the thread when something changes.
+    fn set_waker(&self, waker: &Arc<Waker>);
+}
+
+/// Who reads the answers to a join. One thread reads for all locks of a connection.
+#[must_use]
+pub(crate) enum Reader {
+    /// The thread that has joined. It has to [serve](Connection::serve) this connection next.
+    Caller(Arc<Connection>),
+    /// Another thread, or nobody if the connection has ended.
+    Other,
+}
+
+/// How long a calling thread serves the connection.
+#[derive(Clone, Copy)]
+pub(crate) enum Service {
+    /// Until the server has answered the join, or until this time.
+    Join(Instant),
+    /// Until something changes, or until `until`. On a shared connection, or without a waker, the same as
+    /// `Join(join_by)`.
+    Wait { join_by: Instant, until: Option<Instant> },
+}
+
+impl Service {
+    fn join_by(self) -> Instant {
+        match self {
+            Self::Join(join_by) | Self::Wait { join_by, .. } => join_by,
+        }
+    }
+
+    fn until(self) -> Option<Instant> {
+        match self {
+            Self::Join(_) => None,
+            Self::Wait { until, .. } => until,
+        }
+    }
+}
+
+impl Connection {
+    /// Serves the connection in the calling thread, and then leaves it to the keep-alive thread. This saves thread
+    /// switches, because the calling thread polls the sockets itself.
+    pub(crate) fn serve(&self, waiter: &impl Waiter, service: Service) {
+        let mut waker: Option<Arc<Waker>> = None;
+        let mut has_waited = false;
+        loop {
+            let mut core = self.lock();
+            let now = if has_waited { core.now() } else { Instant::now() };
+            if core.served_by != ServedBy::Caller(waiter.attempt()) {
+                return;
+            }
+            if has_waited {
+                core.session.process(now, Instant::now);
+                self.count(&mut core);
+                self.resolve_doubt(&mut core, now);
+            }
+            waker.iter().for_each(|waker| waker.arm());
+            let phase = core.session.phase_of(waiter.names(), waiter.attempt());
+            if waiter.has_news() || !core.session.is_open() {
+                return self.leave_to_keep_alive(core);
+            }
+            if service.until().is_some_and(|until| until <= now) {
+                return self.leave_to_keep_alive(core);
+            }
+            let write = core.session.wants_write();
+            let span = service.join_by().saturating_duration_since(now);
+            if let Some(waker) = &waker {
+                let timer = [core.session.next_timer(), core.next_look(), service.until()]
+                    .into_iter()
+                    .flatten()
+                    .min();
+                drop(core);
+                waker.sleep(&self.sockets, write, timer);
+                has_waited = true;
+            } else if phase == Some(Phase::Joining) && !span.is_zero() {
+                // Most joins are answered at once and need no waker.
+                drop(core);
+                await_any(&self.sockets, write, None, Some(span));
+                has_waited = true;
+            } else {
+                waker = self.new_waker(&core, waiter, service);
+                if waker.is_none() {
+                    return self.leave_to_keep_alive(core);
+                }
+            }
+        }
+    }
+
+    /// Creates the waker of a calling thread that continues to serve the connection. `None` if the keep-alive thread
+    /// has to take over.
+    fn new_waker(&self, core: &Core, waiter: &impl Waiter, service: Service) -> Option<Arc<Waker>> {
+        if matches!(service, Service::Join(_)) || core.session.is_shared() {
+            return None;
+        }
+        let waker = Arc::new(Waker::new(&self.keep_alive.spare_pairs).ok()?);
+        waiter.set_waker(&waker);
+        Some(waker)
+    }
+
+    pub(super) fn leave_to_keep_alive(&self, mut core: Guard<'_>) {
+        core.served_by = ServedBy::KeepAlive(None);
+        self.update(&mut core);
+    }
+}

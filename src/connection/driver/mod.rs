@@ -1,0 +1,362 @@
+//! A [`Session`] with its sockets and its mutex, and with a thread that serves it.
+//!
+//! The keep-alive thread serves it ([`polling`]), or a thread that waits in an acquire on this connection ([`caller`]).
+//! The second way saves a thread switch between the grant and the return of the acquire. The calls of the locks are in
+//! [`attempts`].
+
+mod attempts;
+pub(super) mod caller;
+mod polling;
+mod reuse;
+pub(super) mod suspension;
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use super::network_path::NetworkPath;
+use crate::base::error::{Error, Result};
+use crate::base::loss::LossReason;
+use crate::base::mutex::lock;
+use crate::base::options::ClientOptions;
+use crate::base::stats::Counters;
+use crate::connection::session::{AttemptId, Ended, Session, SharedDirectory};
+use crate::protocol::SharedConnectionId;
+use crate::redis::server::{Server, dial};
+use crate::redis::transport::{Address, Sockets, Stream};
+use crate::routing::SharedRouter;
+use crate::runtime::{AtomicUptime, KeepAlive, Timer, Wakeups, uptime};
+
+/// A connection to the server, with all locks on it.
+pub(crate) struct Connection {
+    key: usize,
+    keep_alive: Arc<KeepAlive>,
+    sockets: Sockets,
+    /// The address of the server.
+    address: Address,
+    peer: Arc<dyn Peer>,
+    /// The uptime at which it began to connect.
+    opened: Duration,
+    /// The confirmed time of the session.
+    confirmed: Arc<AtomicUptime>,
+    /// The counters of the client.
+    counters: Arc<Counters>,
+    /// How long it stays open without a lock. Zero for no limit.
+    idle_timeout: Duration,
+    /// How many threads wait for the mutex in order to join or to release.
+    writers: AtomicUsize,
+    /// `false` after its end, if it has refused a lock, or if a socket has an old login that it cannot renew.
+    /// Each acquire asks, so this needs no mutex.
+    takes_locks: AtomicBool,
+    /// Whether the keep-alive thread has waited in vain for the present owner of the mutex.
+    was_blocked: AtomicBool,
+    /// Whether it has therefore stopped watching the connection.
+    is_put_off: AtomicBool,
+    core: Mutex<Core>,
+}
+
+/// Where a new connection leads.
+pub(super) struct Destination {
+    pub(super) server: Arc<Server>,
+    pub(super) address: Address,
+    /// The client's directory for that server.
+    pub(super) directory: Arc<dyn SharedDirectory>,
+    pub(super) peer: Arc<dyn Peer>,
+}
+
+/// The server at one address, as all connections of a client see it.
+pub(super) trait Peer: Send + Sync {
+    fn path(&self) -> &Mutex<NetworkPath>;
+    /// Opens a connection that only logs in.
+    fn open_trial(self: Arc<Self>);
+}
+
+/// Nothing has arrived since a lock has taken the unused connection. So no lock is held on it.
+struct Doubt {
+    /// The uptime at which the lock has sent its join.
+    asked: Duration,
+    silent_since: Instant,
+    next_look: Instant,
+}
+
+struct Core {
+    session: Session<Stream>,
+    timer: Timer,
+    served_by: ServedBy,
+    /// When the keep-alive thread replaces a caller that serves a shared connection. A signal handler or a debugger can
+    /// suspend that caller, and the other locks would be lost.
+    take_over_at: Option<Instant>,
+    rest: Rest,
+    /// How long it took to connect and to log in. `None` until that has succeeded.
+    login_time: Option<Duration>,
+    doubt: Option<Doubt>,
+    /// How many facts the client knew about the server at the beginning. A login that lacks one fails at a healthy server.
+    learned: u8,
+    /// Whether to close the connection as soon as no lock uses it.
+    retired: bool,
+    /// How many calls in a row have left their write to the next one.
+    put_off: u8,
+    /// When it became idle after its last lock.
+    idle_since: Option<Instant>,
+    server: Arc<Server>,
+    /// The answers of the sentinels, from the first lock with a reservation on, and the name by which they know the server.
+    ballot: Option<(Arc<SharedRouter>, String)>,
+}
+
+impl Core {
+    /// Makes sure that the keep-alive thread takes over if the caller that serves the connection stands still.
+    fn watch_caller(&mut self) {
+        self.timer.bring_forward(self.take_over_at);
+    }
+
+    /// Returns the present time, and tells the session if the machine was suspended, and what the sentinels say. Called after
+    /// each wait.
+    fn now(&mut self) -> Instant {
+        // In this order, the session's clock is never ahead.
+        let (uptime, now) = (uptime(), Instant::now());
+        self.session.note_uptime(now, uptime);
+        if let Some((router, master)) = &self.ballot {
+            self.session.note_quorum(
+                router.sentinels(|routes| routes.ballot.quorum(master, now)).flatten(),
+            );
+        }
+        now
+    }
+}
+
+/// The time without polling. It saves system calls and thread switches if a program acquires and releases all the time.
+/// The next acquire reads what has arrived, or the keep-alive thread at the end of this time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rest {
+    No,
+    /// The server owes only answers that nobody waits for, to the end of the last acquire. They can stay unread for this
+    /// time.
+    Released(Duration),
+}
+
+/// The thread that serves a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServedBy {
+    /// The keep-alive thread. It polls the sockets for reading, and each for writing if its value is `true`. `None` if
+    /// it does not poll them.
+    KeepAlive(Option<[bool; 2]>),
+    /// The thread that waits for this attempt.
+    Caller(AttemptId),
+    /// None: the connection has ended, and the keep-alive thread has removed its sockets.
+    Nobody,
+}
+
+/// A connection's core while its mutex is locked. Dropping a request can drop a lock, its client, and so this
+/// connection, which would lock the mutex again. So the requests that have ended are dropped after the mutex is
+/// unlocked.
+struct Guard<'a> {
+    // The order matters: Rust drops fields from first to last.
+    core: MutexGuard<'a, Core>,
+    _wakeups: Wakeups,
+    ended: Ended,
+}
+
+impl<'a> Guard<'a> {
+    fn new(core: MutexGuard<'a, Core>) -> Self {
+        Self { core, _wakeups: Wakeups::put_off(), ended: Ended::default() }
+    }
+}
+
+impl Deref for Guard<'_> {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        &self.core
+    }
+}
+
+impl DerefMut for Guard<'_> {
+    fn deref_mut(&mut self) -> &mut Core {
+        &mut self.core
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.ended = self.core.session.take_ended();
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
+impl Connection {
+    /// Begins to connect. Does not block. The connection ends if it is not established within `limit`. `shared_as` is
+    /// the id of a shared connection.
+    pub(super) fn open(
+        keep_alive: &Arc<KeepAlive>,
+        Destination { server, address, directory, peer }: Destination,
+        limit: Duration,
+        options: &ClientOptions,
+        shared_as: Option<SharedConnectionId>,
+        counters: Arc<Counters>,
+    ) -> Result<Arc<Self>> {
+        let (uptime, now) = (uptime(), Instant::now());
+        let learned = server.access.learned();
+        let transports = dial(&server, &address)?;
+        let sockets = Sockets::of(&transports.0, transports.1.as_ref());
+        let mut session = Session::new(
+            transports,
+            &server,
+            directory,
+            server.access.login.get(),
+            options.connect_timeout,
+            now,
+        )
+        .connected_in(limit)
+        .checked_at(keep_alive.check_phases.next());
+        session.note_uptime(now, uptime);
+        if let Some(id) = shared_as {
+            // Sets and semaphores share connections also for users who have no rule for that channel.
+            session = session.shared(id, options.shared_connection, now);
+        }
+        let key = keep_alive.new_key();
+        let core = Core {
+            session,
+            timer: Timer::new(keep_alive, key),
+            served_by: ServedBy::KeepAlive(None),
+            take_over_at: None,
+            rest: Rest::No,
+            login_time: None,
+            doubt: None,
+            learned,
+            retired: false,
+            put_off: 0,
+            idle_since: None,
+            server,
+            ballot: None,
+        };
+        let connection = Arc::new(Self {
+            key,
+            keep_alive: keep_alive.clone(),
+            sockets,
+            address,
+            peer,
+            opened: uptime,
+            confirmed: Arc::default(),
+            counters,
+            idle_timeout: options.idle_timeout,
+            writers: AtomicUsize::new(0),
+            takes_locks: AtomicBool::new(true),
+            was_blocked: AtomicBool::new(false),
+            is_put_off: AtomicBool::new(false),
+            core: Mutex::new(core),
+        });
+        connection.register()?;
+        Ok(connection)
+    }
+
+    /// Lets claims on this connection count only while the sentinels name its server.
+    pub(super) fn go_by(&self, router: &Arc<SharedRouter>) {
+        let core = &mut *self.lock();
+        core.ballot.get_or_insert_with(|| (router.clone(), core.server.location.to_string()));
+    }
+
+    /// The address of the server.
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// The confirmed time of the session.
+    pub(crate) fn confirmed(&self) -> &Arc<AtomicUptime> {
+        &self.confirmed
+    }
+
+    /// The error for a server that did not answer in time.
+    pub(crate) fn no_answer(&self) -> Error {
+        self.lock().session.no_answer()
+    }
+
+    /// Whether the connection is open, as far as the client knows.
+    pub(crate) fn is_open(&self) -> bool {
+        self.lock().session.is_open()
+    }
+
+    /// Whether further locks should use the connection.
+    pub(super) fn takes_locks(&self) -> bool {
+        self.takes_locks.load(Ordering::Acquire)
+    }
+
+    /// Sends the client's current login. With RESP2 only one of the two sockets can, so the connection retires.
+    pub(super) fn log_in_again(&self) {
+        let mut core = self.lock();
+        let now = core.now();
+        core.rest = Rest::No;
+        let login = core.server.access.login.get();
+        core.session.log_in_again(&login, now);
+        if core.session.transports().count() > 1 {
+            core.retired = true;
+            self.takes_locks.store(false, Ordering::Release);
+        }
+        self.update(&mut core);
+    }
+
+    /// Whether the login has ever succeeded.
+    pub(crate) fn has_logged_in(&self) -> bool {
+        self.lock().login_time.is_some()
+    }
+
+    /// The id of a shared connection.
+    pub(crate) fn shared_id(&self) -> Option<SharedConnectionId> {
+        self.lock().session.shared_id()
+    }
+
+    /// Closes the connection as soon as no lock uses it.
+    pub(crate) fn retire(&self) {
+        let mut core = self.lock();
+        (core.retired, core.rest) = (true, Rest::No);
+        self.update(&mut core);
+    }
+
+    /// Ends the connection and all its requests.
+    pub(crate) fn abort(&self, reason: LossReason, error: &Error) {
+        let mut core = self.lock();
+        core.session.abort(reason, error);
+        self.update(&mut core);
+    }
+
+    /// Closes the sockets of a connection that has ended, because its holder does not need them any more.
+    pub(crate) fn stop_lingering(&self) {
+        let mut core = self.lock();
+        core.session.stop_lingering();
+        self.update(&mut core);
+    }
+
+    /// Whether its locks have reservations.
+    pub(super) fn is_reserving(&self) -> bool {
+        self.lock().session.is_reserving()
+    }
+
+    fn lock(&self) -> Guard<'_> {
+        let core = lock(&self.core);
+        self.was_blocked.store(false, Ordering::Relaxed);
+        Guard::new(core)
+    }
+
+    fn count(&self, core: &mut Core) {
+        if core.login_time.is_none() && core.session.is_logged_in() {
+            let now = uptime();
+            core.login_time = Some(now.saturating_sub(self.opened));
+            lock(self.peer.path()).note_login(self.opened, now);
+            if let Some(router) = &core.server.access.router {
+                router.logged_in(&self.address);
+            }
+            core.session.transports().for_each(|_| self.counters.connected());
+            log::debug!(connection = self.key; "connected");
+        }
+        match core.session.take_checks() {
+            0 => {}
+            checks => self.counters.checked(checks),
+        }
+    }
+}

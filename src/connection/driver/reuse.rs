@@ -1,0 +1,91 @@
+//! A connection without locks has no health checks, so the next lock has to find out whether it still works.
+
+use std::time::{Duration, Instant};
+
+use super::{Connection, Core, Doubt};
+use crate::base::error::{Error, Result, Status};
+use crate::base::loss::LossReason;
+use crate::base::mutex::lock;
+use crate::connection::network_path::Finding;
+use crate::runtime::uptime;
+
+/// The least and the most time after which a first answer is late. It grows with the time that the login has taken.
+const LATE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+/// For how much longer than a login an attempt has to wait in vain before its end casts doubt on other connections.
+const SUSPICIOUS: Duration = Duration::from_millis(20);
+
+impl Connection {
+    /// Returns the uptime if the next lock reuses a connection that no other lock has. Fails if that is not worth a try.
+    pub(super) fn begin_reuse(&self, core: &mut Core) -> Result<Option<Duration>> {
+        let (session, now) = (&mut core.session, uptime());
+        if !session.is_logged_in() {
+            return Ok(None);
+        }
+        // A process that was frozen has neither read the answers to its last release, nor run the timer for `idle_timeout`.
+        if session.owed_since().is_some() && self.confirmed.get() + LATE.0 < now {
+            session.catch_up(Duration::MAX, Instant::now);
+        }
+        let is_unused = session.has_no_locks() || !session.is_shared();
+        let (Some(used), true) = (session.confirmed_at(), is_unused) else { return Ok(None) };
+        let has_expired = !self.idle_timeout.is_zero() && used + self.idle_timeout <= now;
+        if has_expired || lock(self.peer.path()).has_forgotten(used) {
+            let text = format!("the connection to {} was unused for too long", core.server);
+            return Err(Error::new(Status::Disconnected, text));
+        }
+        Ok(Some(now))
+    }
+
+    /// Called when an attempt gives up. If its reused connection is still silent, the next one passes over those as old.
+    pub(super) fn suspect_path(&self, core: &Core) {
+        let (Some(doubt), Some(login)) = (&core.doubt, core.login_time) else { return };
+        let now = uptime();
+        if doubt.asked + (login + SUSPICIOUS).min(LATE.0) <= now {
+            lock(self.peer.path()).suspect(doubt.asked, now);
+        }
+    }
+
+    /// Ends a reused connection that has proved stale. Its acquires then go on with another one. `now` has to be from before
+    /// the latest read, because this thread may have stood still since.
+    pub(super) fn resolve_doubt(&self, core: &mut Core, now: Instant) {
+        if core.session.why_ended().is_some_and(|error| error.status() == Status::Unresponsive) {
+            self.suspect_path(core);
+        }
+        core.drop_answered_doubt();
+        let Some(doubt) = core.doubt.as_mut().filter(|doubt| doubt.next_look <= now) else {
+            return;
+        };
+        doubt.next_look = now + (now - doubt.silent_since) / 8;
+        let read_at = uptime().saturating_sub(now.elapsed());
+        let finding = lock(self.peer.path()).judge(doubt.asked, read_at);
+        match finding {
+            Finding::Stale => {
+                let text =
+                    format!("the network has dropped an unused connection to {}", core.server);
+                core.session
+                    .abort(LossReason::Disconnected, &Error::new(Status::Disconnected, text));
+            }
+            Finding::NeedsTrial => self.peer.clone().open_trial(),
+            Finding::Unknown => {}
+        }
+    }
+}
+
+impl Core {
+    /// Begins to wait for the first answer after the reuse at the uptime `asked`.
+    pub(super) fn begin_doubt(&mut self, asked: Duration, now: Instant) {
+        self.drop_answered_doubt();
+        if let (Some(silent_since), Some(login)) = (self.session.silent_since(), self.login_time) {
+            let next_look = now + (LATE.0 + login * 2).min(LATE.1);
+            self.doubt.get_or_insert(Doubt { asked, silent_since, next_look });
+        }
+    }
+
+    pub(super) fn drop_answered_doubt(&mut self) {
+        self.doubt.take_if(|doubt| self.session.silent_since() != Some(doubt.silent_since));
+    }
+
+    /// When [`Connection::resolve_doubt`] is due.
+    pub(super) fn next_look(&self) -> Option<Instant> {
+        self.doubt.as_ref().map(|doubt| doubt.next_look)
+    }
+}

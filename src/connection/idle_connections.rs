@@ -1,0 +1,177 @@
+//! The unused connections of a client, those of locks and those of observers. `pool_size` and `idle_timeout` limit them.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::churn::Churn;
+use super::driver::Connection;
+use crate::base::error::Result;
+use crate::base::mutex::lock;
+use crate::base::options::ClientOptions;
+use crate::redis::server::IdleDialogue;
+use crate::redis::transport::Address;
+use crate::routing::Target;
+use crate::runtime::{KeepAlive, Task, Timer, uptime};
+
+pub(super) struct IdleConnections {
+    target: Arc<Target>,
+    pool_size: usize,
+    idle_timeout: Duration,
+    /// The last used one is last. Closing a lock's connection takes its mutex, so that happens outside of this one.
+    all: Mutex<Vec<Idle>>,
+    /// Closes dialogues after `idle_timeout`. The connection of a lock has its own timer.
+    timer: Mutex<Option<Timer>>,
+    churn: Mutex<Churn>,
+}
+
+enum Idle {
+    OfLock(Arc<Connection>),
+    OfObserver(Box<PooledDialogue>),
+}
+
+pub(super) struct PooledDialogue {
+    pub(super) dialogue: IdleDialogue,
+    /// The revision of the login that it has used.
+    pub(super) login: u32,
+    /// The uptime at the end of its latest question.
+    pub(super) since: Duration,
+    /// How long that question has taken.
+    pub(super) took: Duration,
+}
+
+impl Idle {
+    fn address(&self) -> &Address {
+        match self {
+            Self::OfLock(connection) => connection.address(),
+            Self::OfObserver(pooled) => pooled.dialogue.address(),
+        }
+    }
+
+    fn dialogue(&self) -> Option<&PooledDialogue> {
+        if let Self::OfObserver(pooled) = self { Some(pooled) } else { None }
+    }
+
+    fn close(self) {
+        if let Self::OfLock(connection) = self {
+            connection.retire();
+        }
+    }
+}
+
+impl IdleConnections {
+    pub(super) fn new(target: &Arc<Target>, options: &ClientOptions) -> Arc<Self> {
+        Arc::new(Self {
+            target: target.clone(),
+            pool_size: options.pool_size,
+            idle_timeout: options.idle_timeout,
+            all: Mutex::default(),
+            timer: Mutex::default(),
+            churn: Mutex::default(),
+        })
+    }
+
+    pub(super) fn take_for_lock(&self, slot: Option<u16>) -> Option<Arc<Connection>> {
+        let idle = self.take(slot, |idle| idle.dialogue().is_none())?;
+        if let Idle::OfLock(connection) = idle { Some(connection) } else { None }
+    }
+
+    pub(super) fn take_dialogue(&self, slot: Option<u16>) -> Option<Box<PooledDialogue>> {
+        // The timer is late if the process was frozen.
+        self.close_outdated_dialogues();
+        let idle = self.take(slot, |idle| idle.dialogue().is_some())?;
+        if let Idle::OfObserver(pooled) = idle { Some(pooled) } else { None }
+    }
+
+    /// Takes the last used connection to the server of this slot. Closes those to former addresses of the server.
+    fn take(&self, slot: Option<u16>, is_wanted: fn(&Idle) -> bool) -> Option<Idle> {
+        let leads_there = |idle: &Idle| self.target.leads_to(slot, idle.address());
+        let mut all = lock(&self.all);
+        let astray: Vec<_> = all.extract_if(.., |idle| leads_there(idle) == Some(false)).collect();
+        let at = all.iter().rposition(|idle| is_wanted(idle) && leads_there(idle) == Some(true));
+        let taken = at.map(|at| all.remove(at));
+        drop(all);
+        astray.into_iter().for_each(Idle::close);
+        taken
+    }
+
+    pub(super) fn put_of_lock(&self, connection: Arc<Connection>) {
+        self.put(Idle::OfLock(connection));
+    }
+
+    pub(super) fn put_dialogue(self: &Arc<Self>, pooled: PooledDialogue) {
+        self.put(Idle::OfObserver(Box::new(pooled)));
+        if self.pool_size > 0 && !self.idle_timeout.is_zero() && self.start_timer().is_err() {
+            self.close_dialogues(|_| true);
+        }
+    }
+
+    fn put(&self, idle: Idle) {
+        let mut all = lock(&self.all);
+        all.push(idle);
+        if all.len() > self.pool_size {
+            let oldest = all.remove(0);
+            drop(all);
+            lock(&self.churn).note_closed(Instant::now());
+            oldest.close();
+        }
+    }
+
+    /// Notes that a lock has found no connection here.
+    pub(super) fn note_opened(&self) {
+        if lock(&self.churn).note_opened(Instant::now()) {
+            let pool_size = self.pool_size;
+            log::info!(pool_size; "acquires often wait for a new connection: raise pool_size to the number of locks in use at a time");
+        }
+    }
+
+    pub(super) fn close_dialogues(&self, closes: impl Fn(&PooledDialogue) -> bool) {
+        self.close_if(|idle| idle.dialogue().is_some_and(&closes));
+    }
+
+    pub(super) fn close_all(&self) {
+        if let Some(mut timer) = lock(&self.timer).take() {
+            timer.end();
+        }
+        self.close_if(|_| true);
+    }
+
+    fn close_if(&self, closes: impl Fn(&Idle) -> bool) {
+        let closed: Vec<_> = lock(&self.all).extract_if(.., |idle| closes(idle)).collect();
+        closed.into_iter().for_each(Idle::close);
+    }
+
+    fn close_outdated_dialogues(&self) {
+        let (login, now) = (self.target.login().revision(), uptime());
+        let has_expired = |since| !self.idle_timeout.is_zero() && since + self.idle_timeout <= now;
+        self.close_dialogues(|pooled| pooled.login != login || has_expired(pooled.since));
+    }
+
+    fn start_timer(self: &Arc<Self>) -> Result<()> {
+        let keep_alive = KeepAlive::get()?;
+        let mut timer = lock(&self.timer);
+        if timer.is_none() {
+            let key = keep_alive.new_key();
+            keep_alive.register(key, self.clone())?;
+            timer
+                .insert(Timer::new(&keep_alive, key))
+                .set(Some(Instant::now() + self.idle_timeout));
+        }
+        Ok(())
+    }
+}
+
+impl Task for IdleConnections {
+    fn attend(&self) {
+        self.close_outdated_dialogues();
+        let mut running = lock(&self.timer);
+        let Some(mut timer) = running.take() else { return };
+        let oldest = lock(&self.all).iter().find_map(Idle::dialogue).map(|pooled| pooled.since);
+        let Some(since) = oldest else { return timer.end() };
+        timer.set(Some(Instant::now() + (since + self.idle_timeout).saturating_sub(uptime())));
+        *running = Some(timer);
+    }
+
+    fn abandon(&self, _why: &str) {
+        self.close_all();
+    }
+}

@@ -1,0 +1,40 @@
+//! Checks to which master a plain URL leads. `src/connection/session/master_check.rs` says when, and what the result proves.
+
+use std::time::{Duration, Instant};
+
+use super::connector::{Connector, Via};
+use crate::base::mutex::lock;
+use crate::connection::session::RefusingMaster;
+use crate::redis::server::ask_master_id;
+use crate::runtime::spawn;
+
+/// Which part of a session a check may take. A lost packet must leave time for another check, and for the return.
+const PATIENCE_PART: u32 = 4;
+
+impl Connector {
+    /// Whether the URL is known to lead to another master than this one. Begins a check of that if one is due.
+    pub(crate) fn is_replaced(
+        &self,
+        master: &RefusingMaster<'_>,
+        session: Duration,
+        now: Instant,
+    ) -> bool {
+        if lock(&self.master_check).begin(master, session, now) {
+            self.check_master(session);
+        }
+        lock(&self.master_check).has_found_other(master)
+    }
+
+    /// Looks the server up and asks it for its id. Both can block, so this starts a thread.
+    fn check_master(&self, session: Duration) {
+        let own = self.clone();
+        let patience = (session / PATIENCE_PART).min(self.connect_timeout);
+        let started = spawn("portalock-check", move || {
+            let id = own.run(None, Via::Background { patience, login: None }, &ask_master_id);
+            lock(&own.master_check).end(id.ok().flatten(), Instant::now());
+        });
+        if started.is_err() {
+            lock(&self.master_check).end(None, Instant::now());
+        }
+    }
+}

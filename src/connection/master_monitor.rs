@@ -1,0 +1,157 @@
+//! Ends connections to servers that are no longer the master, with all locks on them. Only for clients with sentinels.
+//!
+//! The router's pollers bring the news. The system's resolver can block their threads. So the keep-alive
+//! thread watches for sentinels that are silent for too long.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use super::driver::Connection;
+use crate::base::error::{Error, Result, Status};
+use crate::base::loss::LossReason;
+use crate::base::mutex::lock;
+use crate::connection::session::RequestObserver;
+use crate::routing::router::SentinelRoutes;
+use crate::routing::{SentinelListener, Target};
+use crate::runtime::{KeepAlive, Task, Timer};
+
+/// How often connections with reservations are looked for, while the sentinels do not vouch for the master.
+const RECHECK: Duration = Duration::from_millis(100);
+
+/// The monitor of one client.
+pub(super) struct MasterMonitor {
+    target: Arc<Target>,
+    connections: Mutex<Vec<Weak<Connection>>>,
+    followers: Mutex<Followers>,
+    /// The time at which the keep-alive thread checks the sentinels. `None` before the first connection and after the
+    /// end.
+    alarm: Mutex<Option<Timer>>,
+}
+
+/// The locks whose sessions follow `down-after-milliseconds`.
+#[derive(Default)]
+struct Followers {
+    locks: Vec<Weak<dyn RequestObserver>>,
+    /// The value that they have been told of.
+    down_after: Option<Duration>,
+}
+
+impl MasterMonitor {
+    pub(super) fn new(target: Arc<Target>) -> Arc<Self> {
+        Arc::new(Self {
+            target,
+            connections: Mutex::default(),
+            followers: Mutex::default(),
+            alarm: Mutex::new(None),
+        })
+    }
+
+    /// Watches a connection.
+    pub(super) fn add(self: &Arc<Self>, connection: &Arc<Connection>) -> Result<()> {
+        lock(&self.connections).push(Arc::downgrade(connection));
+        self.begin()?;
+        self.set_alarm();
+        Ok(())
+    }
+
+    /// Tells this lock whenever the sentinels have a lower `down-after-milliseconds`.
+    pub(super) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
+        let locks = &mut lock(&self.followers).locks;
+        if locks.len() == locks.capacity() {
+            locks.retain(|lock| lock.strong_count() > 0);
+            locks.reserve(locks.len());
+        }
+        locks.push(follower);
+    }
+
+    fn tell_followers(&self) {
+        let lowest = self.read(|routes| routes.ballot.lowest_down_after(Instant::now()));
+        let mut followers = lock(&self.followers);
+        if lowest.is_some_and(|now| followers.down_after.replace(now).is_some_and(|was| now < was))
+        {
+            let locks: Vec<_> = followers.locks.iter().filter_map(Weak::upgrade).collect();
+            drop(followers);
+            locks.iter().for_each(|lock| lock.follow_setting());
+        }
+    }
+
+    pub(super) fn begin(self: &Arc<Self>) -> Result<()> {
+        let (keep_alive, mut alarm) = (KeepAlive::get()?, lock(&self.alarm));
+        if alarm.is_none() {
+            let key = keep_alive.new_key();
+            keep_alive.register(key, self.clone())?;
+            *alarm = Some(Timer::new(&keep_alive, key));
+        }
+        drop(alarm);
+        self.target.watch_sentinels(Arc::<Self>::downgrade(self))
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&SentinelRoutes) -> Option<T>) -> Option<T> {
+        self.target.router.sentinels(read)?
+    }
+
+    fn vouched_until(&self) -> Option<Instant> {
+        self.read(|routes| routes.vouched_until(Instant::now()))
+    }
+
+    pub(super) fn end(&self) {
+        self.target.leave_sentinels();
+        let alarm = lock(&self.alarm).take();
+        alarm.into_iter().for_each(|mut alarm| alarm.end());
+    }
+
+    /// Sets the alarm to the time at which the sentinels have been silent for too long.
+    fn set_alarm(&self) {
+        let vouched = self.vouched_until().map(|end| end.max(Instant::now() + RECHECK));
+        let at = self.read(SentinelRoutes::lapse).into_iter().chain(vouched).min();
+        lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(at));
+    }
+
+    /// Ends the connections that are wrong.
+    fn abort(&self, is_wrong: impl Fn(&Connection) -> bool, why: &str) {
+        let mut connections = lock(&self.connections);
+        connections.retain(|connection| connection.strong_count() > 0);
+        let mut wrong: Vec<_> = connections.iter().filter_map(Weak::upgrade).collect();
+        drop(connections);
+        wrong.retain(|connection| is_wrong(connection) && connection.is_open());
+        if !wrong.is_empty() {
+            log::warn!(connections = wrong.len(); "{why}");
+        }
+        for connection in wrong {
+            connection.abort(LossReason::Demoted, &Error::new(Status::Disconnected, why));
+        }
+    }
+}
+
+impl SentinelListener for MasterMonitor {
+    fn master_named(&self) {
+        self.set_alarm();
+        self.tell_followers();
+        let master = self.target.router.sentinels(SentinelRoutes::whereabouts).unwrap_or_default();
+        let is_astray = |connection: &Connection| {
+            self.target.leads_to(None, connection.address()) == Some(false)
+        };
+        self.abort(is_astray, &format!("the sentinels name another master now, {master}"));
+    }
+
+    fn cut_off(&self, error: &Error) {
+        self.abort(|_| true, error.message());
+    }
+}
+
+impl Task for MasterMonitor {
+    fn attend(&self) {
+        lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(None));
+        let why = "no sentinel has confirmed the master for too long: there may be a new one";
+        // A sentinel may have answered since the alarm was set.
+        if self.read(SentinelRoutes::lapse).is_some_and(|at| at > Instant::now()) {
+            if self.vouched_until().is_some_and(|end| end <= Instant::now()) {
+                self.abort(Connection::is_reserving, why);
+            }
+            return self.set_alarm();
+        }
+        self.abort(|_| true, why);
+    }
+
+    fn abandon(&self, _why: &str) {}
+}

@@ -1,0 +1,28 @@
+//! A client's connections to its servers, and their [`Pool`].
+//!
+//! A [`session`] is the state of one connection, without I/O. A [`Connection`], in [`driver`], adds the socket and the mutex. The
+//! keep-alive thread of `runtime` serves it, or a thread that waits in an acquire on it.
+//!
+//! Start with `Connection::serve` in `driver/caller.rs` and `Connection::attend` in `driver/polling.rs`.
+
+mod churn;
+mod connector;
+mod credentials;
+mod directories;
+mod driver;
+mod idle_connections;
+mod master_check;
+mod master_monitor;
+mod network_path;
+mod orphans;
+mod pool;
+pub(crate) mod session;
+mod shared_connections;
+mod witness;
+
+pub(crate) use connector::Via;
+pub(crate) use credentials::LoginRetry;
+pub(crate) use driver::Connection;
+pub(crate) use driver::caller::{Reader, Service, Waiter};
+pub(crate) use driver::suspension::SUSPENDED_AFTER;
+pub(crate) use pool::Pool;

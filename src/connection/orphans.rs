@@ -1,0 +1,191 @@
+//! Removes reservations whose connection has ended before it could do that, and periods whose job has not started. Otherwise
+//! the next holder would have to wait until they expire.
+
+use std::cell::RefCell;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::connector::{Connector, Via};
+use crate::base::error::{Error, Result, Status};
+use crate::base::mutex::lock;
+use crate::connection::session::Orphan;
+use crate::protocol::Names;
+use crate::redis::resp::{Answer, Commands, Frame};
+use crate::redis::server::Dialogue;
+use crate::runtime::spawn_when_possible;
+
+/// The time between two tries.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How long the server has for a try. The time doubles up to the second value, for servers that are far away.
+const PATIENCE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
+
+/// How many entries one connection removes.
+const AT_ONCE: usize = 256;
+
+/// For how long the thread tries to remove a period.
+const PERIOD_PATIENCE: Duration = Duration::from_secs(60);
+
+/// How many nodes of a cluster are served at a time. Further nodes share the queue that has failed least.
+const THREADS: usize = 4;
+
+/// The entries that a client has to remove. Each server has a queue, so that a stalled one does not hold up the others.
+pub(crate) struct Orphans {
+    connector: Connector,
+    /// `None` where no thread runs or is about to start.
+    queues: Mutex<[Option<Queue>; THREADS]>,
+}
+
+struct Queue {
+    /// The slots of the server that its thread has turned to last.
+    slots: Vec<RangeInclusive<u16>>,
+    waiting: Vec<Removal>,
+    patience: Duration,
+}
+
+struct Removal {
+    names: Arc<Names>,
+    entry: Orphan,
+    /// When it gives up.
+    expires: Instant,
+    done: Done,
+}
+
+type Done = Box<dyn FnOnce(&Orphan, Result<()>) + Send>;
+
+impl Orphans {
+    pub(super) fn new(connector: &Connector) -> Arc<Self> {
+        Arc::new(Self { connector: connector.clone(), queues: Mutex::default() })
+    }
+
+    /// Removes an entry as soon as the server can be reached. Calls `done` when it is removed, or with the reason to give up.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        names: Arc<Names>,
+        entry: Orphan,
+        done: impl FnOnce(&Orphan, Result<()>) + Send + 'static,
+    ) {
+        let expires = match &entry {
+            Orphan::Reservation(entry) => Instant::now() + entry.life,
+            Orphan::Period { ends, .. } => (Instant::now() + PERIOD_PATIENCE).min(*ends),
+        };
+        let removal = Removal { names, entry, expires, done: Box::new(done) };
+        let mut queues = lock(&self.queues);
+        let is_own = |queue: &Queue| removal.is_in(&queue.slots);
+        let own = queues.iter().position(|queue| queue.as_ref().is_some_and(is_own));
+        let patience = |at: &usize| queues[*at].as_ref().map(|queue| queue.patience);
+        let at = own.or_else(|| (0..THREADS).min_by_key(patience)).unwrap_or(0);
+        let queue = queues[at].get_or_insert_with(|| {
+            let orphans = self.clone();
+            spawn_when_possible("portalock-free", move || orphans.run(at));
+            Queue { slots: self.slots_beside(&removal), waiting: Vec::new(), patience: PATIENCE.0 }
+        });
+        queue.waiting.push(removal);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.queues).iter().all(Option::is_none)
+    }
+
+    fn slots_beside(&self, removal: &Removal) -> Vec<RangeInclusive<u16>> {
+        removal
+            .names
+            .slot()
+            .and_then(|slot| self.connector.target.slots_beside(slot))
+            .unwrap_or_default()
+    }
+
+    fn run(&self, at: usize) {
+        while let Some((batch, patience)) = self.next_batch(at) {
+            let outcomes = self.remove(&batch, patience);
+            let mut later = Vec::new();
+            for (removal, outcome) in batch.into_iter().zip(outcomes) {
+                match &outcome {
+                    Err(error) if error.is_retryable() && Instant::now() < removal.expires => {
+                        later.push(removal);
+                        continue;
+                    }
+                    Err(error)
+                        if !error.is_retryable()
+                            || matches!(removal.entry, Orphan::Period { .. }) =>
+                    {
+                        removal.stays(error)
+                    }
+                    _ => {}
+                }
+                (removal.done)(&removal.entry, outcome);
+            }
+            if !later.is_empty() {
+                if let Some(queue) = &mut lock(&self.queues)[at] {
+                    queue.patience = (patience * 2).min(PATIENCE.1);
+                    queue.waiting.extend(later);
+                }
+                std::thread::sleep(PAUSE);
+            }
+        }
+    }
+
+    /// Takes the first entry of a queue, and others that are at the same server. Also returns the time for them.
+    fn next_batch(&self, at: usize) -> Option<(Vec<Removal>, Duration)> {
+        let mut queues = lock(&self.queues);
+        queues[at].take_if(|queue| queue.waiting.is_empty());
+        let Queue { slots, waiting, patience } = queues[at].as_mut()?;
+        *slots = self.slots_beside(waiting.first()?);
+        Some((waiting.extract_if(.., |one| one.is_in(slots)).take(AT_ONCE).collect(), *patience))
+    }
+
+    /// Returns the outcome for each entry. A slot that is moving must not hold up the others of its node.
+    fn remove(&self, batch: &[Removal], patience: Duration) -> Vec<Result<()>> {
+        let Some(Removal { names, .. }) = batch.first() else { return Vec::new() };
+        let outcomes = RefCell::new(Vec::new());
+        let talk = |dialogue: &mut Dialogue| {
+            dialogue.observe(names);
+            let mut commands = Commands::of(names);
+            for Removal { names, entry, .. } in batch {
+                match entry {
+                    Orphan::Reservation(entry) => commands.unreserve_orphan(names, entry),
+                    Orphan::Period { sender, .. } => commands.remove_period(names, *sender),
+                }
+            }
+            dialogue.send(commands);
+            outcomes.replace(batch.iter().map(|_| await_removal(dialogue)).collect::<Result<_>>()?);
+            // A refusal can mean that the master is elsewhere.
+            outcomes.borrow().iter().try_for_each(Result::clone)
+        };
+        let via = Via::Background { patience, login: None };
+        let overall = self.connector.run(names.slot(), via, &talk);
+        let mut outcomes = outcomes.into_inner();
+        outcomes.resize(batch.len(), overall);
+        outcomes
+    }
+}
+
+impl Removal {
+    fn is_in(&self, slots: &[RangeInclusive<u16>]) -> bool {
+        self.names.slot().is_none_or(|slot| slots.iter().any(|range| range.contains(&slot)))
+    }
+
+    fn stays(&self, why: &dyn Display) {
+        let what = match self.entry {
+            Orphan::Reservation(_) => "a reservation",
+            Orphan::Period { .. } => "the period of a job that has not started",
+        };
+        log::warn!(channel = self.names.channel(); "{what} cannot be removed, and has to expire: {why}");
+    }
+}
+
+/// The outer error is that of the connection, the inner one the refusal of this removal.
+fn await_removal(dialogue: &mut Dialogue) -> Result<Result<()>> {
+    loop {
+        if let Frame::Answer(Answer::Unreserved(_, outcome)) =
+            dialogue.next()?.ok_or_else(|| dialogue.silence())?
+        {
+            let is_denied = |words: &str| words.starts_with("NOPERM");
+            return Ok(outcome.map_err(|words| {
+                Error::new(if is_denied(&words) { Status::Denied } else { Status::Server }, words)
+            }));
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! The connections of one client. An acquire uses an open connection or opens a new one.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use super::connector::Connector;
+use super::credentials::Credentials;
+use super::directories::Directories;
+use super::driver::Connection;
+use super::driver::caller::Reader;
+use super::idle_connections::IdleConnections;
+use super::master_monitor::MasterMonitor;
+use super::orphans::Orphans;
+use super::shared_connections::SharedConnections;
+use crate::base::error::{Error, Result, Status};
+use crate::base::fork::Generation;
+use crate::base::loss::LossReason;
+use crate::base::mutex::lock;
+use crate::base::options::ClientOptions;
+use crate::base::stats::Counters;
+use crate::connection::session::{BusyLocks, Membership, RequestObserver, Usage};
+use crate::protocol::Terms;
+use crate::redis::transport::Address;
+use crate::routing::Target;
+use crate::runtime::KeepAlive;
+
+/// How often an acquire or a query immediately tries another node, if the cluster redirects it.
+const HOPS: u8 = 3;
+
+/// What the locks of a client share: the target, the connections and the counters.
+pub(crate) struct Pool {
+    target: Arc<Target>,
+    options: ClientOptions,
+    generation: Generation,
+    /// `None` if each lock has its own connection.
+    shared: Option<SharedConnections>,
+    pub(crate) connector: Connector,
+    /// Ends connections to servers that are no longer the master. Only with sentinels.
+    monitor: Option<Arc<MasterMonitor>>,
+    credentials: Arc<Credentials>,
+    /// The pool whose target, credentials and counters these are, if it is another one.
+    origin: Option<Arc<Pool>>,
+    orphans: Arc<Orphans>,
+    directories: Arc<Directories>,
+    pub(crate) busy_locks: BusyLocks,
+    /// The end of the latest pause of a new master that an acquire has met.
+    pause: Arc<Mutex<Option<Instant>>>,
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pool").field("target", &self.target).finish_non_exhaustive()
+    }
+}
+
+impl Pool {
+    /// Creates a pool without connections.
+    ///
+    /// # Errors
+    /// As [`Client::new`](crate::Client::new).
+    pub(crate) fn new(url: &str, options: ClientOptions) -> Result<Self> {
+        let (target, options) = Target::parse_with_options(url, options)?;
+        let target = Arc::new(target);
+        let connector = Connector {
+            target: target.clone(),
+            idle: IdleConnections::new(&target, &options),
+            counters: Arc::default(),
+            master_check: Arc::default(),
+            connect_timeout: options.connect_timeout,
+        };
+        Ok(Self {
+            monitor: target.sentinels().map(|_| MasterMonitor::new(target.clone())),
+            credentials: Credentials::start(&connector, &options)?,
+            orphans: Orphans::new(&connector),
+            directories: Arc::default(),
+            connector,
+            target,
+            shared: options.shared_connection.then(SharedConnections::default),
+            options,
+            generation: Generation::now(),
+            origin: None,
+            pause: Arc::default(),
+            busy_locks: BusyLocks::default(),
+        })
+    }
+
+    /// A pool for the same client, whose locks share connections.
+    pub(crate) fn sharing(self: &Arc<Self>) -> Arc<Self> {
+        if self.is_shared() {
+            return self.clone();
+        }
+        Arc::new(Self {
+            target: self.target.clone(),
+            options: self.options.clone(),
+            generation: self.generation,
+            shared: Some(SharedConnections::default()),
+            monitor: self.monitor.clone(),
+            credentials: self.credentials.clone(),
+            origin: Some(self.clone()),
+            pause: self.pause.clone(),
+            busy_locks: BusyLocks::default(),
+            orphans: self.orphans.clone(),
+            directories: self.directories.clone(),
+            connector: self.connector.clone(),
+        })
+    }
+
+    /// The servers that the URL names.
+    pub(crate) fn target(&self) -> &Arc<Target> {
+        &self.target
+    }
+
+    /// The process that created the pool.
+    pub(crate) fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    pub(crate) fn counters(&self) -> &Arc<Counters> {
+        &self.connector.counters
+    }
+
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    pub(crate) fn orphans(&self) -> &Arc<Orphans> {
+        &self.orphans
+    }
+
+    /// Waits until each connection of the client has had all its answers, and no entry waits for its removal. This polls, so that
+    /// releases need not wake anybody.
+    pub(crate) fn flush(&self, timeout: Duration) -> Result<()> {
+        let (until, mut busy) = (Instant::now() + timeout, self.credentials.connections());
+        loop {
+            busy.retain(|connection| connection.owes_answers());
+            if busy.is_empty() && self.orphans.is_empty() {
+                return Ok(());
+            }
+            if until <= Instant::now() {
+                return Err(Error::new(
+                    Status::Timeout,
+                    "the server has not confirmed all releases in time",
+                ));
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Notes that a new master pauses until this time. Returns `true` only for the first acquire that meets the pause.
+    pub(crate) fn note_pause(&self, until: Instant) -> bool {
+        // Each reply puts the end of one pause a little differently.
+        const SPREAD: Duration = Duration::from_secs(1);
+        let known = lock(&self.pause).replace(until);
+        known.is_none_or(|known| until > known + SPREAD)
+    }
+
+    /// Tells this lock whenever sentinels lower the setting that its session follows.
+    pub(crate) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
+        if let Some(monitor) = &self.monitor {
+            monitor.add_follower(follower);
+        }
+    }
+
+    /// The text before all lock names.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.options.prefix
+    }
+
+    /// The user's name for a lock channel of this client: without the prefix.
+    pub(crate) fn name_in<'a>(&self, channel: &'a str) -> &'a str {
+        &channel[self.prefix().len()..]
+    }
+
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        self.options.connect_timeout
+    }
+
+    /// Whether all locks share one connection, or one per master of a cluster.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// How often to try again at once after a redirect of a cluster.
+    pub(crate) fn hops(&self) -> u8 {
+        if self.target.cluster().is_some() { HOPS } else { 0 }
+    }
+
+    /// Keeps the client's knowledge of the master up to date, also without a connection of a lock.
+    pub(crate) fn follow_master(&self) -> Result<()> {
+        self.monitor.as_ref().map_or(Ok(()), MasterMonitor::begin)
+    }
+
+    /// Whether the sentinels name another master than this one, or have been silent for too long.
+    pub(crate) fn is_outdated(&self, address: &Address) -> bool {
+        self.target
+            .router
+            .sentinels(|sentinels| {
+                !sentinels.leads_to_master(address)
+                    || sentinels.lapse().is_some_and(|lapse| lapse <= Instant::now())
+            })
+            .unwrap_or(false)
+    }
+
+    /// Notes that a connection ended before the login. If no server answered at the address, other addresses are tried
+    /// first from now on.
+    pub(crate) fn missed(&self, address: &Address, error: &Error) {
+        if matches!(error.status(), Status::Refused | Status::Unreachable | Status::Unresponsive) {
+            self.target.missed(address);
+        }
+    }
+
+    /// Joins on an open connection, if one leads to the server of this slot. `membership` creates the membership for
+    /// it.
+    pub(crate) fn join_open(
+        &self,
+        slot: Option<u16>,
+        terms: (Terms, Usage),
+        membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
+    ) -> Option<Reader> {
+        if let Some(shared) = &self.shared {
+            let connection =
+                shared.find(terms, |other| self.leads_to(slot, other) == Some(true))?;
+            return self.add(&connection, membership(&connection)).ok();
+        }
+        loop {
+            let connection = self.connector.idle.take_for_lock(slot)?;
+            if connection.takes_locks()
+                && let Ok(reader) = self.add(&connection, membership(&connection))
+            {
+                return Some(reader);
+            }
+            connection.retire();
+        }
+    }
+
+    /// Whether a suspended caller blocks a shared connection that a lock of this kind may use, or any without a kind.
+    pub(crate) fn is_blocked(&self, kind: Option<(Terms, Usage)>) -> bool {
+        self.shared.as_ref().is_some_and(|shared| shared.is_blocked(kind))
+    }
+
+    fn add(&self, connection: &Arc<Connection>, membership: Box<Membership>) -> Result<Reader> {
+        if self.target.sentinels().is_some() && membership.usage() != Usage::Plain {
+            connection.go_by(&self.target.router);
+        }
+        connection.add(membership)
+    }
+
+    fn leads_to(&self, slot: Option<u16>, connection: &Connection) -> Option<bool> {
+        self.target.leads_to(slot, connection.address())
+    }
+
+    /// Joins on a new connection, which has to be established within `limit`. If all locks share one, another thread
+    /// may have opened it already. A caller that `tries_again` gets no connection to an address at which others keep failing.
+    pub(crate) fn join_new(
+        &self,
+        address: &Address,
+        limit: Duration,
+        tries_again: bool,
+        terms: (Terms, Usage),
+        membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
+    ) -> Result<Reader> {
+        let keep_alive = KeepAlive::get_unstarted()?;
+        let open = |shared_as| {
+            if tries_again {
+                self.target.admit(address)?;
+            }
+            let server = self.target.at(address);
+            let to = self.directories.destination(server, address, &self.options, self.counters());
+            let (revision, counters) = (self.target.login().revision(), self.counters().clone());
+            let connection =
+                Connection::open(&keep_alive, to, limit, &self.options, shared_as, counters)?;
+            self.credentials.add(&connection, revision);
+            if let Some(monitor) = &self.monitor {
+                let watched = monitor.add(&connection);
+                watched.inspect_err(|error| connection.abort(LossReason::Internal, error))?;
+            }
+            Ok(connection)
+        };
+        let connection = match &self.shared {
+            None => open(None).inspect(|_| self.connector.idle.note_opened())?,
+            Some(shared) => {
+                let is_astray = |other: &Connection| self.leads_to(None, other) == Some(false);
+                let is_wanted = |other: &Connection| match self.target.cluster() {
+                    Some(_) => other.address().meets(address),
+                    None => !is_astray(other),
+                };
+                shared.find_or_open(terms, is_wanted, is_astray, |id| open(Some(id)))?
+            }
+        };
+        let reader = self.add(&connection, membership(&connection))?;
+        // Starting a thread takes about as long as the first round trip. So it starts after the first bytes are sent.
+        keep_alive.start()?;
+        Ok(reader)
+    }
+
+    /// Takes back a connection that its lock does not need any more.
+    pub(crate) fn give_back(&self, connection: Arc<Connection>) {
+        if !self.is_shared() && connection.is_open() {
+            self.connector.idle.put_of_lock(connection);
+        }
+    }
+
+    /// Closes a connection that may be broken, as soon as no lock uses it. Shared connections stay.
+    pub(crate) fn discard(&self, connection: &Connection) {
+        if !self.is_shared() {
+            connection.retire();
+        }
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        if !self.generation.is_ours() {
+            return;
+        }
+        if self.origin.is_none() {
+            self.credentials.end();
+            self.monitor.iter().for_each(|monitor| monitor.end());
+            self.connector.idle.close_all();
+        }
+        if let Some(shared) = &self.shared {
+            shared.retire();
+        }
+    }
+}

@@ -1,0 +1,718 @@
+//! One lock on one connection: its memberships of the lock channel, and the requests of this process.
+//!
+//! At most one membership joins, waits or holds. Earlier memberships can still be leaving, until the server has
+//! confirmed that. On a shared connection, further readers can hold by the same membership. All other requests wait for
+//! it, in the order in which they came.
+
+use std::collections::VecDeque;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::directory::Demand;
+use super::events::{AttemptId, RequestEvent};
+use super::fault::Fault;
+use super::membership::Membership;
+use super::request::{Ended, Request};
+use super::usage::Usage;
+use crate::base::error::Error;
+use crate::base::loss::LossReason;
+use crate::protocol::hold::{self, End};
+use crate::protocol::{Audience, Input, Mode, Names, Phase, Ping, Stake, Stop, Time, wire};
+use crate::redis::resp::{Answer, Purpose, RefusedLeave};
+use crate::redis::server::{Lane, RespStream};
+use crate::redis::transport::Transport;
+
+/// The state of an attempt at the moment when it was stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stopped {
+    /// It was joining: the server had not answered yet.
+    Joining,
+    /// It was waiting.
+    Waiting,
+    /// It held the lock.
+    Held,
+    /// It held the lock, as far as the client knows. The server's answer will prove or disprove it.
+    Unproven,
+    /// It had already ended.
+    Ended,
+}
+
+/// One lock on one connection.
+pub(super) struct ChannelState {
+    names: Arc<Names>,
+    /// All memberships but the last are leaving. They are boxed to save memory: a connection can have many channels,
+    /// and most have one membership.
+    memberships: VecDeque<Box<Membership>>,
+    /// Further readers that hold by the last membership.
+    readers: Vec<Request>,
+    /// Released requests whose membership continues. The server has yet to confirm that they held the lock until that
+    /// time.
+    released: Vec<(Time, Request)>,
+    /// Memberships that wait for their turn to join.
+    waiting: VecDeque<Box<Membership>>,
+    /// Whether the first of them are readers that do not know yet whether they have to wait for the lock.
+    has_undecided: bool,
+    /// Whether some of them learn their places only with the verdict on the last membership's claim.
+    awaits_verdict: bool,
+    /// The time at which the session's timers list this channel.
+    pub(super) timer: Option<Instant>,
+    /// Distinguishes channels that are due at the same time.
+    pub(super) number: u64,
+}
+
+impl ChannelState {
+    pub(super) fn new(names: Arc<Names>, number: u64) -> Self {
+        Self {
+            names,
+            memberships: VecDeque::with_capacity(1),
+            readers: Vec::new(),
+            released: Vec::new(),
+            waiting: VecDeque::new(),
+            has_undecided: false,
+            awaits_verdict: false,
+            timer: None,
+            number,
+        }
+    }
+
+    pub(super) fn names(&self) -> &Arc<Names> {
+        &self.names
+    }
+
+    /// Whether no request uses the lock on this connection.
+    pub(super) fn is_empty(&self) -> bool {
+        self.memberships.is_empty() && self.waiting.is_empty()
+    }
+
+    /// The membership that joins, waits or holds.
+    fn active(&mut self) -> Option<&mut Membership> {
+        let is_active =
+            |last: &&mut Box<Membership>| !matches!(last.phase(), Phase::Leaving | Phase::Gone);
+        self.memberships.back_mut().filter(is_active).map(|last| &mut **last)
+    }
+
+    fn position(&self, attempt: AttemptId) -> Option<usize> {
+        // A holder that returns has the same attempt as before.
+        self.memberships.iter().rposition(|membership| membership.attempt() == attempt)
+    }
+
+    /// The phase of an attempt. An attempt that waits for its turn to join counts as waiting.
+    pub(super) fn phase_of(&self, attempt: AttemptId) -> Option<Phase> {
+        if let Some(at) = self.position(attempt) {
+            return Some(self.memberships[at].phase());
+        }
+        if self.readers.iter().any(|reader| reader.attempt() == attempt) {
+            return Some(Phase::Held);
+        }
+        self.waiting.iter().any(|next| next.attempt() == attempt).then_some(Phase::Waiting)
+    }
+
+    /// When the server answered the first join of an attempt, or of the membership that it waits for. `None` before that.
+    pub(super) fn joined(&self, attempt: AttemptId) -> Option<Instant> {
+        let own = self.position(attempt).map(|at| &self.memberships[at]);
+        own.or(self.memberships.back())?.joined()
+    }
+
+    /// When the next timer is due.
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        let last = self.memberships.back()?;
+        let readers = if last.usage() == Usage::Plain { &[] } else { &self.readers[..] };
+        let own = [last.next_timer().map(|(at, _)| at), last.request.timer, last.next_look()];
+        own.into_iter().chain(readers.iter().map(|reader| reader.timer)).flatten().min()
+    }
+
+    /// Runs the timers of the holds, and lets go of those that have failed while their connection goes on.
+    pub(super) fn tend<T: Transport>(
+        &mut self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        let Some(last) = self.memberships.back_mut() else { return };
+        last.tend(None, now, stream);
+        if last.usage() != Usage::Plain {
+            self.readers.iter_mut().for_each(|reader| last.tend(Some(reader), now, stream));
+        }
+        if last.usage() == Usage::Reserving || last.phase() != Phase::Held {
+            return;
+        }
+        if last.usage() == Usage::Returning {
+            ended.extend(self.readers.extract_if(.., |reader| reader.hold.has_ended()));
+        }
+        if last.request.hold.has_ended() {
+            match self.readers.pop() {
+                Some(next) => ended.push(last.pass_to(next, now, stream)),
+                None => last.handle(now, Input::Stop(Stop::Cancel), stream),
+            }
+        }
+    }
+
+    /// Ends a request, and leaves its reservation to expire.
+    pub(super) fn desert(&mut self, attempt: AttemptId, (reason, error): (LossReason, &Error)) {
+        let Some(last) = self.memberships.back_mut() else { return };
+        let mut requests = self.readers.iter_mut().chain([&mut last.request]);
+        let request = requests.find(|one| one.attempt() == attempt && !one.hold.has_ended());
+        drop(requests);
+        if let Some(request) = request {
+            request.end(End::Lost, reason, error);
+            if last.usage() == Usage::Reserving {
+                last.fail(Fault::of_hold(reason, error.to_string()));
+            }
+        }
+    }
+
+    /// Lets a membership join, or wait for its turn.
+    pub(super) fn add<T: Transport>(
+        &mut self,
+        mut new: Box<Membership>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let Some(active) = self.active() else {
+            let mut modes = self.memberships.iter().map(|earlier| earlier.wants());
+            new.earlier_mode = modes.find(|mode| stream.is_shared() && *mode != new.wants());
+            self.memberships.push_back(new);
+            self.memberships.back_mut().into_iter().for_each(|new| new.join_now(now, stream));
+            return;
+        };
+        if new.usage() == Usage::Returning {
+            return self.readers.push(new.into_request());
+        }
+        active.pass_on_deferral(&new, now);
+        let is_undecided = active.request.is_undecided(now);
+        active.request.notify(RequestEvent::Met);
+        if active.has_rivals() && new.needs_ticket() {
+            new.draw_early(now, stream);
+        }
+        let ahead = usize::from(active.phase() != Phase::Held) + self.waiting.len();
+        self.waiting.push_back(new);
+        if self.follows_undecided() && self.first_readers().count() == self.waiting.len() {
+            self.has_undecided = true;
+            return;
+        }
+        let before = self.waiting.len();
+        self.admit_readers(now, stream);
+        if let Some(new) = self.waiting.get_mut(before - 1) {
+            new.request.tell_place(ahead, is_undecided);
+            self.awaits_verdict |= is_undecided;
+        }
+    }
+
+    /// Whether the result of the last membership will also be that of the first readers that wait for it.
+    fn follows_undecided(&self) -> bool {
+        self.memberships.back().is_some_and(|last| last.is_undecided_reader())
+    }
+
+    /// The waiting readers that have no waiting writer before them.
+    fn first_readers(&self) -> impl Iterator<Item = &Membership> {
+        self.waiting.iter().map(|next| &**next).take_while(|next| next.wants() == Mode::Shared)
+    }
+
+    /// Tells the requests that wait for the last membership what has become known of their places, and of a pause.
+    pub(super) fn place_waiting(&mut self, now: Instant) {
+        let Some(last) = self.memberships.back() else { return };
+        if last.request.is_undecided(now) {
+            return;
+        }
+        if take(&mut self.awaits_verdict) {
+            for next in &mut self.waiting {
+                if let Some(ahead) = next.request.take_untold_place() {
+                    last.pass_on_deferral(next, now);
+                    next.request.notify(RequestEvent::Queued(ahead));
+                }
+            }
+        }
+        self.place_readers(now);
+    }
+
+    /// Tells undecided readers their places, as soon as it is clear that they have to wait.
+    fn place_readers(&mut self, now: Instant) {
+        if !self.has_undecided || self.follows_undecided() {
+            return;
+        }
+        self.has_undecided = false;
+        let first = usize::from(self.active().is_some_and(|active| active.phase() != Phase::Held));
+        for (ahead, reader) in (first..).zip(self.first_readers()) {
+            if let Some(last) = self.memberships.back() {
+                last.pass_on_deferral(reader, now);
+            }
+            reader.request.notify(RequestEvent::Queued(ahead));
+        }
+    }
+
+    /// Grants the lock to the next readers, if a reader holds it. They hold by that reader's membership.
+    fn admit_readers<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        let Some(holder) = self.memberships.back_mut().filter(|last| last.request.hold.is_held())
+        else {
+            return;
+        };
+        while let Some(next) = self.waiting.front()
+            && next.wants() == Mode::Shared
+            && holder.lets_in(next)
+            && let Some(next) = self.waiting.pop_front()
+        {
+            let mut reader = next.into_request();
+            holder.let_in(&mut reader, now, stream);
+            self.readers.push(reader);
+        }
+    }
+
+    /// Lets the next membership join, if no other joins, waits or holds.
+    fn admit_next<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        if self.active().is_some() {
+            return;
+        }
+        if let Some(mut next) = self.waiting.pop_front() {
+            next.request.notify(RequestEvent::Freed);
+            next.request.unqueue();
+            self.add(next, now, stream);
+        }
+    }
+
+    /// Stops an attempt. With `asks`, the server has to confirm that the lock was held until now. Adds the requests
+    /// that end to `ended`.
+    pub(super) fn stop<T: Transport>(
+        &mut self,
+        attempt: AttemptId,
+        (stop, asks): (Stop, bool),
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) -> Stopped {
+        if let Some(at) = self.waiting.iter().position(|next| next.attempt() == attempt) {
+            let is_undecided = self.has_undecided && self.first_readers().nth(at).is_some();
+            let is_unanswered = is_undecided && self.joined(attempt).is_none()
+                || self.waiting[at].request.has_untold_place();
+            self.waiting[at].withdraw_commands(stream);
+            ended.extend(self.waiting.remove(at).map(|next| next.into_request()));
+            self.admit_readers(now, stream);
+            return if is_unanswered { Stopped::Joining } else { Stopped::Waiting };
+        }
+        if let Some(at) = self.readers.iter().position(|reader| reader.attempt() == attempt) {
+            return self.stop_reader(at, (stop, asks), now, stream, ended);
+        }
+        let Some(at) = self.position(attempt) else {
+            return Stopped::Ended;
+        };
+        let stopped = match self.memberships[at].phase() {
+            Phase::Leaving | Phase::Gone => return Stopped::Ended,
+            _ if self.memberships[at].request.has_untold_place() => Stopped::Joining,
+            Phase::Joining | Phase::DrawingTicket if self.memberships[at].joins_first() => {
+                Stopped::Joining
+            }
+            Phase::Joining | Phase::Waiting | Phase::BackingOff | Phase::BackedOff => {
+                Stopped::Waiting
+            }
+            Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
+            Phase::Held if !self.memberships[at].request.hold.is_held() => ungranted(stream),
+            Phase::Held if stop != Stop::Release => return Stopped::Held,
+            Phase::Held if asks => Stopped::Unproven,
+            Phase::Held => Stopped::Held,
+        };
+        let successor = self.take_successor();
+        let membership = &mut self.memberships[at];
+        match successor {
+            Some(next) => {
+                let before = membership.pass_to(next, now, stream);
+                self.end_request(before, asks, now, stream, ended);
+            }
+            None if membership.withdraw(stream) => {
+                ended.extend(self.memberships.remove(at).map(|unsent| unsent.into_request()));
+            }
+            None => membership.handle(now, Input::Stop(stop), stream),
+        }
+        if asks {
+            stream.expedite(&Lane::of(&self.names), now);
+        }
+        self.remove_gone(ended);
+        self.admit_next(now, stream);
+        self.admit_readers(now, stream);
+        stopped
+    }
+
+    fn stop_reader<T: Transport>(
+        &mut self,
+        at: usize,
+        (stop, asks): (Stop, bool),
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) -> Stopped {
+        let is_held = self.readers[at].hold.is_held();
+        if is_held && stop != Stop::Release {
+            return Stopped::Held;
+        }
+        let mut reader = self.readers.swap_remove(at);
+        if let Some(membership) = self.memberships.back_mut() {
+            membership.let_go(&mut reader, now, stream);
+        }
+        self.end_request(reader, asks, now, stream, ended);
+        match is_held {
+            true if asks => Stopped::Unproven,
+            true => Stopped::Held,
+            false => ungranted(stream),
+        }
+    }
+
+    /// Ends a request whose membership continues: at once, or after the server's confirmation.
+    fn end_request<T: Transport>(
+        &mut self,
+        mut request: Request,
+        asks: bool,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        // If the connection ends before the server has removed a reservation, another one has to do that.
+        let waits = asks && request.hold.is_releasing() || request.hold.may_have_entry();
+        match self.memberships.back().filter(|_| waits) {
+            Some(membership) => {
+                membership.ask_alive(now, stream);
+                self.released.push((stream.timeline.time(now), request));
+            }
+            None => {
+                request.depart();
+                ended.push(request);
+            }
+        }
+    }
+
+    /// Ends the released requests that the server's answer to a command from the time `at` confirms.
+    fn confirm_released(&mut self, at: Time, ended: &mut Ended) {
+        for (_, mut request) in self.released.extract_if(.., |(since, _)| *since <= at) {
+            request.depart();
+            ended.push(request);
+        }
+    }
+
+    /// Removes and returns the request that can take over from a holder that leaves, without a message to other
+    /// members: another reader that holds by the same membership, or the next request, if no member of another process
+    /// comes first.
+    fn take_successor(&mut self) -> Option<Request> {
+        let holder = self.memberships.back()?;
+        if holder.phase() != Phase::Held {
+            return None;
+        }
+        if let Some(reader) = self.readers.pop() {
+            return Some(reader);
+        }
+        let next = self.waiting.front().filter(|next| holder.lets_in(next))?;
+        if !holder.request.hold.can_pass_to(&next.request.hold) {
+            return None;
+        }
+        self.waiting.pop_front().map(|next| next.into_request())
+    }
+
+    /// Handles the server's answer to a command of the membership with this serial number.
+    pub(super) fn answered<T: Transport>(
+        &mut self,
+        serial: u64,
+        answer: Answer,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        if answer == Answer::Alive {
+            let time = stream.timeline.time(now);
+            self.readers.iter_mut().for_each(|reader| reader.hold.handle(time, hold::Input::Alive));
+            self.confirm_released(stream.answered_from(), ended);
+        }
+        let is_own = |membership: &&mut Box<Membership>| membership.serial() == serial;
+        let Some(membership) = self.memberships.iter_mut().find(is_own) else {
+            let waiting = self.waiting.iter_mut().find(is_own);
+            if let (Some(next), Answer::Ticket(ticket)) = (waiting, answer) {
+                next.drawn_early(ticket, now, stream);
+            }
+            return;
+        };
+        let has_entry = |request: &Request, id| request.entry().is_some_and(|entry| entry.id == id);
+        let mut readers = self.readers.iter_mut();
+        match answer {
+            Answer::Unreserved(id, Err(_)) => {
+                let released = self.released.iter_mut().map(|(_, request)| request);
+                let requests = released.chain([&mut membership.request]);
+                return requests.filter(|one| has_entry(one, id)).for_each(Request::not_unreserved);
+            }
+            Answer::Claimed(id, verdict) => {
+                let reader = readers.find(|reader| has_entry(reader, id));
+                if reader.is_some() || has_entry(&membership.request, id) {
+                    membership.claimed(reader, verdict, now, stream);
+                }
+                return;
+            }
+            Answer::Period { hold, is_stored } => {
+                let reader = readers.find(|reader| reader.attempt().hold == hold);
+                if reader.is_some() || membership.attempt().hold == hold {
+                    membership.tell(reader, hold::Input::PeriodStored(is_stored), now, stream);
+                }
+                return;
+            }
+            _ => {}
+        }
+        if let Some(input) = membership.take_answer(answer, now, stream) {
+            membership.handle(now, input, stream);
+        }
+        self.remove_gone(ended);
+        self.admit_next(now, stream);
+    }
+
+    /// Handles a message. A leave and the next join are in the same stream. So until the server confirms the leave, all
+    /// messages are for the membership that leaves.
+    pub(super) fn received<T: Transport>(
+        &mut self,
+        (channel, payload): (&[u8], &[u8]),
+        legacy: u32,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let may_have_both_modes = self.may_have_both_modes();
+        let Some(membership) = self.memberships.front_mut() else {
+            return;
+        };
+        if membership.remove_note(channel, payload, now, stream) {
+            return;
+        }
+        if membership.is_rival(channel, payload) && membership.phase() == Phase::Held {
+            let requests = self.readers.iter_mut().chain([&mut membership.request]);
+            return requests.for_each(Request::yield_to_rival);
+        }
+        if let Some(input) = membership.read(channel, payload, legacy) {
+            // The connection may be counted as a reader. Its answer as a writer would then stand in for that of the holder.
+            if may_have_both_modes
+                && matches!(input, Input::Ping(Ping { audience: Audience::Writers, .. }))
+            {
+                return;
+            }
+            if matches!(input, Input::Ping(_)) && wire::is_return(payload) {
+                membership.meet_returned(self.readers.is_empty(), now, stream);
+            }
+            if let Input::Event(_) = input {
+                let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
+                readers.for_each(|reader| reader.request.notify(RequestEvent::Freed));
+            }
+            membership.meet_sender(&input, payload);
+            membership.learn_client(&input, payload);
+            membership.handle_message(channel, now, input, stream);
+        }
+        if let Some(sent) = membership.take_verified(now, stream) {
+            for request in std::iter::once(&membership.request).chain(&self.readers) {
+                if request.hold.is_held() {
+                    request.observer.confirm(stream.confirmation.confirmed());
+                }
+                request.notify(RequestEvent::Verified(sent));
+            }
+        }
+        // A member of another process that came first may have given up.
+        self.admit_readers(now, stream);
+    }
+
+    /// Runs the timers that are due.
+    pub(super) fn fire_timers<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        let Some(membership) = self.memberships.back_mut() else {
+            return;
+        };
+        while let Some((_, timer)) = membership.next_timer().filter(|(at, _)| *at <= now) {
+            membership.handle(now, Input::Timer(timer), stream);
+        }
+        membership.look_for_edition(now, stream);
+        // The holder may have forgotten a member that has gone.
+        self.admit_readers(now, stream);
+    }
+
+    /// Sends a health check for a held lock.
+    pub(super) fn verify<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        let Some(last) = self.active() else { return };
+        if last.usage() == Usage::Plain {
+            return last.handle(now, Input::Verify, stream);
+        }
+        let Some(last) = self.memberships.back_mut() else { return };
+        last.tell(None, hold::Input::Verify, now, stream);
+        for reader in &mut self.readers {
+            last.tell(Some(reader), hold::Input::Verify, now, stream);
+        }
+    }
+
+    /// Passes an input to the hold of this attempt.
+    pub(super) fn tell_hold<T: Transport>(
+        &mut self,
+        attempt: AttemptId,
+        input: hold::Input,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let Some(last) = self.memberships.back_mut() else { return };
+        let reader = self.readers.iter_mut().find(|reader| reader.attempt() == attempt);
+        if reader.is_some() || last.attempt() == attempt {
+            last.tell(reader, input, now, stream);
+        }
+    }
+
+    /// Whether there are grants that the acquires do not know yet.
+    pub(super) fn has_grants(&self) -> bool {
+        self.memberships.back().is_some_and(|last| last.request.hold.has_grant())
+            || self.readers.iter().any(|reader| reader.hold.has_grant())
+    }
+
+    /// Reports the grants.
+    pub(super) fn report_grants<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        let Some(membership) = self.memberships.back_mut() else {
+            return;
+        };
+        membership.report_grant(None, now, stream);
+        for reader in &mut self.readers {
+            membership.report_grant(Some(reader), now, stream);
+        }
+        self.admit_readers(now, stream);
+    }
+
+    /// The reason why the connection has to end, if there is one.
+    pub(super) fn fault(&self) -> Option<Fault> {
+        self.memberships.iter().find_map(|membership| membership.fault())
+    }
+
+    /// The demand of its waiter for a new edition of the directory, if there is one.
+    pub(super) fn take_demand(&mut self) -> Option<Demand> {
+        self.memberships.back_mut()?.take_demand()
+    }
+
+    fn remove_gone(&mut self, ended: &mut Ended) {
+        let is_gone = |first: &Membership| first.phase() == Phase::Gone && first.fault().is_none();
+        while self.memberships.front().is_some_and(|first| is_gone(first)) {
+            ended.extend(self.memberships.pop_front().map(|first| first.into_request()));
+        }
+    }
+
+    /// Ends the requests of a membership, because the server does not serve this lock any more. `serial` names the
+    /// membership; without it, the first one ends. The membership itself ends when the server has confirmed that it has
+    /// left its channels.
+    pub(super) fn revoke<T: Transport>(
+        &mut self,
+        serial: Option<u64>,
+        (reason, error): (LossReason, &Error),
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        let mut serials = self.memberships.iter().map(|membership| membership.serial());
+        let Some(at) = serials.position(|own| serial.is_none_or(|serial| serial == own)) else {
+            return;
+        };
+        if at + 1 == self.memberships.len() {
+            let released = self.released.drain(..).map(|(_, request)| request);
+            let waiting = self.waiting.drain(..).map(|next| next.into_request());
+            for mut request in self.readers.drain(..).chain(released).chain(waiting) {
+                self.memberships[at].request.hold.outlast(&request.hold);
+                request.end(End::Disconnected, reason, error);
+                ended.push(request);
+            }
+        }
+        self.memberships[at].revoke(reason, error, now, stream);
+        self.remove_gone(ended);
+    }
+
+    /// Ends the requests of a membership, because the server has refused one of its commands. Those that wait for it go
+    /// on: they can need other commands. Those that it has released go on too: the answer that they wait for is on its way.
+    pub(super) fn refused<T: Transport>(
+        &mut self,
+        (serial, purpose): (u64, Purpose),
+        why: &Error,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        let mut memberships = self.memberships.iter();
+        let Some(membership) = memberships.find(|own| own.serial() == serial) else { return };
+        let is_needed = match purpose {
+            Purpose::Token => membership.request.hold.awaits_token(),
+            Purpose::Count => self.stake() != Stake::Hold,
+            Purpose::Membership => true,
+        };
+        if !is_needed {
+            return;
+        }
+        let (waiting, released) = (take(&mut self.waiting), take(&mut self.released));
+        self.revoke(Some(serial), (LossReason::Protocol, why), now, stream, ended);
+        (self.waiting, self.released) = (waiting, released);
+        self.admit_next(now, stream);
+    }
+
+    /// Handles a leave that the server has refused. What the lock has sent since then has relied on that leave, so it must not
+    /// lead to a grant.
+    pub(super) fn leave_refused<T: Transport>(
+        &mut self,
+        leave: &RefusedLeave,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        ended: &mut Ended,
+    ) {
+        if self.stake() != Stake::Hold
+            && let Some(active) = self.active()
+        {
+            let (serial, released) = (active.serial(), take(&mut self.released));
+            self.revoke(Some(serial), (LossReason::Protocol, &leave.why), now, stream, ended);
+            self.released = released;
+        }
+        let mut memberships = self.memberships.iter_mut();
+        if leave.is_awaited
+            && let Some(own) = memberships.find(|own| own.serial() == leave.owner.serial)
+        {
+            own.is_leave_refused = true;
+            // The refusal proves that the lock was held until its release, and a member that is leaving keeps nobody out.
+            if !own.request.hold.has_ended() {
+                own.request.depart();
+            }
+        }
+    }
+
+    /// Whether a join may have added its mode to a membership that the server has not let go.
+    fn may_have_both_modes(&self) -> bool {
+        self.memberships.front().is_some_and(|first| first.is_leave_refused)
+            && self.memberships.iter().any(|later| later.earlier_mode.is_some())
+    }
+
+    /// What the end of the connection would cost.
+    pub(super) fn stake(&self) -> Stake {
+        let Some(last) = self.follower() else { return Stake::Nothing };
+        let is_held =
+            last.request.hold.is_held() || self.readers.iter().any(|reader| reader.hold.is_held());
+        if is_held { Stake::Hold } else { Stake::Place }
+    }
+
+    /// The requests that hold the lock.
+    pub(super) fn holders(&self) -> impl Iterator<Item = &Request> {
+        let last = self.follower().map(|last| &last.request);
+        last.into_iter().chain(&self.readers).filter(|request| request.hold.is_held())
+    }
+
+    /// The last membership, if it is on the lock channel.
+    pub(super) fn follower(&self) -> Option<&Membership> {
+        let last = self.memberships.back()?;
+        matches!(last.phase(), Phase::Waiting | Phase::Held).then_some(last)
+    }
+
+    /// Ends all requests, because the connection has ended.
+    pub(super) fn abort(
+        self,
+        reason: LossReason,
+        error: &Error,
+        was_connected: bool,
+        ended: &mut Ended,
+    ) {
+        let into_request = |membership: Box<Membership>| membership.into_request();
+        let requests = self.memberships.into_iter().map(into_request).chain(self.readers);
+        let requests = requests.chain(self.released.into_iter().map(|(_, request)| request));
+        for mut request in requests.chain(self.waiting.into_iter().map(into_request)) {
+            // A claim that has never left this process has made no entry that another connection would have to remove.
+            let may_have_entry =
+                was_connected || request.hold.is_returning() || request.hold.is_releasing();
+            request.end(if may_have_entry { End::Disconnected } else { End::Lost }, reason, error);
+            ended.push(request);
+        }
+    }
+}
+
+/// How a request ends whose turn has come, but which was not told yet. It must not blame other members for the server's delay.
+fn ungranted<T: Transport>(stream: &RespStream<T>) -> Stopped {
+    if stream.delays_grants() { Stopped::Joining } else { Stopped::Waiting }
+}

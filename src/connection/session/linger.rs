@@ -1,0 +1,44 @@
+//! A connection whose locks are lost. It stays open and silent while the program stops its work.
+
+use std::time::{Duration, Instant};
+
+use crate::redis::server::RespStream;
+use crate::redis::transport::Transport;
+
+pub(super) struct Lingering<T> {
+    stream: RespStream<T>,
+    end: End,
+    /// Whether it alone gives a holder its grace.
+    pub(super) is_needed: bool,
+}
+
+enum End {
+    /// The time begins with the next timer, when the loss has been reported.
+    After(Duration),
+    At(Instant),
+}
+
+impl<T: Transport> Lingering<T> {
+    pub(super) fn new(stream: RespStream<T>, span: Duration) -> Self {
+        Self { stream, end: End::After(span), is_needed: false }
+    }
+
+    pub(super) fn next_timer(&self) -> Instant {
+        match self.end {
+            End::After(_) => self.stream.stepped(),
+            End::At(at) => at,
+        }
+    }
+
+    /// Runs the timer. Returns `true` if the connection has to be closed.
+    pub(super) fn poll(&mut self, now: Instant) -> bool {
+        if let End::After(span) = self.end {
+            self.end = End::At(now + span);
+        }
+        self.next_timer() <= now
+    }
+
+    pub(super) fn close(&mut self) {
+        self.stream.close();
+    }
+}

@@ -1,0 +1,244 @@
+//! Passes inputs to the holds of a membership: that of its own request, and those of the readers beside it.
+
+use std::time::Instant;
+
+use super::{Membership, priority};
+use crate::base::error::Error;
+use crate::base::loss::LossReason;
+use crate::connection::session::events::RequestEvent;
+use crate::connection::session::fault::Fault;
+use crate::connection::session::master_check::RefusingMaster;
+use crate::connection::session::request::{Member, Request};
+use crate::protocol;
+use crate::protocol::hold::{Evidence, Input, Look};
+use crate::protocol::{
+    Asker, MemberId, Mutant, Ping, Time, Verdict, announced_in, reserved_in, wire,
+};
+use crate::redis::resp::Commands;
+use crate::redis::server::RespStream;
+use crate::redis::transport::Transport;
+
+impl Membership {
+    /// Passes an input to the hold of a request, by default its own, and sends the commands.
+    pub(in crate::connection::session) fn tell<T: Transport>(
+        &mut self,
+        mut other: Option<&mut Request>,
+        input: Input,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let request = other.as_deref_mut().unwrap_or(&mut self.request);
+        request.hold.handle(stream.timeline.time(now), input);
+        self.send_outputs(other, now, stream);
+    }
+
+    /// Does the same for its own request, as a part of these commands.
+    pub(super) fn tell_within<T: Transport>(
+        &mut self,
+        commands: &mut Commands,
+        input: Input,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        if input == Input::Promoted {
+            self.request.begin_hold(now);
+        }
+        self.request.hold.handle(stream.timeline.time(now), input);
+        self.add_outputs(None, commands, now, stream);
+    }
+
+    pub(super) fn send_outputs<T: Transport>(
+        &mut self,
+        other: Option<&mut Request>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let mut commands = stream.commands(&self.owner.names);
+        let priority = priority::of_hold(&other.as_deref().unwrap_or(&self.request).hold);
+        self.add_outputs(other, &mut commands, now, stream);
+        stream.queue_as(priority, &mut commands, now, &self.owner);
+        stream.keep(commands);
+    }
+
+    fn add_outputs<T: Transport>(
+        &mut self,
+        other: Option<&mut Request>,
+        commands: &mut Commands,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let Self { owner, contender, needs_role, request, .. } = self;
+        let member = Member { names: &owner.names, contender, needs_role: *needs_role };
+        if let Some(fault) = other.unwrap_or(request).carry_out(&member, commands, now, stream) {
+            self.fault = Some(fault);
+        }
+    }
+
+    /// Runs the timers of a hold that are due.
+    pub(in crate::connection::session) fn tend<T: Transport>(
+        &mut self,
+        mut other: Option<&mut Request>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let time = stream.timeline.time(now);
+        while let Some(timer) = other.as_deref().unwrap_or(&self.request).hold.timer_due(time) {
+            self.tell(other.as_deref_mut(), Input::Timer(timer), now, stream);
+        }
+    }
+
+    /// Lets a hold report its grant. Called when all received data is read, and the connection seems to be open.
+    pub(in crate::connection::session) fn report_grant<T: Transport>(
+        &mut self,
+        other: Option<&mut Request>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        if !other.as_deref().unwrap_or(&self.request).hold.has_grant() {
+            return;
+        }
+        let recently = self.contender.timing().count_every;
+        let evidence = Evidence {
+            confirmed: stream.confirmation.confirmed(),
+            is_reapable: stream.confirmation.is_reapable(),
+            is_master: !self.needs_role || stream.knows_role_within(recently, now),
+        };
+        self.tell(other, Input::CaughtUp(evidence), now, stream);
+        self.needs_role &= !self.request.hold.is_held();
+    }
+
+    /// Lets another reader hold by this membership.
+    pub(in crate::connection::session) fn let_in<T: Transport>(
+        &mut self,
+        reader: &mut Request,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        reader.begin_hold(now);
+        reader.hold.promote();
+        self.send_outputs(Some(reader), now, stream);
+        self.report_grant(Some(reader), now, stream);
+    }
+
+    /// Lets a request leave that has held beside its own, or before it.
+    pub(in crate::connection::session) fn let_go<T: Transport>(
+        &mut self,
+        request: &mut Request,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        self.request.hold.outlast(&request.hold);
+        self.tell(Some(request), Input::Leaves, now, stream);
+    }
+
+    /// Serves another request from now on. Returns the previous one.
+    pub(in crate::connection::session) fn pass_to<T: Transport>(
+        &mut self,
+        next: Request,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) -> Request {
+        let mut before = std::mem::replace(&mut self.request, next);
+        self.let_go(&mut before, now, stream);
+        self.request.notify(RequestEvent::Freed);
+        if !self.request.hold.is_held() && !self.request.hold.is_returning() {
+            self.request.begin_hold(now);
+        }
+        self.request.hold.succeed(&before.hold);
+        self.send_outputs(None, now, stream);
+        before
+    }
+
+    pub(super) fn looked<T: Transport>(
+        &mut self,
+        look: Result<Look, Box<Error>>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let found = *look.as_ref().unwrap_or(&Look::Unknown);
+        self.request.refusal = look.err();
+        self.tell(None, Input::Looked(found), now, stream);
+    }
+
+    /// Handles the answer to a claim of a request.
+    pub(in crate::connection::session) fn claimed<T: Transport>(
+        &mut self,
+        mut other: Option<&mut Request>,
+        verdict: Result<Verdict, Box<Error>>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let request = other.as_deref_mut().unwrap_or(&mut self.request);
+        request.refusal = verdict.clone().err();
+        match verdict {
+            Ok(Verdict::Kept) => request.confirm_in(stream.reservations.term.confirmed()),
+            Ok(Verdict::Taken) => request.meet_holder(),
+            _ => {}
+        }
+        if let Err(refusal) = &verdict {
+            request.notify(RequestEvent::Refused(Error::clone(refusal)));
+            let is_holder = request.hold.is_held() || request.hold.is_returning();
+            let observer = request.observer.clone();
+            let session = self.terms().certain_for();
+            if is_holder
+                && let Some(since) = stream.reservations.lacks_replicas_since()
+                && let Some((replication_id, during)) =
+                    stream.reservations.term.id_at_plain_url(since)
+                && observer.is_replaced(&RefusingMaster { replication_id, during }, session, now)
+            {
+                self.fail(Fault::of_hold(LossReason::Protocol, refusal.to_string()));
+            }
+        }
+        self.tell(other, Input::Claimed(verdict.unwrap_or(Verdict::Refused)), now, stream);
+        if let Some(ahead) = self.request.take_untold_place() {
+            self.request.tell_place(ahead, self.request.is_undecided(now));
+        }
+    }
+
+    /// Tells a request that waits for this membership if the server makes no reservations yet.
+    pub(in crate::connection::session) fn pass_on_deferral(&self, to: &Self, now: Instant) {
+        if let Some(until) = self.request.deferred_until().filter(|until| now < *until) {
+            to.request.notify(RequestEvent::Deferred(until));
+        }
+    }
+
+    /// Notes the time of another member with a reservation. A new master has to wait for the longest one.
+    pub(super) fn meet(&self, announced: Time) {
+        if self.needs_times() && !self.mutation().is(Mutant::OwnTimeOnly) {
+            let (observer, entry) = (&self.request.observer, self.request.entry());
+            observer.meet(entry.map_or(self.id(), |entry| entry.id), announced);
+            // This warns of the difference now, and not only with the next claim.
+            entry.map(|entry| observer.pause(entry));
+        }
+    }
+
+    fn needs_times(&self) -> bool {
+        self.request.entry().is_some() || self.owner.names.size().is_some()
+    }
+
+    /// The time in the id of a member, unless it has no reservation.
+    pub(super) fn time_in(&self, id: u128) -> Option<Time> {
+        if self.mutation().is(Mutant::VisitorsCount) { announced_in(id) } else { reserved_in(id) }
+    }
+
+    /// Does the same for the member that a message is from.
+    pub(in crate::connection::session) fn meet_sender(
+        &self,
+        input: &protocol::Input,
+        payload: &[u8],
+    ) {
+        use protocol::Input;
+        let sender = match input {
+            _ if !self.needs_times() => return,
+            Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => MemberId::Hex(*id),
+            Input::Pong { record, .. } => record.id.clone(),
+            Input::Alive => wire::read_pong(payload, 0).record.id,
+            _ => return,
+        };
+        if let MemberId::Hex(id) = sender
+            && let Some(announced) = self.time_in(id.0)
+        {
+            self.meet(announced);
+        }
+    }
+}

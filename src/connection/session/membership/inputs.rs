@@ -1,0 +1,324 @@
+//! Turns answers and messages of the server into inputs of the contender.
+
+use std::time::Instant;
+
+use super::priority::Trigger;
+use super::{Membership, databases};
+use crate::base::error::Error;
+use crate::base::loss::LossReason;
+use crate::connection::session::events::RequestEvent;
+use crate::connection::session::usage::Usage;
+use crate::protocol::hold::{self, End, Look};
+use crate::protocol::wire;
+use crate::protocol::{
+    Asker, Audience, Event, Input, Names, Phase, Ping, ReplyTo, Standing, State, Stop, Ticket,
+    Timer,
+};
+use crate::redis::resp::{self, rule};
+use crate::redis::server::{Lane, Priority, RespStream};
+use crate::redis::transport::Transport;
+
+impl Membership {
+    /// Joins the lock channel. No other membership of this process is on it any more.
+    pub(in crate::connection::session) fn join_now<T: Transport>(
+        &mut self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        self.contender.joins_at(self.time(now));
+        self.tell_phase(now, stream);
+        if self.usage == Usage::Reserving && stream.is_ready_for(&self.owner.names) {
+            self.tell(None, hold::Input::Starts, now, stream);
+            self.carry_out(Trigger::Other, now, stream);
+            // The entry keeps others waiting, so the join must not stay behind.
+            return stream.expedite(&Lane::of(&self.owner.names), now);
+        }
+        if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
+            self.request.put_off_claim(true);
+        }
+        let trigger = if self.usage == Usage::Returning { Trigger::Other } else { Trigger::Start };
+        self.carry_out(trigger, now, stream);
+    }
+
+    /// Takes back what it has queued to begin its attempt. Returns `false` if that is on its way.
+    pub(in crate::connection::session) fn withdraw_commands<T: Transport>(
+        &self,
+        stream: &mut RespStream<T>,
+    ) -> bool {
+        stream.withdraw(&Lane::of(&self.owner.names), Priority::Join, self.owner.serial)
+    }
+
+    /// Takes back its first join and ends the request, if the join still waits to be sent. Returns whether it did.
+    pub(in crate::connection::session) fn withdraw<T: Transport>(
+        &mut self,
+        stream: &mut RespStream<T>,
+    ) -> bool {
+        let is_withdrawn = self.joins_first() && self.withdraw_commands(stream);
+        if is_withdrawn {
+            self.request.depart();
+        }
+        is_withdrawn
+    }
+
+    /// Passes an input to the contender and carries out its outputs.
+    pub(in crate::connection::session) fn handle<T: Transport>(
+        &mut self,
+        now: Instant,
+        input: Input,
+        stream: &mut RespStream<T>,
+    ) {
+        let trigger = if let Input::Timer(_) = input { Trigger::Timer } else { Trigger::Other };
+        self.feed(now, input);
+        self.carry_out(trigger, now, stream);
+    }
+
+    /// Does the same for a message on this channel. Reap scans ping only the lock channel.
+    pub(in crate::connection::session) fn handle_message<T: Transport>(
+        &mut self,
+        channel: &[u8],
+        now: Instant,
+        input: Input,
+        stream: &mut RespStream<T>,
+    ) {
+        self.feed(now, input);
+        let is_scanned = channel == self.owner.names.channel().as_bytes();
+        self.carry_out(if is_scanned { Trigger::LockChannel } else { Trigger::Other }, now, stream);
+    }
+
+    pub(super) fn feed(&mut self, now: Instant, input: Input) {
+        self.report_wait(&input);
+        let (was_scanning, was_resolved) =
+            (self.contender.is_scanning(), self.contender.is_resolved());
+        let suspected = self.contender.suspects_silence();
+        self.contender.handle(self.time(now), input);
+        if self.contender.suspects_silence() != suspected {
+            self.request.notify(RequestEvent::Scanning(!suspected));
+        }
+        if self.contender.is_scanning() != was_scanning {
+            self.reset_search();
+        }
+        if !matches!(self.phase(), Phase::Joining | Phase::Waiting) {
+            self.clients.clear();
+        } else if self.contender.is_resolved() && !was_resolved {
+            self.clients.retain(|member, _| self.contender.knows(*member));
+        }
+        if self.joined.is_none() && !self.joins_first() {
+            self.joined = Some(now);
+        }
+    }
+
+    /// Tells the request whom it meets, and what it is waiting for. The input itself can end the wait.
+    fn report_wait(&self, input: &Input) {
+        let event = match input {
+            Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
+            Input::Ping(ping) if ping.asker != Asker::Observer => RequestEvent::Met,
+            _ if self.contender.phase() != Phase::Waiting => return,
+            Input::Timer(Timer::AskAgain) if self.contender.awaits_delivery() => return,
+            Input::Timer(Timer::AskAgain | Timer::ReapScan) => RequestEvent::Unanswered,
+            Input::Event(Event::Left(_)) => RequestEvent::Freed,
+            _ => return,
+        };
+        self.request.notify(event);
+    }
+
+    /// Ends the request and leaves the channels, because the server does not serve the lock any more.
+    pub(in crate::connection::session) fn revoke<T: Transport>(
+        &mut self,
+        reason: LossReason,
+        error: &Error,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        self.request.end(End::Disconnected, reason, error);
+        self.handle(now, Input::Stop(Stop::Cancel), stream);
+    }
+
+    /// Passes on the ticket from [`draw_early`](Self::draw_early). The membership still waits for its turn to join.
+    pub(in crate::connection::session) fn drawn_early<T: Transport>(
+        &mut self,
+        ticket: Option<Ticket>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        self.keep_counter(ticket, now, stream);
+        self.contender.handle(self.time(now), Input::Drawn(ticket));
+    }
+
+    fn keep_counter<T: Transport>(
+        &self,
+        drawn: Option<Ticket>,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let Some(drawn) = drawn else { return };
+        self.send(Priority::Urgent, now, stream, |commands| {
+            commands.keep_counter(&self.owner.names, drawn)
+        });
+    }
+
+    /// The input for the contender that an answer of the server stands for, if there is one.
+    pub(in crate::connection::session) fn take_answer<T: Transport>(
+        &mut self,
+        answer: resp::Answer,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) -> Option<Input> {
+        use resp::Answer;
+        // These steps lie between the contender's grant and that of the hold.
+        if matches!(answer, Answer::Looked(Ok(Look::Clear)) | Answer::Alive | Answer::Token(_))
+            && self.phase() == Phase::Held
+        {
+            self.joined = Some(now);
+        }
+        // Other members may only wait for the end of a pause. A member that is alone claims with its grant.
+        if let Answer::Joined { members, line, .. } = answer
+            && self.request.put_off_claim(false)
+            && (members > 1 || line > 0)
+        {
+            self.tell(None, hold::Input::Starts, now, stream);
+        }
+        Some(match answer {
+            // In a cluster, the slot has just moved away. With two connections, the other one reports that.
+            Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
+            Answer::Joined { members: 2.., .. } if self.usage == Usage::Returning => {
+                self.ask_for_rivals(now, stream);
+                return None;
+            }
+            Answer::Free { writers } => {
+                self.looked(Ok(Look::Clear), now, stream);
+                Input::Joined { members: 1, writers, line: 0 }
+            }
+            Answer::Looked(look) => {
+                self.looked(look, now, stream);
+                return None;
+            }
+            Answer::Joined { members, writers, line, other_readers } => {
+                self.contender.note_other_readers(other_readers);
+                Input::Joined { members, writers, line }
+            }
+            Answer::Ticket(ticket) => {
+                self.keep_counter(ticket, now, stream);
+                Input::Drawn(ticket)
+            }
+            Answer::Called(front) => Input::Called(front),
+            Answer::Counted(members) => Input::Counted { members, audience: Audience::All },
+            Answer::CountedWriters { members, other_readers } => {
+                self.contender.note_other_readers(other_readers);
+                Input::Counted { members, audience: Audience::Writers }
+            }
+            Answer::Turn(waiters) => Input::TurnSeen { waiters },
+            Answer::Pinged(number, count) => Input::Asked { number, count },
+            Answer::ExactRefused(number, words) => {
+                self.report_refusal(rule::SCRIPT, &words);
+                Input::ExactRefused { number }
+            }
+            Answer::NotAtomic(number) => Input::ExactRefused { number },
+            Answer::Clients(list) => return self.listed(list, now, stream),
+            Answer::NoListById => return self.not_listed_by_id(),
+            Answer::Followed(followed) => return self.followed(&followed),
+            Answer::Noted { is_old } => return self.noted(is_old),
+            Answer::Left => Input::Unsubscribed,
+            Answer::Token(token) => {
+                self.tell(None, hold::Input::Token(token), now, stream);
+                return None;
+            }
+            Answer::Killed(count) => {
+                self.killed(count);
+                return None;
+            }
+            Answer::Entries(entries) => {
+                self.request.listed(&entries.unwrap_or_default(), self.wants(), now);
+                return None;
+            }
+            Answer::Alive => {
+                self.contender.liveness_check_sent(Some(self.time(now)));
+                self.tell(None, hold::Input::Alive, now, stream);
+                return None;
+            }
+            Answer::Met(announced) => {
+                self.meet(announced);
+                return None;
+            }
+            Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Period { .. } => return None,
+            Answer::Nothing | Answer::Counts(_) | Answer::Said(_) | Answer::InLine(..) => {
+                return None;
+            }
+        })
+    }
+
+    /// Reports that the server refuses a command. `rule` is the ACL rule that would allow it.
+    pub(super) fn report_refusal(&self, rule: &str, words: &str) {
+        let what = format!("what the rule {rule} allows: {words}");
+        self.request.notify(RequestEvent::Hindered(what.into()));
+    }
+
+    /// Reads a message. Messages of other programs are ignored.
+    pub(in crate::connection::session) fn read(
+        &self,
+        channel: &[u8],
+        payload: &[u8],
+        legacy: u32,
+    ) -> Option<Input> {
+        let names = &self.owner.names;
+        if channel == names.channel().as_bytes() {
+            return wire::read_ping(names, payload).map(Input::Ping);
+        }
+        if channel == names.events().as_bytes() {
+            return wire::read_event(payload).map(Input::Event);
+        }
+        let ReplyTo::Token(token) = names.reply_to(std::str::from_utf8(channel).ok()?) else {
+            return None;
+        };
+        if self.contender.holder_query() == Some(token) {
+            return is_of_holder(payload).then_some(Input::HolderAnswered);
+        }
+        if Names::is_of_writers(token) {
+            let event = || wire::read_event(payload).map(Input::Event);
+            return wire::read_ping(names, payload).map(Input::Ping).or_else(event);
+        }
+        if Names::is_line(token) {
+            if let Some(counter) = wire::read_counter(payload) {
+                return Some(Input::Counter(counter));
+            }
+            let ping = wire::read_ping(names, payload)?;
+            return (ping.asker == Asker::Observer).then_some(Input::Ping(ping));
+        }
+        if let Some(ticket) = Names::ticket_of(token) {
+            let own = self.contender.ticket()?;
+            if ticket != own {
+                return (ticket == own.block(1) && is_alive(payload)).then_some(Input::Alive);
+            }
+            let come = wire::read_come(payload).map(Input::Come);
+            let come = come.or_else(|| wire::read_wait(payload).map(Input::Follows));
+            return come.or_else(|| is_alive(payload).then_some(Input::Alive));
+        }
+        let number = self.contender.number_of(token)?;
+        if let (Phase::Held, Some(number)) = (self.contender.phase(), wire::read_health(payload)) {
+            return Some(Input::Healthy { number });
+        }
+        // A reader's own ping to the writers comes back on the channel on which other members answer.
+        let own = |ping: &Ping| matches!(ping.asker, Asker::Member { id, .. } if id == self.id());
+        if let Some(ping) = wire::read_ping(names, payload).filter(own) {
+            return Some(Input::Ping(ping));
+        }
+        let wire::Pong { record, holder_info, .. } = wire::read_pong(payload, legacy);
+        databases::compare(names.channel(), self.database, holder_info.db);
+        Some(Input::Pong { number, record })
+    }
+}
+
+/// Whether this answer shows that its sender holds the lock. A foreign member can give the same answer while it waits.
+fn is_of_holder(payload: &[u8]) -> bool {
+    let standing = wire::read_pong(payload, 0).record.standing;
+    matches!(standing, Standing::Queue { state: State::Held, .. }) && !wire::is_withheld(payload)
+}
+
+/// Whether this answer shows that a member on the lock channel is alive and stays there.
+fn is_alive(payload: &[u8]) -> bool {
+    // Waiters of an earlier version send other messages of the line.
+    if payload.starts_with(br#"{"line":"#) {
+        return false;
+    }
+    let standing = wire::read_pong(payload, 0).record.standing;
+    !matches!(standing, Standing::Queue { state: State::Leaving, .. })
+}

@@ -1,0 +1,302 @@
+//! One membership of a lock channel: a contender on a connection, and the request that it serves.
+//!
+//! `inputs` turns answers and messages of the server into inputs of the contender. `outputs` carries out what the
+//! contender decides. `holds` connects both to the machine that decides whether a grant counts.
+
+mod databases;
+mod holds;
+mod inputs;
+mod listing;
+mod outputs;
+mod priority;
+mod reaping;
+mod returning;
+mod scan_state;
+mod search;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use self::scan_state::Reaping;
+use super::directory::SharedDirectory;
+use super::events::AttemptId;
+use super::fault::Fault;
+use super::request::Request;
+use super::usage::Usage;
+use crate::protocol::{
+    Contender, Deadline, HolderId, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms,
+    Time, Timer,
+};
+use crate::redis::resp::{Commands, Owner};
+use crate::redis::server::{Priority, RespStream};
+use crate::redis::transport::Transport;
+
+/// After how much silence the system closes a connection without health checks.
+const UNCHECKED_SILENCE: Duration = Duration::from_secs(20);
+const LEAST_SILENCE: Duration = Duration::from_secs(1);
+
+/// One membership on one connection.
+pub(crate) struct Membership {
+    contender: Contender,
+    terms: Terms,
+    pub(super) request: Request,
+    /// Marks the commands of this membership, so that the answers find it.
+    owner: Owner,
+    /// The contender's time zero.
+    epoch: Instant,
+    /// When the server answered its first join, or a later step that needs no other member.
+    joined: Option<Instant>,
+    /// The database of the connection, from the first command on.
+    database: i64,
+    /// The server's id of the connection, if the login has told it.
+    client_id: Option<u64>,
+    /// The ids of other members' connections. Unlike the roster, they outlast a ping that gets no answer.
+    clients: BTreeMap<HolderId, u64>,
+    /// `None` until it is on a connection.
+    directory: Option<Arc<dyn SharedDirectory>>,
+    fault: Option<Fault>,
+    usage: Usage,
+    /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
+    needs_role: bool,
+    /// Whether it is subscribed to the events channel.
+    follows_events: bool,
+    /// The other mode, if a membership with that one was still leaving when this one joined. If the server refuses that leave, the
+    /// connection must not stay a reader without being a member: other readers would then overlook a writer.
+    pub(super) earlier_mode: Option<Mode>,
+    /// Whether the server has refused its leave, so that it is still a member.
+    pub(super) is_leave_refused: bool,
+    /// Whether it has a seat.
+    has_seat: bool,
+    /// Whether the connection shows others that it is the turn of foreign members.
+    marks_turn: bool,
+    /// Whether the contender has found that other members come first.
+    is_queued: bool,
+    /// The verifications that have not come back: the number of each, and when it was sent.
+    verifying: VecDeque<(u32, Instant)>,
+    /// When the verification was sent that has just come back.
+    verified: Option<Instant>,
+    /// `None` until there were silent members. So a membership that meets none is small.
+    reaping: Option<Box<Reaping>>,
+}
+
+impl Membership {
+    pub(crate) fn new(
+        contender: Contender,
+        (terms, usage): (Terms, Usage),
+        names: Arc<Names>,
+        request: Request,
+        now: Instant,
+    ) -> Self {
+        Self {
+            contender,
+            terms,
+            request,
+            owner: Owner { names, serial: 0 },
+            epoch: now,
+            joined: None,
+            database: 0,
+            client_id: None,
+            clients: BTreeMap::new(),
+            directory: None,
+            fault: None,
+            usage,
+            needs_role: false,
+            follows_events: false,
+            earlier_mode: None,
+            is_leave_refused: false,
+            has_seat: false,
+            marks_turn: false,
+            is_queued: false,
+            verifying: VecDeque::new(),
+            verified: None,
+            reaping: None,
+        }
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
+    }
+
+    /// After how much silence the system may close the connection. Health checks find a fault earlier, and one lost
+    /// packet must not be enough.
+    pub(crate) fn silence_limit(&self) -> Duration {
+        let limit = match self.terms {
+            // The system would end the connection with a reset, which must not cut the grace short.
+            Terms::Session { .. } => self.terms.reap_after() * 2,
+            Terms::Checks { .. } => self.terms.believed_for().unwrap_or(UNCHECKED_SILENCE),
+        };
+        limit.max(LEAST_SILENCE)
+    }
+
+    pub(super) fn terms(&self) -> Terms {
+        self.terms
+    }
+
+    pub(super) fn mutation(&self) -> Mutation {
+        self.contender.mutation()
+    }
+
+    /// The attempt that it serves.
+    pub(crate) fn attempt(&self) -> AttemptId {
+        self.request.attempt()
+    }
+
+    /// Sets the serial number that marks its commands.
+    pub(super) fn set_serial(&mut self, serial: u64) {
+        self.owner.serial = serial;
+    }
+
+    /// Moves it to a shared connection. See [`Contender::move_to_shared_connection`].
+    pub(super) fn move_to_shared_connection(&mut self, shared_id: SharedConnectionId) {
+        self.contender.move_to_shared_connection(shared_id);
+    }
+
+    pub(super) fn serial(&self) -> u64 {
+        self.owner.serial
+    }
+
+    pub(super) fn names(&self) -> &Arc<Names> {
+        &self.owner.names
+    }
+
+    pub(super) fn wants(&self) -> Mode {
+        self.contender.wants()
+    }
+
+    /// Whether another request of this process can hold by this membership.
+    pub(super) fn lets_in(&self, other: &Self) -> bool {
+        self.contender.lets_in(&other.contender)
+            && self.request.hold.vouches_for(&other.request.hold)
+    }
+
+    /// Whether it is a reader that does not hold yet, and knows of no member that comes first.
+    pub(super) fn is_undecided_reader(&self) -> bool {
+        let is_blocked =
+            self.is_queued && self.phase() != Phase::Held || self.request.hold.is_blocked();
+        self.wants() == Mode::Shared && !self.request.hold.is_held() && !is_blocked
+    }
+
+    /// Whether members of other processes may come before a request that waits for this membership.
+    pub(super) fn has_rivals(&self) -> bool {
+        self.contender.has_rivals()
+    }
+
+    /// Whether it has come through the line.
+    pub(super) fn has_ticket(&self) -> bool {
+        self.contender.ticket().is_some()
+    }
+
+    /// The reason why the connection has to end, if there is one.
+    pub(super) fn fault(&self) -> Option<Fault> {
+        self.fault.clone()
+    }
+
+    pub(super) fn fail(&mut self, fault: Fault) {
+        self.fault = Some(fault);
+    }
+
+    /// Whether the server has not answered anything yet.
+    pub(super) fn joins_first(&self) -> bool {
+        match self.contender.phase() {
+            Phase::Joining | Phase::BackedOff => self.contender.ping_number() == 0,
+            Phase::DrawingTicket => self.joined.is_none(),
+            _ => false,
+        }
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        self.contender.phase()
+    }
+
+    /// When the server answered its first join, or a later step that needs no other member. `None` before that.
+    pub(super) fn joined(&self) -> Option<Instant> {
+        // The repetitions of a claim are steps of the server too.
+        if self.request.has_untold_place() { None } else { self.joined }
+    }
+
+    /// The next timer of the contender.
+    pub(super) fn next_timer(&self) -> Option<(Instant, Timer)> {
+        let (at, timer) = self.contender.next_timer()?;
+        self.epoch.checked_add(at).map(|at| (at, timer))
+    }
+
+    /// When the verification was sent that has just come back, if one has.
+    pub(super) fn take_verified<T: Transport>(
+        &mut self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) -> Option<Instant> {
+        let sent = self.verified.take()?;
+        stream.note_returned(sent, now);
+        // Behind an old ping, the message confirms nothing. The loss follows after this read.
+        let deadline = Deadline::after(stream.confirmation.confirmed(), self.terms);
+        let is_over =
+            stream.confirmation.is_reapable() || deadline.has_passed(stream.timeline.time(now));
+        (!(self.terms.is_session() && is_over)).then_some(sent)
+    }
+
+    /// Asks the server for a sign of life.
+    pub(super) fn ask_alive<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
+        self.send(Priority::Urgent, now, stream, Commands::alive);
+    }
+
+    /// Tells whether a ticket is of use while it waits for the other memberships of this process. Readers never go into
+    /// the line, and an acquire that does not wait gives up at once.
+    pub(super) fn needs_ticket(&self) -> bool {
+        self.wants() == Mode::Exclusive && !self.contender.timing().non_blocking
+    }
+
+    /// Draws its ticket now, although it joins only after the other memberships of this process. So its place in the
+    /// line depends on the time at which it came.
+    pub(super) fn draw_early<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
+        self.send(Priority::Join, now, stream, |commands| commands.draw_ticket(&self.owner.names));
+    }
+
+    pub(super) fn into_request(self) -> Request {
+        self.request
+    }
+
+    fn time(&self, at: Instant) -> Time {
+        at.saturating_duration_since(self.epoch)
+    }
+
+    fn id(&self) -> HolderId {
+        self.contender.id()
+    }
+
+    fn send<T: Transport>(
+        &self,
+        priority: Priority,
+        now: Instant,
+        stream: &mut RespStream<T>,
+        write: impl FnOnce(&mut Commands),
+    ) {
+        let mut commands = stream.commands(&self.owner.names);
+        write(&mut commands);
+        stream.queue_as(priority, &mut commands, now, &self.owner);
+        stream.keep(commands);
+    }
+
+    /// The channel for the answers to ping `number`.
+    fn response(&self, number: u32) -> Name<'_> {
+        self.owner.names.token_channel(self.contender.reply_to(number))
+    }
+
+    /// The id in the name of its connection.
+    fn connection_id(&self) -> u128 {
+        self.contender.shared_id().map_or(self.id().0, |shared_id| shared_id.0)
+    }
+
+    /// The channel that shows that its connection is on the lock channel. On an unshared connection, this is also the
+    /// response channel of ping 0.
+    pub(super) fn presence_channel(&self) -> Name<'_> {
+        self.owner.names.token_channel(self.connection_id())
+    }
+
+    /// The response channels of these pings, without the presence channel.
+    fn responses(&self, numbers: impl IntoIterator<Item = u32>) -> impl Iterator<Item = Name<'_>> {
+        let is_other = |number: &u32| self.contender.reply_to(*number) != self.connection_id();
+        numbers.into_iter().filter(is_other).map(|number| self.response(number))
+    }
+}

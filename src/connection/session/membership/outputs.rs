@@ -1,0 +1,373 @@
+//! Carries out the outputs of the contender: commands to the server, and events for the request.
+
+use std::time::Instant;
+
+use super::Membership;
+use super::priority::{self, Trigger};
+use crate::connection::session::events::RequestEvent;
+use crate::connection::session::fault::Fault;
+use crate::protocol::{
+    Answer, Asker, Audience, Event, Input, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State,
+    hold, wire,
+};
+use crate::redis::resp::{Commands, Members};
+use crate::redis::server::{Count, Priority, RespStream};
+use crate::redis::transport::Transport;
+
+impl Membership {
+    /// Carries out all outputs of the contender.
+    pub(super) fn carry_out<T: Transport>(
+        &mut self,
+        trigger: Trigger,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        self.tell_phase(now, stream);
+        let Some(first) = self.next_output(now) else { return };
+        (self.database, self.client_id) = (stream.database(), stream.client_id());
+        let mut commands = stream.commands(&self.owner.names);
+        if self.contender.is_standby(self.time(now)) {
+            self.put_off_role(&mut commands);
+        }
+        let mut next = Some(first);
+        let (mut has_joined, mut priority) = (false, Priority::Poll);
+        while let Some(output) = next {
+            has_joined |= matches!(output, Output::Join { .. });
+            priority = priority.min(priority::of_output(&output, trigger));
+            match output {
+                Output::AskAlive if !stream.has_room() => {
+                    // The time in the send queue is no silence of the members. The reply to the `PING` marks its end.
+                    self.ask_alive_channel(&mut commands);
+                    commands.alive();
+                    self.contender.liveness_check_sent(None);
+                }
+                Output::Count(audience)
+                    if self.contender.is_resolved()
+                        || self.contender.is_scanning() && stream.is_shared() =>
+                {
+                    stream.counting.add(Count {
+                        owner: self.owner.clone(),
+                        audience,
+                        role_age: commands.role_age,
+                    });
+                }
+                output => {
+                    if let Some(input) = hold::Input::before(&output, self.phase()) {
+                        self.tell_within(&mut commands, input, now, stream);
+                    }
+                    let after = hold::Input::after(&output);
+                    // A ping that comes after a refused leave has its look after the entry, too. Without a pong its sender
+                    // would reap the connection.
+                    let is_silent = !self.is_leave_refused
+                        && self.request.hold.is_silent(stream.timeline.time(now));
+                    self.perform(output, trigger, is_silent, now, &mut commands);
+                    if let Some(input) = after {
+                        self.tell_within(&mut commands, input, now, stream);
+                    }
+                }
+            }
+            next = self.next_output(now);
+        }
+        if has_joined && stream.needs_echo_test() {
+            commands.test_echo(self.presence_channel());
+        }
+        stream.queue_as(priority, &mut commands, now, &self.owner);
+        stream.keep(commands);
+    }
+
+    /// The next output of the contender. Members that an earlier output has found lead to more.
+    fn next_output(&mut self, now: Instant) -> Option<Output> {
+        let next = self.contender.next_output();
+        if next.is_none() && self.take_news() {
+            self.feed(now, Input::Found);
+            return self.contender.next_output();
+        }
+        next
+    }
+
+    /// Tells the hold the phase of the contender.
+    pub(super) fn tell_phase<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+        if self.request.hold.phase() != self.phase() {
+            self.tell(None, hold::Input::Phase(self.phase()), now, stream);
+        }
+    }
+
+    /// Lets these commands rely on an earlier answer about the server's role, because no grant is likely to follow them.
+    fn put_off_role(&mut self, commands: &mut Commands) {
+        (commands.role_age, self.needs_role) = (self.contender.timing().unavailable, true);
+    }
+
+    fn perform(
+        &mut self,
+        output: Output,
+        trigger: Trigger,
+        is_silent: bool,
+        now: Instant,
+        commands: &mut Commands,
+    ) {
+        if matches!(output, Output::Join { .. } | Output::DropSeat { .. } | Output::Gone)
+            && std::mem::take(&mut self.marks_turn)
+        {
+            commands.drop_response(self.owner.names.turn());
+        }
+        let names = &self.owner.names;
+        match output {
+            Output::Join { seated, .. } => self.join(seated, commands),
+            Output::TakeSeat => {
+                // A ping follows, so it needs the events, too.
+                commands.subscribe(&[names.seats(), names.events().into()]);
+                (self.has_seat, self.follows_events) = (true, true);
+            }
+            Output::DropSeat { confirm } => commands.leave_line(&[names.seats()], confirm),
+            Output::LeaveForLine { known } => {
+                commands.leave(&self.channels());
+                self.clear_name(commands);
+                if known {
+                    self.say_left(commands);
+                }
+            }
+            Output::DrawTicket => commands.draw_ticket(names),
+            Output::EnterLine => commands.subscribe(&self.line_channels()),
+            Output::MoveInLine { from } => {
+                commands.leave_line(&names.line_channels(from), false);
+                commands.subscribe(&self.line_channels());
+            }
+            Output::LeaveLine { confirm } => commands.leave_line(&self.line_channels(), confirm),
+            Output::Call(call) => commands.call(names, self.contender.ticket(), call),
+            Output::AskAlive => self.ask_alive_channel(commands),
+            Output::AskHolder(token) => {
+                commands.open_response(names.token_channel(token));
+                self.ask_as_observer(Audience::All, token, commands);
+            }
+            Output::StopAskingHolder(token) => commands.drop_response(names.token_channel(token)),
+            Output::Ask { number, exact, subscribe, drop, audience } => {
+                self.ask(number, exact, subscribe, audience, commands);
+                self.needs_role = !commands.role_age.is_zero();
+                self.responses(drop).for_each(|old| commands.drop_response(old));
+            }
+            Output::ListMembers => self.list_members(now, commands),
+            Output::FindMembers => self.find_members(now, commands),
+            Output::CheckPresence(shared) => self.check_presence(shared, commands),
+            Output::Note { suspect, limit } => self.note(suspect, limit, commands),
+            Output::Reap(suspect) => self.kill(suspect, commands),
+            Output::Count(Audience::All) => commands.count(Members::Now, names.channel()),
+            Output::Count(Audience::Writers) => {
+                commands.count_writers(
+                    Members::Now,
+                    names.channel().into(),
+                    names.mode_channel(Mode::Shared),
+                );
+            }
+            Output::LookForTurn => commands.look_for_turn(names),
+            Output::Pong { .. } if is_silent => {}
+            Output::Pong { to, answer } => {
+                let (channel, payload) = (names.response_channel(&to), self.pong(answer, now));
+                match to {
+                    ReplyTo::Token(_) => commands.pong(
+                        channel,
+                        &payload,
+                        (trigger == Trigger::LockChannel).then(|| self.terms.reap_after()),
+                    ),
+                    // A ping can name any channel, even one on which this user may not publish.
+                    ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),
+                }
+            }
+            // The hold decides whether it counts.
+            Output::Granted => self.joined = Some(now),
+            Output::Queued { ahead } => {
+                self.is_queued = true;
+                self.request.tell_place(ahead, self.request.is_undecided(now));
+            }
+            Output::Unqueued => {
+                self.joined = Some(now);
+                self.request.unqueue();
+            }
+            Output::MetLine(line) => self.request.notify(RequestEvent::MetLine(line)),
+            Output::MetCrowd(crowd) => self.request.notify(RequestEvent::MetCrowd(crowd)),
+            Output::Leave => {
+                self.leave(is_silent, commands);
+                self.marks_turn |= self.contender.gives_turn();
+            }
+            Output::BackOff { until } => {
+                let until = self.epoch.checked_add(until).unwrap_or(now);
+                self.request.notify(RequestEvent::BackOff(until));
+            }
+            Output::OfferTurn => {
+                let turn = wire::write_event(Event::Turn);
+                commands.offer_turn(names.turn_key(), names.events(), &turn);
+            }
+            Output::Gone => self.request.depart(),
+            Output::Verify { number } => {
+                self.check(number, commands);
+                self.verifying.push_back((number, now));
+            }
+            Output::Verified { number } => self.verified(number),
+            Output::Broken(why) => self.fault = Some(Fault::of_server(why)),
+        }
+    }
+
+    /// Notes that a verification has come back. Earlier ones will not come any more.
+    fn verified(&mut self, number: u32) {
+        if let Some(at) = self.verifying.iter().position(|(sent, _)| *sent == number) {
+            self.verified = self.verifying.drain(..=at).next_back().map(|(_, sent)| sent);
+        }
+    }
+
+    fn join(&mut self, seated: bool, commands: &mut Commands) {
+        // On a shared connection, other requests can hold by this membership. So it has to know which other members
+        // wait. A writer with a seat is about to ping.
+        self.follows_events = seated || self.contender.shared_id().is_some();
+        self.has_seat = seated;
+        let names = &self.owner.names;
+        // Other members take a connection with this name for a member that is on the lock channel, or about to join
+        // it.
+        if self.contender.shared_id().is_none() {
+            commands.set_name(names.client_name(self.contender.id()));
+        }
+        let channels = self.channels();
+        match self.contender.wants() {
+            Mode::Exclusive => {
+                commands.join(&channels, names.mode_channel(Mode::Shared), names.line())
+            }
+            Mode::Shared => commands.join_readers(&channels),
+        }
+        // A writer with a seat is seldom alone. Its ping makes up for what is left out here, or else its grant.
+        if seated {
+            self.put_off_role(commands);
+        }
+    }
+
+    /// Removes the name of a connection that is not on the lock channel any more.
+    fn clear_name(&self, commands: &mut Commands) {
+        if self.contender.shared_id().is_none() {
+            commands.clear_name();
+        }
+    }
+
+    /// Tells the other members that this one has left. Only writers need to know when a reader leaves, because readers
+    /// do not wait for each other.
+    fn say_left(&self, commands: &mut Commands) {
+        let names = &self.owner.names;
+        let farewell = wire::write_event(Event::Left(self.contender.id()));
+        match self.contender.wants() {
+            Mode::Exclusive => commands.say_left(names.events().into(), &farewell),
+            Mode::Shared => commands.say_left(names.mode_channel(Mode::Exclusive), &farewell),
+        }
+    }
+
+    /// Asks the members on the lock channel as an observer. The answers come to the channel of the own ticket, or of its block.
+    fn ask_alive_channel(&self, commands: &mut Commands) {
+        if let Some((asked, ticket)) = self.contender.liveness_check() {
+            self.ask_as_observer(asked, Names::ticket_token(ticket), commands);
+        }
+    }
+
+    fn ask_as_observer(&self, asked: Audience, token: u128, commands: &mut Commands) {
+        let names = &self.owner.names;
+        let ping = Ping {
+            reply_to: ReplyTo::Token(token),
+            asker: Asker::Observer,
+            audience: Audience::All,
+        };
+        let channel = match asked {
+            Audience::All => names.channel(),
+            Audience::Writers => &names.mode_channel(Mode::Exclusive).to_string(),
+        };
+        commands.ask_members(channel, &wire::write_ping(names, &ping));
+    }
+
+    fn leave(&mut self, is_silent: bool, commands: &mut Commands) {
+        let mut channels = self.channels();
+        channels.extend(self.earlier_mode.map(|mode| self.owner.names.mode_channel(mode)));
+        commands.leave(&channels);
+        if !is_silent {
+            self.say_left(commands);
+        }
+        // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off takes its seat
+        // anew.
+        self.clear_name(commands);
+        if self.has_seat && self.contender.phase() == Phase::BackingOff {
+            commands.subscribe(&[self.owner.names.seats()]);
+        }
+        if self.contender.gives_turn() {
+            commands.subscribe(&[self.owner.names.turn()]);
+        }
+    }
+
+    fn line_channels(&self) -> Vec<Name<'_>> {
+        let ticket = self.contender.ticket();
+        ticket.into_iter().flat_map(|ticket| self.owner.names.line_channels(ticket)).collect()
+    }
+
+    /// The channels of a member: the lock channel, the channel of its mode, and the channels for answers to its pings.
+    /// Also the presence channel, and the events channel and the seats as soon as it needs them.
+    fn channels(&self) -> Vec<Name<'_>> {
+        let names = &self.owner.names;
+        let mode_channel = names.mode_channel(self.contender.wants());
+        let mut channels = Vec::with_capacity(6);
+        channels.extend([names.channel().into(), mode_channel]);
+        channels.extend(self.responses(self.contender.open_pings()));
+        channels.push(self.presence_channel());
+        channels.extend(self.follows_events.then(|| Name::from(names.events())));
+        channels.extend(self.has_seat.then(|| names.seats()));
+        channels
+    }
+
+    fn ask(
+        &mut self,
+        number: u32,
+        exact: bool,
+        subscribe: bool,
+        audience: Audience,
+        commands: &mut Commands,
+    ) {
+        if !self.follows_events {
+            // From now on, it has to know when members leave.
+            self.follows_events = true;
+            commands.subscribe(&[self.owner.names.events().into()]);
+        }
+        if subscribe {
+            commands.open_response(self.response(number));
+        }
+        let names = &self.owner.names;
+        let (id, wants) = (self.contender.id(), self.contender.wants());
+        let reply_to = ReplyTo::Token(self.contender.reply_to(number));
+        let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
+        let asker = Asker::Member { id, wants, shared_id, ticket };
+        let payload = wire::write_ping(names, &Ping { reply_to, asker, audience });
+        let payload = wire::with_client(payload, self.client_id);
+        match audience {
+            Audience::Writers => {
+                commands.ping_writers(number, names, self.response(number), &payload);
+            }
+            Audience::All if exact => commands.exact_ping(number, names.channel(), &payload),
+            Audience::All => commands.ping(number, names.channel(), &payload),
+        }
+    }
+
+    fn check(&self, number: u32, commands: &mut Commands) {
+        let response = self.response(self.contender.ping_number());
+        commands.check_health(response, &wire::write_health(number));
+    }
+
+    fn pong(&self, answer: Answer, now: Instant) -> Vec<u8> {
+        let (id, wants) = (self.contender.id(), self.contender.wants());
+        let waits = answer.state == State::Waiting;
+        let ticket = self.contender.ticket().filter(|_| waits);
+        let shared_id = self.contender.shared_id();
+        let sender = (id, wants, shared_id, ticket);
+        let holder_info =
+            wire::HolderInfo { db: Some(self.database), ..self.request.holder_info(now) };
+        let pong = match self.contender.phase() {
+            Phase::InLine => wire::write_pong_in_line(sender, &holder_info),
+            _ if self.request.hold.is_withheld() => {
+                wire::write_pong_withheld(sender, answer, &holder_info)
+            }
+            _ if self.request.observer.is_gate() => {
+                wire::as_gate(wire::write_pong(sender, answer, &holder_info))
+            }
+            _ => wire::write_pong(sender, answer, &holder_info),
+        };
+        wire::with_client(pong, self.client_id)
+    }
+}

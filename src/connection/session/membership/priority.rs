@@ -1,0 +1,41 @@
+//! How soon the commands of a membership have to reach the server.
+
+use crate::protocol::{Hold, Output};
+use crate::redis::server::Priority;
+
+/// What has led to the outputs of a contender.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    /// The attempt begins, and has claimed nothing.
+    Start,
+    Timer,
+    /// A message on the lock channel. A reap scan may wait for the pong.
+    LockChannel,
+    Other,
+}
+
+/// The priority of the commands for an output. A batch has the highest of its outputs.
+pub(super) fn of_output(output: &Output, trigger: Trigger) -> Priority {
+    match (output, trigger) {
+        (Output::Pong { .. } | Output::Verify { .. }, _) => Priority::Vital,
+        (_, Trigger::Start) => Priority::Join,
+        (
+            Output::ListMembers | Output::Join { .. } | Output::Leave | Output::LeaveLine { .. },
+            _,
+        ) => Priority::Urgent,
+        // A scan repeats its notes and pings. Its second list must not go out of date behind those of other scans.
+        (Output::Note { .. } | Output::FindMembers, _) | (_, Trigger::Timer) => Priority::Poll,
+        _ => Priority::Urgent,
+    }
+}
+
+/// The priority of the commands that a hold sends by itself.
+pub(super) fn of_hold(hold: &Hold) -> Priority {
+    if hold.is_held() || hold.is_returning() {
+        Priority::Vital
+    } else if hold.is_blocked() {
+        Priority::Poll
+    } else {
+        Priority::Urgent
+    }
+}

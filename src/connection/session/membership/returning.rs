@@ -1,0 +1,56 @@
+//! A holder that returns, and the members that it meets.
+
+use std::time::Instant;
+
+use super::Membership;
+use crate::connection::session::usage::Usage;
+use crate::protocol::hold::Input;
+use crate::protocol::{MemberId, Mode, Mutant, ReplyTo, Standing, State, wire};
+use crate::redis::server::{Priority, RespStream};
+use crate::redis::transport::Transport;
+
+impl Membership {
+    /// Lets a holder that returns ask who else is there. Members that do not see reservations may have taken the lock.
+    pub(super) fn ask_for_rivals<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
+        let (names, reply_to) = (&self.owner.names, ReplyTo::Token(self.contender.reply_to(0)));
+        let ping = wire::write_return(names, reply_to);
+        self.send(Priority::Vital, now, stream, |commands| match self.wants() {
+            Mode::Exclusive => commands.ask_members(names.channel(), &ping),
+            Mode::Shared => commands.ping_writers(0, names, self.response(0), &ping),
+        });
+    }
+
+    /// Lets the subscription of a holder that has returned keep this member out again, and not only its reservation.
+    /// `is_alone` says that no further request holds by this membership.
+    pub(in crate::connection::session) fn meet_returned<T: Transport>(
+        &mut self,
+        is_alone: bool,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        if self.usage != Usage::Returning && !self.mutation().is(Mutant::IgnoreReturn) {
+            let yields = is_alone && self.request.hold.is_withheld();
+            if yields {
+                self.tell(None, Input::Yields, now, stream);
+            }
+            if self.wants() == Mode::Exclusive {
+                self.request.meet_holder();
+            }
+            self.contender.meet_returned(yields);
+        }
+    }
+
+    /// Whether a message is the answer of another holder to [`ask_for_rivals`](Self::ask_for_rivals).
+    pub(in crate::connection::session) fn is_rival(&self, channel: &[u8], payload: &[u8]) -> bool {
+        if self.usage != Usage::Returning || channel != self.response(0).to_string().as_bytes() {
+            return false;
+        }
+        let is_other_message = wire::read_ping(&self.owner.names, payload).is_some()
+            || wire::read_health(payload).is_some();
+        let wire::Pong { record, holds, .. } = wire::read_pong(payload, 0);
+        let is_leaving = matches!(record.standing, Standing::Queue { state: State::Leaving, .. });
+        holds.is_some_and(|mode| !mode.admits(self.wants()))
+            && record.id != MemberId::Hex(self.id())
+            && !(is_other_message || is_leaving || wire::is_withheld(payload))
+    }
+}

@@ -1,0 +1,223 @@
+//! A waiter looks in the directory for members whose ids it does not know.
+//!
+//! It polls for a new edition, so no connection has to wake another. An old edition can delay a reap, but
+//! cannot cause one: the second list decides.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::Membership;
+use super::priority::Trigger;
+use super::scan_state::{Presence, Search};
+use crate::connection::session::directory::{Demand, Directory, Edition, SharedDirectory};
+use crate::protocol::client_list::Listed;
+use crate::protocol::{Input, Mutant, Phase};
+use crate::redis::resp::{Commands, rule};
+use crate::redis::server::{Priority, RespStream};
+use crate::redis::transport::Transport;
+
+/// The time after an edition without news doubles this often, from one second. A subscriber without a member's name is
+/// never found.
+const MOST_DOUBLINGS: u32 = 4;
+/// So many shared connections go on the first list without a sweep, which saves a short attempt a second scan.
+const FEW_SHARED: usize = 8;
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// An edition has this time for its own round trip. Only the rest counts as the age of a second list.
+const DELIVERY: Duration = Duration::from_secs(1);
+
+impl Membership {
+    pub(in crate::connection::session) fn set_directory(
+        &mut self,
+        directory: Arc<dyn SharedDirectory>,
+    ) {
+        self.directory = Some(directory);
+    }
+
+    pub(super) fn with_directory<R: Default>(&self, access: impl FnOnce(&mut Directory) -> R) -> R {
+        self.directory.as_ref().map(|directory| directory.with(access)).unwrap_or_default()
+    }
+
+    pub(super) fn lacks_ids(&self) -> bool {
+        self.with_directory(|directory| directory.lacks_ids)
+    }
+
+    pub(in crate::connection::session) fn take_demand(&mut self) -> Option<Demand> {
+        self.reaping.as_mut()?.search.demand.take()
+    }
+
+    /// Whether the scan has to begin again, with the members that were found since its first list.
+    pub(super) fn take_news(&mut self) -> bool {
+        self.reaping.as_mut().is_some_and(|reaping| std::mem::take(&mut reaping.search.has_news))
+    }
+
+    pub(in crate::connection::session) fn next_look(&self) -> Option<Instant> {
+        self.reaping.as_ref()?.search.next_look
+    }
+
+    /// Looks whether the demanded edition has come, if it is time for that.
+    pub(in crate::connection::session) fn look_for_edition<T: Transport>(
+        &mut self,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        if self.next_look().is_none_or(|at| now < at) {
+            return;
+        }
+        let mut commands = stream.commands(&self.owner.names);
+        let search = &mut self.reaping().search;
+        search.next_look = None;
+        match search.relists_since {
+            Some(since) => self.relist(since, now, &mut commands),
+            None => self.find_members(now, &mut commands),
+        }
+        stream.queue_as(Priority::Urgent, &mut commands, now, &self.owner);
+        stream.keep(commands);
+        self.carry_out(Trigger::Other, now, stream);
+    }
+
+    pub(super) fn find_members(&mut self, now: Instant, commands: &mut Commands) {
+        if self.awaits_sweep(now) {
+            return;
+        }
+        let demanded_at = self.reaping().search.waits_since;
+        if let Some(edition) = self.next_edition(now) {
+            if demanded_at.is_some_and(|at| at <= edition.asked_at()) {
+                let search = &mut self.reaping().search;
+                let gap = Duration::from_secs(1 << search.misses.min(MOST_DOUBLINGS));
+                (search.misses, search.next_demand) = (search.misses + 1, Some(now + gap));
+            }
+            let list = self.others_of(&edition);
+            if list.iter().filter(|one| one.suspect.is_shared()).count() > FEW_SHARED {
+                return self.sweep(list, now, commands);
+            }
+            self.reaping().search.refused_sweep = None;
+            self.found(list);
+        }
+        let search = &self.reaping().search;
+        if !search.has_news
+            && search.next_demand.is_none_or(|at| at <= now)
+            && self.is_list_due(now)
+        {
+            self.demand_edition(now);
+        }
+    }
+
+    fn is_list_due(&self, now: Instant) -> bool {
+        let own = self.epoch + self.contender.full_list_at();
+        own <= now || self.with_directory(|directory| directory.plan_fetch(own) <= now)
+    }
+
+    /// Begins the search anew, because a scan has begun or ended.
+    pub(super) fn reset_search(&mut self) {
+        self.reaping().search = Search::default();
+        if self.contender.is_resolved() || self.phase() == Phase::Held {
+            self.with_directory(|directory| directory.planned_at = None);
+        }
+    }
+
+    /// Whether a sweep is under way, or has to wait for room.
+    fn awaits_sweep(&mut self, now: Instant) -> bool {
+        let refused_at = self.reaping().search.refused_sweep;
+        refused_at.is_some_and(|at| {
+            !self.with_directory(|directory| directory.sweeps.is_worth_a_try(at, now))
+        }) || self.reaping().counts.iter().any(|count| matches!(count, Presence::Found(_)))
+    }
+
+    fn sweep(&mut self, mut list: Vec<Listed>, now: Instant, commands: &mut Commands) {
+        let refusal = self.with_directory(|directory| directory.sweeps.book(list.len(), now));
+        let search = &mut self.reaping().search;
+        search.refused_sweep = None;
+        if let Some((revision, finds)) = refusal {
+            list.retain(|one| {
+                !one.suspect.is_shared()
+                    || finds.contains(&one.suspect)
+                    || search.found.contains(one)
+            });
+            // The rest of the edition is still unread.
+            (search.refused_sweep, search.edition) = (Some(revision), 0);
+        }
+        self.count_presence(&list, commands);
+        self.reaping().counts.push_back(Presence::Found(list));
+    }
+
+    pub(super) fn found(&mut self, list: Vec<Listed>) {
+        self.with_directory(|directory| {
+            list.iter().for_each(|one| directory.sweeps.note_find(one.suspect))
+        });
+        let uses_ids = !self.lacks_ids();
+        let search = &mut self.reaping.get_or_insert_default().search;
+        let is_known = |one: &Listed| {
+            search.found.contains(one)
+                || uses_ids && self.clients.values().any(|client| *client == one.suspect.client)
+        };
+        if !list.iter().all(is_known) {
+            (search.has_news, search.misses, search.next_demand) = (true, 0, None);
+        }
+        search.found = list;
+    }
+
+    /// On a server that cannot list by id, the second list is an edition that was asked for after the members' time was over.
+    fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
+        let (name, number) = (self.connection_name(), self.reaping().list);
+        let counts = |edition: &Arc<Edition>| {
+            edition.asked_at() >= since
+                && (edition.list.is_err() || edition.is_from_server_of(&name))
+        };
+        let Some(edition) = self.next_edition(now).filter(counts) else {
+            return self.demand_edition(now);
+        };
+        let mut list = self.others_of(&edition);
+        let search = &mut self.reaping().search;
+        search.found.retain(|one| list.contains(one));
+        // The next scan may need other members of this edition.
+        (search.relists_since, search.edition) = (None, 0);
+        let suspects = self.contender.suspects_on_trial().unwrap_or_default();
+        list.retain(|one| suspects.contains(&one.suspect));
+        self.confirm(number, list, commands);
+        self.feed(now, Input::ListAsked(self.time(now.min(edition.asked_at() + DELIVERY))));
+    }
+
+    fn others_of(&self, edition: &Edition) -> Vec<Listed> {
+        edition.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default()
+    }
+
+    pub(super) fn demand_edition(&mut self, now: Instant) {
+        let name = self.connection_name();
+        let search = &mut self.reaping().search;
+        search.waits_since.get_or_insert(now);
+        search.next_look = Some(now + LOOK_EVERY);
+        search.demand = Some(Demand { name });
+    }
+
+    /// Returns the latest edition, if this waiter has not read it yet.
+    fn next_edition(&mut self, now: Instant) -> Option<Arc<Edition>> {
+        let edition = self.with_directory(|directory| directory.latest(now))?;
+        if std::mem::replace(&mut self.reaping().search.edition, edition.number) == edition.number {
+            return None;
+        }
+        if let Err(words) = &edition.list {
+            self.report_refusal(rule::LIST, words);
+        }
+        let name = self.connection_name();
+        let reaping = self.reaping();
+        reaping.account = reaping.account.take().or_else(|| edition.own_account(&name));
+        reaping.search.next_look = None;
+        if let Some(since) = reaping.search.waits_since.take() {
+            let is_astray = since <= edition.asked_at() && !edition.is_from_server_of(&name);
+            if is_astray && !self.mutation().is(Mutant::AnyServersList) {
+                self.with_directory(|directory| directory.unreachable_at = Some(now));
+            }
+            self.discount_wait(since, now);
+        }
+        Some(edition)
+    }
+
+    /// Gives a short attempt back the time that it has waited for the directory. Otherwise a TLS handshake or a distant
+    /// server could keep it from ever leaving a note. It needs two editions at most.
+    fn discount_wait(&mut self, since: Instant, now: Instant) {
+        if self.reaping().discounts < 2 {
+            self.reaping().discounts += 1;
+            self.joined = self.joined.map(|at| at + now.saturating_duration_since(since.max(at)));
+        }
+    }
+}

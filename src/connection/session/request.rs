@@ -1,0 +1,462 @@
+//! The part of a membership that belongs to one acquire. It turns the outputs of its [`Hold`] into commands and events, and
+//! decides nothing.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::events::{AttemptId, Obstacle, RequestEvent, RequestObserver};
+use super::fault::Fault;
+use super::usage::Comeback;
+use crate::base::error::{Error, Status};
+use crate::base::loss::{Loss, LossReason};
+use crate::protocol::hold::{self, End, Ending, Failure, Look, Output};
+use crate::protocol::wire::{self, HolderInfo};
+use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, Phase, State, Tokens};
+use crate::redis::resp::{ClaimArguments, Commands, ListedEntry};
+use crate::redis::server::RespStream;
+use crate::redis::transport::Transport;
+
+const UNCONFIRMED: &str = "the server has not renewed the reservation within the session timeout";
+const TAKEN: &str = "another client has taken the lock";
+const GONE: &str = "the reservation is gone: it has expired, or its key was removed or evicted";
+
+/// The part of a membership that belongs to one acquire.
+pub(crate) struct Request {
+    pub(super) observer: Arc<dyn RequestObserver>,
+    attempt: AttemptId,
+    pub(super) hold: Hold,
+    /// The next timer of the hold.
+    pub(super) timer: Option<Instant>,
+    since: Since,
+    /// `None` without fencing.
+    tokens: Option<Box<Tokens>>,
+    /// `None` without the option `reconnect`.
+    reserved: Option<Box<Reserved>>,
+    /// The error for the latest claim or look.
+    pub(super) refusal: Option<Box<Error>>,
+    listing: Option<Box<Listing>>,
+}
+
+/// The observers of requests that have ended. The caller drops them when it holds no mutex that they may need.
+#[derive(Default)]
+pub(crate) struct Ended(Vec<Arc<dyn RequestObserver>>);
+
+impl Ended {
+    pub(super) fn push(&mut self, request: Request) {
+        self.0.push(request.observer);
+    }
+
+    pub(super) fn extend(&mut self, requests: impl IntoIterator<Item = Request>) {
+        requests.into_iter().for_each(|request| self.push(request));
+    }
+}
+
+struct Reserved {
+    entry: Entry,
+    /// What the holder has brought along, until it is back.
+    comeback: Option<Comeback>,
+    /// Before this time the server makes no entry.
+    deferred_until: Option<Instant>,
+    /// How many waiters come first, while the acquire must not know that yet.
+    untold_place: Option<usize>,
+    /// Whether its early claim waits for the answer to a join that could not be sent at once.
+    is_claim_put_off: bool,
+}
+
+/// The question which entries block the grant.
+#[derive(Default)]
+struct Listing {
+    owed: u32,
+    /// The end of the latest period so far, in milliseconds since 1970.
+    period_ends: Option<u64>,
+    /// The same for a stored pause.
+    pause_ends: Option<u64>,
+}
+
+/// The member by which a request waits or holds.
+pub(super) struct Member<'a> {
+    pub(super) names: &'a Arc<Names>,
+    pub(super) contender: &'a Contender,
+    /// Whether a grant needs a recent answer about the server's role.
+    pub(super) needs_role: bool,
+}
+
+/// The start of the present state.
+struct Since {
+    at: Instant,
+    /// The same in milliseconds since 1970. It is set when another client asks for the first time, because most acquires
+    /// are never asked.
+    unix_ms: OnceCell<u64>,
+}
+
+impl Since {
+    fn new(at: Instant) -> Self {
+        Self { at, unix_ms: OnceCell::new() }
+    }
+
+    fn unix_ms(&self, now: Instant, unix_ms: impl FnOnce() -> u64) -> u64 {
+        let ago =
+            || now.saturating_duration_since(self.at).as_millis().try_into().unwrap_or(u64::MAX);
+        *self.unix_ms.get_or_init(|| unix_ms().saturating_sub(ago()))
+    }
+}
+
+impl Request {
+    pub(crate) fn new(
+        observer: Arc<dyn RequestObserver>,
+        attempt: AttemptId,
+        hold: Hold,
+        tokens: Option<Tokens>,
+        now: Instant,
+    ) -> Self {
+        Self {
+            observer,
+            attempt,
+            hold,
+            timer: None,
+            since: Since::new(now),
+            tokens: tokens.map(Box::new),
+            reserved: None,
+            refusal: None,
+            listing: None,
+        }
+    }
+
+    /// Gives it the entry for its reservation. With `comeback`, it holds the lock already.
+    pub(crate) fn reserving(mut self, entry: Entry, comeback: Option<Comeback>) -> Self {
+        if let Some(comeback) = comeback {
+            self.since = Since::new(comeback.since);
+        }
+        self.reserved = Some(Box::new(Reserved {
+            entry,
+            comeback,
+            deferred_until: None,
+            untold_place: None,
+            is_claim_put_off: false,
+        }));
+        self
+    }
+
+    pub(super) fn attempt(&self) -> AttemptId {
+        self.attempt
+    }
+
+    pub(super) fn entry(&self) -> Option<&Entry> {
+        self.reserved.as_ref().map(|reserved| &reserved.entry)
+    }
+
+    /// Notes that the master has confirmed its entry in this term.
+    pub(super) fn confirm_in(&mut self, term: &str) {
+        // An answer behind the release says nothing about the term that the release has named.
+        if let Some(reserved) = self.reserved.as_mut().filter(|_| !self.hold.is_releasing()) {
+            reserved.entry.confirm_in(term, self.hold.is_held() || reserved.comeback.is_some());
+        }
+    }
+
+    /// Notes that another holder has the lock at this master.
+    pub(super) fn meet_holder(&mut self) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.deferred_until = None;
+            self.notify(RequestEvent::Taken);
+        }
+    }
+
+    pub(super) fn deferred_until(&self) -> Option<Instant> {
+        self.reserved.as_ref()?.deferred_until
+    }
+
+    /// Notes whether its early claim has yet to be sent, and returns the earlier value.
+    pub(super) fn put_off_claim(&mut self, yes: bool) -> bool {
+        self.reserved
+            .as_mut()
+            .is_some_and(|reserved| std::mem::replace(&mut reserved.is_claim_put_off, yes))
+    }
+
+    /// Whether the server has yet to say if it pauses.
+    pub(super) fn is_undecided(&self, now: Instant) -> bool {
+        let is_put_off = self.hold.phase() == Phase::Joining
+            && self.reserved.as_ref().is_some_and(|reserved| reserved.is_claim_put_off);
+        (is_put_off || self.hold.awaits_verdict())
+            && self.deferred_until().is_none_or(|until| until <= now)
+    }
+
+    /// Tells the acquire how many waiters come first. While a claim `is_undecided`, the number is kept for later: a single
+    /// attempt would end as "locked", although nobody may hold the lock.
+    pub(super) fn tell_place(&mut self, ahead: usize, is_undecided: bool) {
+        match &mut self.reserved {
+            Some(reserved) if is_undecided => reserved.untold_place = Some(ahead),
+            _ => self.notify(RequestEvent::Queued(ahead)),
+        }
+    }
+
+    pub(super) fn has_untold_place(&self) -> bool {
+        self.reserved.as_ref().is_some_and(|reserved| reserved.untold_place.is_some())
+    }
+
+    pub(super) fn take_untold_place(&mut self) -> Option<usize> {
+        self.reserved.as_mut()?.untold_place.take()
+    }
+
+    /// Tells the acquire that its place is out of date.
+    pub(super) fn unqueue(&mut self) {
+        self.take_untold_place();
+        self.notify(RequestEvent::Unqueued);
+    }
+
+    pub(super) fn notify(&self, event: RequestEvent) {
+        self.observer.notify(self.attempt, event);
+    }
+
+    /// What other clients can learn about the acquire.
+    pub(super) fn holder_info(&self, now: Instant) -> HolderInfo {
+        let holder_info = self.observer.holder_info();
+        holder_info.map_or_else(HolderInfo::default, |holder_info| HolderInfo {
+            since_ms: Some(self.since.unix_ms(now, || self.observer.unix_ms())),
+            ..holder_info
+        })
+    }
+
+    /// Notes that other members take it for a holder from now on.
+    pub(super) fn begin_hold(&mut self, now: Instant) {
+        self.since = Since::new(now);
+        if let Some(ahead) = self.take_untold_place() {
+            self.notify(RequestEvent::Waited(ahead));
+        }
+    }
+
+    /// Ends it, because the member has left.
+    pub(super) fn depart(&mut self) {
+        self.hold.end(End::Left);
+        self.report_end(None);
+    }
+
+    /// Ends it before the member has left. `error` is the reason.
+    pub(super) fn end(&mut self, end: End, reason: LossReason, error: &Error) {
+        self.hold.end(end);
+        self.report_end(Some((reason, error)));
+    }
+
+    /// Ends it, because another member holds.
+    pub(super) fn yield_to_rival(&mut self) {
+        let fault = self.fault(Failure::Taken);
+        self.end(End::Lost, fault.reason, &fault.error);
+    }
+
+    /// Has another connection repeat a removal that the server has refused.
+    pub(super) fn not_unreserved(&mut self) {
+        self.hold.not_unreserved();
+        self.report_end(None);
+    }
+
+    fn report_end(&mut self, cause: Option<(LossReason, &Error)>) {
+        while let Some(output) = self.hold.next_output() {
+            if let Output::Ended(ending) = output {
+                self.report_ending(ending, cause);
+            }
+        }
+        self.timer = None;
+    }
+
+    fn report_ending(&self, ending: Ending, cause: Option<(LossReason, &Error)>) {
+        let loss = || cause.map(|(reason, error)| Loss::of(reason, error));
+        let entry = || self.entry().cloned();
+        let event = match ending {
+            Ending::Departed => Some(RequestEvent::Departed),
+            Ending::Failed => cause.map(|(_, error)| RequestEvent::Failed(error.clone())),
+            Ending::Lost => loss().map(RequestEvent::Lost),
+            Ending::Unconfirmed => loss().map(RequestEvent::Unconfirmed),
+            Ending::Away => {
+                loss().zip(entry()).map(|(loss, entry)| RequestEvent::Away(loss, entry))
+            }
+            Ending::Orphaned => entry().map(RequestEvent::Orphaned),
+        };
+        if let Some(event) = event {
+            self.notify(event);
+        }
+    }
+
+    /// Carries out the outputs of its hold. Returns why the connection has to end, if it has to.
+    pub(super) fn carry_out<T: Transport>(
+        &mut self,
+        member: &Member<'_>,
+        commands: &mut Commands,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) -> Option<Fault> {
+        let (names, id, mode) = (member.names, member.contender.id(), member.contender.wants());
+        while let Some(output) = self.hold.next_output() {
+            match output {
+                Output::Look if stream.reservations.looking.is_allowed(now) => {
+                    stream.reservations.looking.ask(commands, names, mode)
+                }
+                Output::Look => {
+                    self.hold
+                        .handle(stream.timeline.time(now), hold::Input::Looked(Look::Forbidden));
+                }
+                Output::Claim(claim) => self.claim(claim, member, commands, now, stream),
+                Output::Unreserve => self.unreserve(member, commands),
+                Output::DrawToken => {
+                    if let Some(tokens) = &self.tokens {
+                        commands.draw_token(names, **tokens);
+                    }
+                }
+                Output::AskAlive => {
+                    if member.needs_role {
+                        stream.ask_role(names, now);
+                    }
+                    commands.alive();
+                }
+                Output::StorePeriod(span) => {
+                    let pong = wire::as_period(self.pong(member, now, stream.database()));
+                    stream.reservations.ask_memory_policy(commands);
+                    commands.begin_period(self.attempt.hold, names, mode, span, &pong);
+                }
+                Output::TrimPeriod => commands.trim_period(names, mode),
+                Output::GiveUpConnection => stream.confirmation.give_up(),
+                Output::Blocked => {
+                    self.listing.get_or_insert_default().owed += 2;
+                    commands.list_reservations(names);
+                }
+                Output::Withheld => self.notify(RequestEvent::Queued(0)),
+                Output::Deferred(wait) => self.defer(now + wait),
+                Output::Confirmed(at) if self.reserved.is_some() => {
+                    self.notify(RequestEvent::Renewed(at));
+                }
+                Output::Confirmed(at) => self.observer.confirm(at),
+                Output::Granted(token) => {
+                    self.begin_hold(now);
+                    self.notify(RequestEvent::Granted { id, token });
+                }
+                Output::Returned => {
+                    self.reserved.iter_mut().for_each(|reserved| reserved.comeback = None);
+                    self.notify(RequestEvent::Back(id));
+                }
+                Output::Verified(at) => {
+                    self.notify(RequestEvent::Verified(stream.timeline.instant(at)));
+                }
+                Output::Period(storage) => self.notify(RequestEvent::Period(storage)),
+                Output::Failed(why) => return self.fail(why, member),
+                Output::Ended(ending) => self.report_ending(ending, None),
+            }
+        }
+        self.timer = self.hold.next_timer().map(|at| stream.timeline.instant(at));
+        None
+    }
+
+    fn unreserve(&self, member: &Member<'_>, commands: &mut Commands) {
+        let Some(entry) = self.entry() else { return };
+        let term = entry.ends_pause_of(member.contender.mutation());
+        if let Some(term) = term.filter(|_| self.hold.is_releasing()) {
+            commands.end_pause(member.names, term, self.observer.pause(entry));
+        }
+        commands.unreserve(member.names, entry);
+        self.notify(RequestEvent::Unreserving);
+    }
+
+    fn defer(&mut self, until: Instant) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.deferred_until = Some(until);
+        }
+        self.notify(RequestEvent::Deferred(until));
+    }
+
+    /// What observers learn of the holder from its entries.
+    fn pong(&self, member: &Member<'_>, now: Instant, database: i64) -> Vec<u8> {
+        let (id, mode) = (member.contender.id(), member.contender.wants());
+        let mut info = HolderInfo { db: Some(database), ..self.holder_info(now) };
+        if self.hold.is_withheld() {
+            // It may have waited for long. The hold begins only if this claim succeeds.
+            info.since_ms = info.since_ms.map(|_| self.observer.unix_ms());
+        }
+        let answer = Answer { state: State::Held, holds: Some(mode), elected: None };
+        wire::write_pong((id, mode, None, None), answer, &info)
+    }
+
+    fn claim<T: Transport>(
+        &mut self,
+        claim: Claim,
+        member: &Member<'_>,
+        commands: &mut Commands,
+        now: Instant,
+        stream: &mut RespStream<T>,
+    ) {
+        let pong = &self.pong(member, now, stream.database());
+        let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref_mut() else { return };
+        let claims = &mut stream.reservations;
+        claims.extend(entry);
+        let (names, pause) = (member.names, self.observer.pause(entry));
+        claims.term.mutation = member.contender.mutation();
+        claims.ask_memory_policy(commands);
+        claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, now);
+        // A server that has refused a claim has refused the token behind it, too.
+        if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
+            commands.restore_token(names, token, kind);
+        }
+    }
+
+    fn fault(&mut self, why: Failure) -> Fault {
+        let (reason, text) = match (why, self.refusal.take()) {
+            (Failure::Unknown, refusal) => {
+                let answer = refusal.map(|error| format!(": {error}")).unwrap_or_default();
+                let text = format!("it is unknown whether a period is active{answer}");
+                return Fault {
+                    reason: LossReason::Protocol,
+                    error: Error::new(Status::Server, text).into(),
+                };
+            }
+            (Failure::Deadline, Some(refusal)) => (LossReason::Protocol, refusal.to_string()),
+            (Failure::Deadline, None) => (LossReason::Unresponsive, UNCONFIRMED.to_owned()),
+            (Failure::Taken, _) => (LossReason::Unreserved, TAKEN.to_owned()),
+            (Failure::Gone, _) => (LossReason::Unreserved, GONE.to_owned()),
+        };
+        Fault::of_hold(reason, text)
+    }
+
+    fn fail(&mut self, why: Failure, member: &Member<'_>) -> Option<Fault> {
+        let fault = self.fault(why);
+        self.report_end(Some((fault.reason, &fault.error)));
+        let ends_connection = match &self.reserved {
+            // A holder that returns has nothing to protect on this connection. Any other needs its grace.
+            Some(reserved) => reserved.comeback.is_none(),
+            // Nobody gives the connection of a failed attempt back to the pool.
+            None => member.contender.shared_id().is_none(),
+        };
+        ends_connection.then_some(fault)
+    }
+
+    /// Reads a list of the entries that block its grant. With the last one it tells the acquire.
+    pub(super) fn listed(&mut self, entries: &[ListedEntry], wants: Mode, now: Instant) {
+        let Some(listing) = &mut self.listing else { return };
+        let blocks = |entry: &&ListedEntry| {
+            let pong = entry.pong.as_bytes();
+            wire::is_period(pong)
+                && wire::read_pong(pong, 0).holds.is_some_and(|mode| !mode.admits(wants))
+        };
+        let ends = entries.iter().filter(blocks).map(|entry| entry.expiry_ms);
+        listing.period_ends = ends.chain(listing.period_ends).max();
+        let pauses = entries.iter().filter(|entry| entry.is_pause()).map(|entry| entry.expiry_ms);
+        listing.pause_ends = pauses.chain(listing.pause_ends).max();
+        listing.owed -= 1;
+        if let Some(listing) = self.listing.take_if(|listing| listing.owed == 0)
+            && self.hold.is_blocked()
+        {
+            let instant = |end: Option<u64>| {
+                now.checked_add(Duration::from_millis(end?.saturating_sub(self.observer.unix_ms())))
+            };
+            let obstacle = match listing.pause_ends > listing.period_ends {
+                true => instant(listing.pause_ends).map(Obstacle::Pause),
+                false => instant(listing.period_ends).map(Obstacle::Period),
+            };
+            self.notify(RequestEvent::Blocked(obstacle));
+        }
+    }
+}
+
+#[test]
+fn a_state_begins_at_one_time_for_all_who_ask() {
+    let start = Instant::now();
+    let (since, later) = (Since::new(start), start + Duration::from_millis(5));
+    assert_eq!(since.unix_ms(later, || 1_005), 1_000);
+    assert_eq!(since.unix_ms(later, || 2_000), 1_000);
+}

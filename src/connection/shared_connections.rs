@@ -1,0 +1,90 @@
+//! The shared connections of a client: one, or one per master of a cluster. A connection is reaped as a whole, and
+//! announces one time. So locks with other terms, or another usage, have other connections.
+
+use std::sync::{Arc, Mutex};
+
+use super::driver::Connection;
+use crate::base::error::Result;
+use crate::base::mutex::lock;
+use crate::base::random::unique_id;
+use crate::connection::session::Usage;
+use crate::protocol::{SharedConnectionId, Terms};
+
+/// How many connections with other terms stay open to a server when no lock uses them. A program may compute new times
+/// for each lock.
+const OTHER_TERMS: usize = 7;
+
+/// What all locks of a shared connection have in common.
+pub(super) type Kind = (Terms, Usage);
+
+/// The shared connections of one client, the latest last.
+#[derive(Default)]
+pub(super) struct SharedConnections(Mutex<Vec<(Kind, Arc<Connection>)>>);
+
+impl SharedConnections {
+    /// The latest open connection that `is_wanted` accepts.
+    pub(super) fn find(
+        &self,
+        terms: Kind,
+        is_wanted: impl Fn(&Connection) -> bool,
+    ) -> Option<Arc<Connection>> {
+        pick(&lock(&self.0), terms, is_wanted)
+    }
+
+    /// Like [`find`](Self::find), but opens a new connection if there is none. Then the connections that lead to wrong
+    /// servers close as soon as no lock uses them.
+    pub(super) fn find_or_open(
+        &self,
+        terms: Kind,
+        is_wanted: impl Fn(&Connection) -> bool,
+        is_astray: impl Fn(&Connection) -> bool,
+        open: impl FnOnce(SharedConnectionId) -> Result<Arc<Connection>>,
+    ) -> Result<Arc<Connection>> {
+        let mut connections = lock(&self.0);
+        if let Some(connection) = pick(&connections, terms, &is_wanted) {
+            return Ok(connection);
+        }
+        let connection = open(SharedConnectionId(terms.1.announce(terms.0, unique_id())))?;
+        let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.takes_locks()).collect();
+        let surplus =
+            connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TERMS);
+        let astray = connections.iter().filter(|(_, other)| is_astray(other));
+        let outdated: Vec<_> = astray.chain(surplus).cloned().collect();
+        connections.push((terms, connection.clone()));
+        drop(connections);
+        drop(ended);
+        // The keep-alive thread must not wait for a suspended caller. `idle_timeout` closes that connection.
+        outdated
+            .iter()
+            .filter(|(_, other)| !other.is_blocked())
+            .for_each(|(_, other)| other.retire());
+        Ok(connection)
+    }
+
+    /// Whether a suspended caller blocks one that a lock of this kind may use, or any without a kind.
+    pub(super) fn is_blocked(&self, kind: Option<Kind>) -> bool {
+        let may_use = |other: &Kind| match kind {
+            None => true,
+            Some(own @ (_, Usage::Plain)) => own == *other,
+            // Its terms can follow the sentinels, and it returns with another usage.
+            Some(_) => other.1 != Usage::Plain,
+        };
+        let connections = lock(&self.0).clone();
+        connections.iter().any(|(other, connection)| may_use(other) && connection.is_blocked())
+    }
+
+    /// Closes all connections as soon as no lock uses them.
+    pub(super) fn retire(&self) {
+        let connections = std::mem::take(&mut *lock(&self.0));
+        connections.iter().for_each(|(_, connection)| connection.retire());
+    }
+}
+
+fn pick(
+    connections: &[(Kind, Arc<Connection>)],
+    terms: Kind,
+    is_wanted: impl Fn(&Connection) -> bool,
+) -> Option<Arc<Connection>> {
+    let alike = connections.iter().rev().filter(|(own, _)| *own == terms);
+    alike.map(|(_, other)| other).find(|other| other.takes_locks() && is_wanted(other)).cloned()
+}

@@ -1,0 +1,91 @@
+//! The witness of an eviction: a connection whose end proves that somebody has the right to `CLIENT KILL`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::connector::Via;
+use super::pool::Pool;
+use crate::base::error::{Result, Status};
+use crate::connection::session::Eviction;
+use crate::protocol::{Names, eviction};
+use crate::redis::resp::Commands;
+use crate::redis::server::Dialogue;
+use crate::runtime::spawn;
+
+/// How long a witness stays open.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a fault may take to end all connections.
+const AFTERMATH: Duration = Duration::from_millis(100);
+
+impl Pool {
+    /// Opens a witness on a thread of its own. Ends the holds if an operator ends it, and
+    /// sends the receipt. Drops `is_open` when the witness has ended.
+    pub(crate) fn witness(
+        self: &Arc<Self>,
+        names: Arc<Names>,
+        eviction: Eviction,
+        is_open: Arc<()>,
+    ) {
+        let pool = self.clone();
+        let started = spawn("portalock-evict", move || {
+            if let Err(error) = pool.serve_eviction(&names, &eviction, is_open) {
+                log::warn!(channel = names.channel(); "an eviction request failed: {error}");
+            }
+        });
+        started.unwrap_or_else(|error| log::warn!("no thread for an eviction: {error}"));
+    }
+
+    fn serve_eviction(&self, names: &Names, eviction: &Eviction, is_open: Arc<()>) -> Result<()> {
+        let name = eviction::witness_name(names, eviction.connection);
+        let via = Via::Background { patience: PATIENCE, login: None };
+        if !self.connector.run(names.slot(), via, &|bystander| is_killed(bystander, &name))? {
+            return Ok(());
+        }
+        // The witness may be that of an earlier request, for holds that have ended since.
+        if eviction.holds.iter().filter(|(observer, attempt)| observer.evict(*attempt)).count() == 0
+        {
+            return Ok(());
+        }
+        // The next request may come as soon as the receipt has arrived.
+        drop(is_open);
+        self.connector.run(names.slot(), via, &|dialogue| {
+            let channel = eviction::receipt_channel(names, eviction.connection);
+            let mut commands = Commands::of(names);
+            commands.publish_as_question(channel, eviction::RECEIPT);
+            dialogue.send(commands);
+            dialogue.answer().map(drop)
+        })
+    }
+}
+
+/// Whether a witness with this name is ended, and the other connection stays. A restart, or a proxy that is reloaded,
+/// ends both.
+fn is_killed(bystander: &mut Dialogue, name: &str) -> Result<bool> {
+    bystander.round_trip()?;
+    let until = Instant::now() + PATIENCE;
+    if !is_ended(Dialogue::open(bystander.server(), bystander.address(), until)?, name)? {
+        return Ok(false);
+    }
+    std::thread::sleep(AFTERMATH);
+    bystander.set_deadline(Instant::now() + PATIENCE);
+    Ok(bystander.round_trip().is_ok())
+}
+
+/// Whether the server closes the connection after it has got its name. It subscribes to nothing, so no publisher can
+/// end it by a flood. It is never idle, so the server's `timeout` does not end it.
+fn is_ended(mut dialogue: Dialogue, name: &str) -> Result<bool> {
+    // A full server, or one that refuses the login, closes the connection before this answer.
+    dialogue.round_trip()?;
+    let mut commands = Commands::default();
+    commands.set_name(name.into());
+    dialogue.send(commands);
+    while !dialogue.is_over() {
+        match dialogue.round_trip() {
+            Ok(_) => std::thread::sleep(PATIENCE / 100),
+            Err(error) if error.status() == Status::Disconnected => return Ok(true),
+            Err(_) if dialogue.is_over() => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,317 @@
+//! Carries out the actions of a lock's machine, outside its mutex: on a thread of the program, or on the keep-alive thread.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::lock_core::{LockCore, Watcher};
+use super::process_holds::describe_holder;
+use super::random::clock;
+use crate::base::error::{Error, Result};
+use crate::base::mutex::lock;
+use crate::connection::session::{Ask, AttemptId, Membership, Stopped, Usage};
+use crate::connection::{Connection, Reader, Service, Waiter};
+use crate::lock::state::{Action, Call, HoldId, Input, Job, Join, Remedy};
+use crate::protocol::hold::EntryTerm;
+use crate::protocol::{Entry, Names};
+use crate::redis::transport::Address;
+use crate::runtime::{KeepAlive, Task, Waker};
+
+/// How long the calling thread serves its own connection, if the keep-alive thread takes over after that.
+const DRIVE: Duration = Duration::from_millis(3);
+/// How long a waiting thread polls for the reply to its join before it sets up a waker. A limit below the tick of the
+/// system would set a hardware timer for each join.
+const JOIN_WAIT: Duration = Duration::from_millis(12);
+/// The time before its deadline in which an acquire makes its last attempts.
+const LAST_TRIES: Duration = Duration::from_millis(500);
+
+/// How long the thread that drives a job can stay.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// It never waits.
+    Polling,
+    /// It waits only for a quick first answer.
+    Brief,
+    /// It waits for the end.
+    Waiting,
+}
+
+/// The result of driving a job.
+pub(super) enum Progress {
+    /// The job goes on when the state of the lock changes, or at this time.
+    Pending(Option<Instant>),
+    Ended(Result<()>),
+}
+
+/// Drives a job until it ends, or until it has to wait and the caller cannot.
+pub(super) fn drive(core: &LockCore, job: Job, caller: Caller) -> Progress {
+    let (mut inner, mut input) = (core.inner(), Input::Woken);
+    loop {
+        match core.step(&mut inner, job, input) {
+            Action::Wait(until) if caller == Caller::Waiting => {
+                (inner, input) = (core.sleep(inner, until), Input::Woken)
+            }
+            Action::Wait(until) => return Progress::Pending(until),
+            Action::End(outcome, spare) => {
+                drop(inner);
+                if let Some(connection) = spare {
+                    core.pool.give_back(connection);
+                }
+                return Progress::Ended(outcome);
+            }
+            action => {
+                drop(inner);
+                input = perform(core, action, caller);
+                inner = core.inner();
+            }
+        }
+    }
+}
+
+/// Drives a job to its end.
+pub(super) fn finish(core: &LockCore, job: Job) -> Result<()> {
+    loop {
+        if let Progress::Ended(outcome) = drive(core, job, Caller::Waiting) {
+            return outcome;
+        }
+    }
+}
+
+pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: Caller) -> Input {
+    let pool = &core.pool;
+    match action {
+        Action::Join(plan) => return join(core, &plan, caller),
+        Action::Call(connection, attempt, what) => return call(core, connection, attempt, what),
+        Action::Diagnose { error, connection, is_waiter, doubts_topology } => {
+            if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
+                pool.missed(connection.address(), &error);
+            }
+            let remedy = remedy(core, &error, is_waiter);
+            if doubts_topology && !matches!(remedy, Some(Remedy::OtherLogin)) {
+                pool.target()
+                    .doubt(core.names.slot(), connection.as_deref().map(Connection::address));
+            }
+            return Input::Diagnosed(error, remedy);
+        }
+        Action::Resolve => resolve(core),
+        Action::StopResolving => resolved(core, Err(pool.target().not_found_in_time())),
+        Action::Distrust(connection) => {
+            if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
+                pool.target().missed(connection.address());
+            }
+            pool.target().doubt(core.names.slot(), connection.as_deref().map(Connection::address));
+        }
+        Action::Discard(connection) => pool.discard(&connection),
+        Action::Wait(_) | Action::End(..) => {}
+    }
+    Input::Woken
+}
+
+fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: Call) -> Input {
+    let names = &core.names;
+    match call {
+        Call::Progress => return Input::Progressed(connection.progressed_at(names, attempt)),
+        Call::Stop(stop) => {
+            // The connection may end together with the attempt. After that it cannot describe the problem.
+            let silence = connection.no_answer();
+            let stopped = connection.stop(names, attempt, stop);
+            let holder = describe_holder(names.channel(), connection.address());
+            if let Stopped::Joining | Stopped::Waiting = stopped {
+                core.pool.give_back(connection);
+            }
+            return Input::Stopped { stopped, silence, holder };
+        }
+        Call::Release(ask) => return Input::Released(connection.release(names, attempt, ask)),
+        Call::Leave => {
+            if connection.release(names, attempt, Ask::Never) == Stopped::Held {
+                core.pool.give_back(connection);
+            }
+        }
+        Call::CatchUp => {
+            connection.catch_up(Duration::MAX);
+            return Input::CaughtUp;
+        }
+        Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
+        Call::RemovePeriod(sender) => connection.remove_period(names, attempt, sender),
+        Call::Shorten(terms) => connection.shorten(names, attempt, terms),
+        Call::Desert => connection.desert(names, attempt),
+        Call::StopLingering => connection.stop_lingering(),
+    }
+    Input::Woken
+}
+
+fn remedy(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Remedy> {
+    let (pool, learned) = (&core.pool, core.pool.target().learned());
+    if std::mem::replace(&mut core.inner().login.0, learned) != learned {
+        return Some(Remedy::OtherLogin);
+    }
+    pool.credentials()
+        .retry_after(&mut core.inner().login.1, error, is_waiter)
+        .map(Remedy::NewCredentials)
+}
+
+/// Whether the client knows all that a join needs, beside an address.
+fn is_prepared(core: &LockCore) -> bool {
+    !core.handle.options.reconnect || core.pool.target().knows_overlap()
+}
+
+fn resolve(core: &LockCore) {
+    let target = core.pool.target();
+    // Near a limit of threads, those of the router must not take the place of the one that every lock needs.
+    if !target.is_direct()
+        && let Err(error) = KeepAlive::get()
+    {
+        return resolved(core, Err(error));
+    }
+    let Some(own) = core.own.upgrade() else { return };
+    target.route(core.names.slot(), core.handle.options.reconnect, move |found| {
+        resolved(&own, found)
+    });
+}
+
+fn resolved(core: &LockCore, found: Result<Vec<Address>>) {
+    let mut inner = core.inner();
+    if let Ok(addresses) = &found {
+        inner.server = addresses.first().cloned();
+    }
+    core.tell(&mut inner, |machine, now| machine.resolved(found.map(|all| all.len()), now.instant));
+}
+
+fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
+    let Some(own) = core.own.upgrade() else { return Input::NoConnection };
+    let (pool, membership) = (&core.pool, |connection: &_| membership(&own, plan, connection));
+    // A holder never returns on an open connection: what has ended the old one may have ended them, too.
+    let may_reuse =
+        plan.kind.1 != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
+    if may_reuse && let Some(reader) = pool.join_open(core.names.slot(), plan.kind, membership) {
+        serve(core, plan, reader, caller);
+        return Input::Joined { is_new: false };
+    }
+    let Some(limit) = plan.connect_within else { return Input::NoConnection };
+    let Some(address) = core.inner().server.clone() else {
+        return Input::NotJoined(pool.target().not_found_in_time());
+    };
+    match pool.join_new(&address, limit, tries_again(core, plan), plan.kind, membership) {
+        Ok(reader) => {
+            serve(core, plan, reader, caller);
+            Input::Joined { is_new: true }
+        }
+        Err(error) => {
+            pool.missed(&address, &error);
+            Input::NotJoined(error)
+        }
+    }
+}
+
+/// Whether another join follows if this one fails. If not, it has to ask the server itself, so that no acquire ends with the
+/// failure of another.
+fn tries_again(core: &LockCore, plan: &Join) -> bool {
+    plan.deadline.is_none_or(|deadline| {
+        Instant::now() + LAST_TRIES < deadline && core.inner().machine.is_stalled()
+    })
+}
+
+fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
+    let (target, (terms, _)) = (core.pool.target(), plan.kind);
+    core.status.joins_on(plan, connection.confirmed());
+    let entry = |id, mode| {
+        let master_key = Names::master_key(core.names.slot());
+        let needed = target.needed_life(terms, &core.handle.options);
+        let life = needed.max(target.least_reservation_time());
+        let mut own_time = lock(&core.own_time);
+        if own_time.as_ref().is_none_or(|time| **time != life) {
+            *own_time = Some(target.reservation_times.add_own(&core.names, life));
+        }
+        Entry { id, mode, life, needed, master_key, term: EntryTerm::None }
+    };
+    core.change(&mut core.inner(), |machine, now| {
+        machine.joins_on(plan, connection.clone());
+        plan.membership(machine.settings(), core.clone(), entry, clock(), now.instant)
+    })
+}
+
+/// Serves the connection on which a membership joins, for as long as the caller can stay.
+fn serve(core: &LockCore, plan: &Join, reader: Reader, caller: Caller) {
+    let Reader::Caller(connection) = reader else { return };
+    if plan.kind.1 == Usage::Returning {
+        return connection.serve_in_background(plan.attempt);
+    }
+    let now = Instant::now();
+    let within = |span| plan.answer_by.map_or(now + span, |limit| limit.min(now + span));
+    let service = match caller {
+        Caller::Polling => Service::Join(now),
+        Caller::Brief => Service::Join(within(DRIVE)),
+        Caller::Waiting => Service::Wait { join_by: within(JOIN_WAIT), until: plan.deadline },
+    };
+    connection.serve(&Serving { core, attempt: plan.attempt }, service);
+}
+
+/// An attempt whose thread serves its connection.
+struct Serving<'a> {
+    core: &'a LockCore,
+    attempt: AttemptId,
+}
+
+impl Waiter for Serving<'_> {
+    fn names(&self) -> &Names {
+        &self.core.names
+    }
+
+    fn attempt(&self) -> AttemptId {
+        self.attempt
+    }
+
+    fn has_news(&self) -> bool {
+        self.core.inner().machine.has_news(HoldId(self.attempt.hold))
+    }
+
+    fn set_waker(&self, waker: &Arc<Waker>) {
+        self.core.inner().watcher = Some(Arc::<Waker>::downgrade(waker));
+    }
+}
+
+impl Watcher for Waker {
+    fn wake(&self) {
+        Waker::wake(self);
+    }
+}
+
+impl LockCore {
+    /// Whether the keep-alive thread might have to wait for a suspended caller.
+    pub(super) fn is_blocked(&self) -> bool {
+        // The kind comes from the options, because a suspended caller may own the mutex of the machine too.
+        let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
+        let kind = Some((self.handle.options.terms(), usage));
+        self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())
+    }
+}
+
+/// The keep-alive thread drives the started acquire and the upkeep.
+impl Task for LockCore {
+    fn attend(&self) {
+        if self.is_blocked() {
+            return self.alarm.put_off();
+        }
+        let mut started = lock(&self.started);
+        // Unset first: every later change sets the timer again.
+        self.alarm.set(None);
+        if let Progress::Pending(until) = drive(self, Job::Upkeep, Caller::Polling) {
+            self.alarm.by(until);
+        }
+        match started.map(|hold| drive(self, Job::Acquire(hold), Caller::Polling)) {
+            Some(Progress::Pending(until)) => return self.alarm.by(until),
+            _ => *started = None,
+        }
+        let inner = self.inner();
+        if !inner.machine.needs_upkeep() {
+            self.alarm.end();
+        }
+    }
+
+    fn abandon(&self, why: &str) {
+        let (mut started, mut inner) = (lock(&self.started), self.inner());
+        for job in [Job::Upkeep].into_iter().chain(started.take().map(Job::Acquire)) {
+            self.change(&mut inner, |machine, now| machine.abort(job, why, now.instant));
+        }
+        self.alarm.end();
+    }
+}

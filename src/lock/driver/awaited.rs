@@ -1,0 +1,78 @@
+//! A started acquire as a future. The library's own threads do the waiting, so it needs no runtime.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
+
+use super::lockable::Lockable;
+use crate::base::error::Result;
+use crate::base::mutex::lock;
+use crate::base::options::Wait;
+use crate::lock::state::{HoldId, cancelled_error};
+use crate::protocol::Mode;
+
+/// Starts an acquire, and returns the future of its end. Dropping the future ends it at once, but does not release a
+/// grant.
+pub(crate) fn start_async(
+    core: Arc<dyn Lockable>,
+    mode: Mode,
+    wait: Wait,
+) -> Result<(HoldId, impl Future<Output = Result<()>>)> {
+    let generation = core.handle().generation;
+    let state = Arc::new(Mutex::new(State::Waiting(Waker::noop().clone())));
+    let sender = Sender(state.clone());
+    let done = Box::new(move |outcome: &Result<()>| sender.send(outcome.clone()));
+    let hold = core.clone().start(mode, wait, Some(done))?;
+    let cancel = CancelOnDrop { core, hold };
+    let end = poll_fn(move |context| {
+        let _lives_as_long = &cancel;
+        generation.check()?;
+        match &mut *lock(&state) {
+            State::Ended(outcome) => Poll::Ready(outcome.clone()),
+            State::Waiting(waker) => {
+                waker.clone_from(context.waker());
+                Poll::Pending
+            }
+        }
+    });
+    Ok((hold, end))
+}
+
+enum State {
+    Waiting(Waker),
+    Ended(Result<()>),
+}
+
+/// Passes the result to the future. Only the first one counts.
+struct Sender(Arc<Mutex<State>>);
+
+impl Sender {
+    fn send(&self, outcome: Result<()>) {
+        let mut state = lock(&self.0);
+        let State::Waiting(waker) = &*state else { return };
+        let waker = waker.clone();
+        *state = State::Ended(outcome);
+        drop(state);
+        waker.wake();
+    }
+}
+
+impl Drop for Sender {
+    /// A lock that is closed drops its callbacks without a call.
+    fn drop(&mut self) {
+        self.send(Err(cancelled_error()));
+    }
+}
+
+struct CancelOnDrop {
+    core: Arc<dyn Lockable>,
+    hold: HoldId,
+}
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        if self.core.handle().generation.is_ours() {
+            self.core.cancel(Some(self.hold));
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Asks the server whether one lock is still held.
+
+use std::time::Instant;
+
+use super::actions::{Caller, Progress};
+use super::lock_core::{LockCore, now};
+use crate::base::error::{Error, Result, Status};
+use crate::connection::session::AttemptId;
+use crate::lock::state::{Machine, not_held_error};
+use crate::runtime::uptime;
+
+/// A check of a hold that is on its way.
+pub(super) struct Check {
+    attempt: AttemptId,
+    /// When the server was asked. `None` if there was no need.
+    asked: Option<Instant>,
+    until: Instant,
+}
+
+impl LockCore {
+    /// Begins [`Lockable::check`](super::Lockable::check).
+    pub(super) fn begin_check(&self, until: Option<Instant>) -> Result<Check> {
+        let (asked, inner) = (Instant::now(), self.inner());
+        let ((attempt, _), settings) = (inner.machine.held()?, inner.machine.settings());
+        let (doubtless, limit) = (settings.doubtless_age(), settings.answer_limit());
+        let connection = inner.machine.connection().cloned().ok_or_else(not_held_error)?;
+        drop(inner);
+        let is_certain = until.is_none() && {
+            let is_fresh = connection.catch_up(doubtless);
+            let is_believed =
+                || self.status.certainty(uptime).is_some_and(|hold| hold.left.is_some());
+            if self.handle.options.reconnect { is_believed() } else { is_fresh }
+        };
+        if !is_certain {
+            connection.verify(&self.names);
+        }
+        Ok(Check {
+            attempt,
+            asked: (!is_certain).then_some(asked),
+            until: until.unwrap_or(asked + limit),
+        })
+    }
+
+    /// Waits for the answer to a check, if the caller can.
+    pub(super) fn finish_check(&self, check: &Check, caller: Caller) -> Progress {
+        let mut inner = self.inner();
+        loop {
+            // The keep-alive thread may be late.
+            if inner.machine.has_reached_limit(now()) {
+                self.change(&mut inner, Machine::expire);
+            }
+            let outcome = match inner.machine.held() {
+                Err(error) => Err(error),
+                Ok((attempt, _)) if attempt != check.attempt => Err(not_held_error()),
+                Ok((_, verified)) if verified >= check.asked => Ok(()),
+                _ if check.until <= Instant::now() => {
+                    let text = "the server has not confirmed the lock in time; it may be lost";
+                    Err(Error::new(Status::Timeout, text))
+                }
+                _ if caller == Caller::Waiting => {
+                    inner = self.sleep(inner, Some(check.until));
+                    continue;
+                }
+                _ => return Progress::Pending(Some(check.until)),
+            };
+            return Progress::Ended(outcome);
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Where a connection leaves the responses for a recipe.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+
+use super::recipe::{ConnectionId, Parts};
+use crate::base::mutex::lock;
+use crate::connection::session::{Backlog, Inquirer, Inquiry, Question, Response};
+use crate::protocol::Names;
+
+/// The questions of a recipe on one connection. After it is dropped, those that are not sent yet can be withdrawn.
+pub(crate) struct Mailbox {
+    pub(crate) connection: ConnectionId,
+    inbox: Arc<Inbox>,
+}
+
+struct Inbox {
+    responses: Mutex<VecDeque<Response>>,
+    /// What its latest question has had to wait for.
+    backlog: Mutex<Option<Backlog>>,
+    waker: Waker,
+}
+
+impl Mailbox {
+    pub(crate) fn new(parts: &dyn Parts, connection: ConnectionId) -> Self {
+        Self {
+            connection,
+            inbox: Arc::new(Inbox {
+                responses: Mutex::default(),
+                backlog: Mutex::default(),
+                waker: parts.waker(),
+            }),
+        }
+    }
+
+    pub(crate) fn ask(&self, parts: &mut dyn Parts, gate: &Arc<Names>, question: Question) {
+        *lock(&self.inbox.backlog) = None;
+        let inquirer = Arc::<Inbox>::downgrade(&self.inbox);
+        parts.send(
+            self.connection,
+            Inquiry { gate: gate.clone(), question, inquirer: Some(inquirer) },
+        );
+    }
+
+    /// Whether its latest question had to wait for many others.
+    pub(crate) fn is_delayed(&self) -> bool {
+        lock(&self.inbox.backlog).as_ref().is_some_and(|backlog| backlog.is_window_full)
+    }
+
+    /// Whether that question was not sent at once, and the server has answered others since the last call.
+    pub(crate) fn moves_up(&self) -> bool {
+        lock(&self.inbox.backlog).as_mut().is_some_and(Backlog::moves)
+    }
+
+    pub(crate) fn take(&self) -> Option<Response> {
+        lock(&self.inbox.responses).pop_front()
+    }
+}
+
+impl Inquirer for Inbox {
+    fn hear(&self, response: Response) {
+        lock(&self.responses).push_back(response);
+        self.waker.wake_by_ref();
+    }
+
+    fn wait_for(&self, backlog: Backlog) {
+        *lock(&self.backlog) = Some(backlog);
+    }
+}

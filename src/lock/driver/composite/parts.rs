@@ -1,0 +1,212 @@
+//! The ordinary locks from which a composite is made.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use super::recipe::{Blueprint, ConnectionId, PartProgress, Parts};
+use crate::base::error::{Error, Result};
+use crate::base::loss::Loss;
+use crate::base::options::Wait;
+use crate::connection::session::{Inquiry, RequestObserver};
+use crate::connection::{Connection, Pool};
+use crate::lock::driver::actions::{Caller, Progress, drive};
+use crate::lock::driver::alarm::Alarm;
+use crate::lock::driver::handle::Handle;
+use crate::lock::driver::lingering::Lingering;
+use crate::lock::driver::lock_core::LockCore;
+use crate::lock::driver::lockable::Lockable;
+use crate::lock::driver::random::random;
+use crate::lock::state::{Job, Release, pause_error};
+
+/// The parts that have been used so far. A semaphore has hundreds, and most acquires need three.
+pub(super) struct BuiltParts {
+    pool: Arc<Pool>,
+    whole: Arc<Handle>,
+    alarm: Arc<Alarm>,
+    blueprint: Blueprint,
+    /// Learns of each new part, if holds have periods.
+    pub(super) lingering: Weak<Lingering>,
+    built: BTreeMap<usize, Part>,
+    /// The connections that the recipe has asked for, by rising ids.
+    connections: Vec<(ConnectionId, Weak<Connection>)>,
+}
+
+struct Part {
+    core: Arc<LockCore>,
+    acquire: Option<Job>,
+}
+
+impl BuiltParts {
+    pub(super) fn new(
+        pool: Arc<Pool>,
+        whole: Arc<Handle>,
+        alarm: Arc<Alarm>,
+        blueprint: Blueprint,
+    ) -> Self {
+        let (lingering, built, connections) = Default::default();
+        Self { pool, whole, alarm, blueprint, lingering, built, connections }
+    }
+
+    pub(super) fn cores(&self) -> impl Iterator<Item = &Arc<LockCore>> {
+        self.built.values().map(|part| &part.core)
+    }
+
+    pub(super) fn core(&self, part: usize) -> Option<&Arc<LockCore>> {
+        self.built.get(&part).map(|part| &part.core)
+    }
+
+    /// The parts that were granted, and have not been given up. They may be lost.
+    pub(super) fn granted(&self) -> Vec<Arc<LockCore>> {
+        let granted = self.built.values().filter(|part| part.is_held() || part.loss().is_some());
+        granted.map(|part| part.core.clone()).collect()
+    }
+
+    /// Builds the first so many parts.
+    pub(super) fn build(&mut self, count: usize) -> Result<()> {
+        (0..count).try_for_each(|part| self.part(part).map(drop))
+    }
+
+    fn part(&mut self, part: usize) -> Result<&mut Part> {
+        let place = match self.built.entry(part) {
+            Entry::Occupied(built) => return Ok(built.into_mut()),
+            Entry::Vacant(place) => place,
+        };
+        let (names, options) = (self.blueprint)(part)?;
+        let handle = self.whole.part(self.pool.name_in(names.channel()), options);
+        let core = LockCore::new(self.pool.clone(), handle, names);
+        core.inner().watcher = Some(Arc::<Alarm>::downgrade(&self.alarm));
+        if let Some(lingering) = self.lingering.upgrade() {
+            lingering.add(&core);
+        }
+        Ok(place.insert(Part { core, acquire: None }))
+    }
+}
+
+impl Parts for BuiltParts {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn random(&mut self) -> u64 {
+        random()
+    }
+
+    fn wake_at(&mut self, time: Instant) {
+        self.alarm.by(Some(time));
+    }
+
+    fn waker(&self) -> Waker {
+        self.alarm.clone().into()
+    }
+
+    fn acquire(&mut self, part: usize, wait: Wait) -> Result<bool> {
+        let part = self.part(part)?;
+        let acquire = match part.acquire.take() {
+            Some(acquire) => acquire,
+            None if part.is_held() => return Ok(true),
+            // The composite learns of the loss next.
+            None if part.loss().is_some() => return Ok(false),
+            None => Job::Acquire(part.core.begin(part.core.handle.options.mode, wait)?),
+        };
+        match drive(&part.core, acquire, Caller::Polling) {
+            Progress::Ended(outcome) => outcome.map(|()| true),
+            Progress::Pending(until) => {
+                part.acquire = Some(acquire);
+                self.alarm.by(until);
+                Ok(false)
+            }
+        }
+    }
+
+    fn give_up(&mut self, part: usize) {
+        self.built.entry(part).and_modify(Part::give_up);
+    }
+
+    fn give_up_from(&mut self, part: usize) {
+        for (_, part) in self.built.range_mut(part..).rev() {
+            part.give_up();
+        }
+    }
+
+    fn progress(&self, part: usize) -> PartProgress {
+        let of = |core: &Arc<LockCore>| PartProgress::of(&core.inner().machine, Instant::now());
+        self.core(part).map(of).unwrap_or_default()
+    }
+
+    fn take_met(&mut self, part: usize) -> bool {
+        self.core(part).is_some_and(|core| core.was_met.swap(false, Ordering::AcqRel))
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        self.built.values().find_map(Part::loss)
+    }
+
+    fn connection(&mut self, part: usize) -> Option<ConnectionId> {
+        let connection = Arc::downgrade(&self.core(part)?.connection()?);
+        if let Some((id, _)) = self.connections.iter().find(|(_, known)| known.ptr_eq(&connection))
+        {
+            return Some(*id);
+        }
+        let id = ConnectionId(self.connections.last().map_or(0, |(latest, _)| latest.0 + 1));
+        self.connections.retain(|(_, known)| known.strong_count() > 0);
+        self.connections.push((id, connection));
+        Some(id)
+    }
+
+    fn send(&mut self, connection: ConnectionId, inquiry: Inquiry) {
+        let known = self.connections.iter().find(|(id, _)| *id == connection);
+        if let Some(connection) = known.and_then(|(_, known)| known.upgrade()) {
+            connection.inquire(inquiry);
+        }
+    }
+
+    fn meet_holder(&mut self, part: usize, announced: Duration) {
+        if let Some(core) = self.core(part)
+            && let Some(own) = core.id()
+        {
+            core.meet(own, announced);
+        }
+    }
+
+    fn report_pause(&mut self, part: usize, until: Instant) -> Error {
+        if let Some(core) = self.core(part) {
+            core.report_pause(until);
+        }
+        pause_error(
+            until.saturating_duration_since(Instant::now()),
+            self.pool.target().may_be_fixed(),
+        )
+    }
+
+    fn note_wait(&mut self) {
+        self.whole.tally.note_wait(Some(true));
+    }
+}
+
+impl Part {
+    fn give_up(&mut self) {
+        if let Some(acquire) = self.acquire.take() {
+            self.core.cancel(None);
+            // A cancelled acquire does not wait for anything.
+            drive(&self.core, acquire, Caller::Polling);
+        }
+        let _ = self.core.clone().release(None, Release::Abandon).wait();
+    }
+
+    fn is_held(&self) -> bool {
+        self.core.inner().machine.is_held()
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        self.core.inner().machine.loss().map(|loss| loss_of_whole(&self.core, loss))
+    }
+}
+
+/// The loss of a part as that of the whole. Its message names the part.
+pub(super) fn loss_of_whole(part: &LockCore, loss: &Loss) -> Loss {
+    Loss { reason: loss.reason, message: format!("{} (lock {:?})", loss.message, part.handle.name) }
+}

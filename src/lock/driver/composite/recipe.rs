@@ -1,0 +1,218 @@
+//! What a composite asks of the layer above: which of its parts to acquire, and in which order. A recipe has no clock, no
+//! random numbers and no connection but those of its [`Parts`], so the simulator runs the same code.
+
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use crate::base::error::{Error, Result, Status};
+use crate::base::loss::Loss;
+use crate::base::options::{LockOptions, MAX_SPAN, Wait};
+use crate::connection::session::Inquiry;
+use crate::lock::state::Machine;
+use crate::protocol::Names;
+
+/// The way from no parts to those that make a hold.
+pub trait Recipe: Send {
+    /// Forgets the progress. No part is held or being acquired.
+    fn restart(&mut self, parts: &mut dyn Parts);
+
+    /// Goes on as far as possible without blocking. `None` until the parts that are held make a hold.
+    fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>>;
+
+    /// Learns that the releases of its hold are on their way.
+    fn released(&mut self, _parts: &mut dyn Parts) {}
+}
+
+impl dyn Recipe {
+    /// Gives up all parts, and forgets the progress.
+    pub fn reset(&mut self, parts: &mut dyn Parts) {
+        parts.give_up_from(0);
+        self.restart(parts);
+    }
+
+    /// Goes on, and begins again if a part is lost on the way.
+    pub fn step(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
+        loop {
+            let granted = self.advance(parts, limit)?;
+            let Some(loss) = parts.loss() else { return Ok(granted) };
+            if limit.is_over(parts.now()) {
+                let text = format!("a lock was lost during the acquire: {}", loss.message);
+                return Err(Error::new(Status::Disconnected, text));
+            }
+            self.reset(parts);
+        }
+    }
+}
+
+/// Returns the names and the options of the part with a number.
+pub type Blueprint = Box<dyn Fn(usize) -> Result<(Names, LockOptions)> + Send>;
+
+/// All that a composite is made from.
+pub struct Plan {
+    /// What it does.
+    pub recipe: Box<dyn Recipe>,
+    /// Its parts. Each is built when it is first acquired.
+    pub blueprint: Blueprint,
+}
+
+impl Plan {
+    pub(crate) fn new(
+        recipe: impl Recipe + 'static,
+        part: impl Fn(usize) -> Result<(Names, LockOptions)> + Send + 'static,
+    ) -> Self {
+        let blueprint = move |number| {
+            let (names, mut options) = part(number)?;
+            // Only a hold of the whole is kept, and not the parts of an acquire that fails.
+            (options.expects_periods, options.hold_at_least) =
+                (options.has_periods(), Duration::ZERO);
+            // The limit counts from the grant of the whole, too.
+            options.hold_at_most = Duration::ZERO;
+            Ok((names, options))
+        };
+        Self { recipe: Box::new(recipe), blueprint: Box::new(blueprint) }
+    }
+}
+
+/// The ordinary locks of a composite, by their numbers. No function blocks. Each change makes the composite ask its recipe again.
+pub trait Parts {
+    /// Returns the time.
+    fn now(&self) -> Instant;
+    /// Returns a random number.
+    fn random(&mut self) -> u64;
+    /// Has the recipe asked again by this time. Each call of the recipe has to repeat that.
+    fn wake_at(&mut self, time: Instant);
+    /// Returns a waker that has the recipe asked again.
+    fn waker(&self) -> Waker;
+
+    /// Begins or continues to acquire a part, in the mode of its options. Returns whether it is held.
+    fn acquire(&mut self, part: usize, wait: Wait) -> Result<bool>;
+    /// Ends the acquire or the hold of a part, and forgets its loss.
+    fn give_up(&mut self, part: usize);
+    /// Gives up this part and all later ones, the last one first.
+    fn give_up_from(&mut self, part: usize);
+    /// Returns why a part waits.
+    fn progress(&self, part: usize) -> PartProgress;
+    /// Returns whether another acquire has met this part since the last call, and so may have been refused.
+    fn take_met(&mut self, part: usize) -> bool;
+    /// Returns the loss of any part.
+    fn loss(&self) -> Option<Loss>;
+
+    /// Returns the connection on which a part holds, or tries to.
+    fn connection(&mut self, part: usize) -> Option<ConnectionId>;
+    /// Sends an inquiry, unless the connection has ended.
+    fn send(&mut self, connection: ConnectionId, inquiry: Inquiry);
+
+    /// Tells the client the time that a holder of the part's semaphore announces. A new master has to wait for that long.
+    fn meet_holder(&mut self, part: usize, announced: Duration);
+    /// Reports that the part's semaphore pauses until this time, and returns the error for an acquire that ends before.
+    fn report_pause(&mut self, part: usize, until: Instant) -> Error;
+    /// Counts the acquire as one that has waited, although none of its parts may have.
+    fn note_wait(&mut self);
+
+    /// Returns whether this time has come. Otherwise the recipe is asked again then.
+    fn is_due(&mut self, time: Instant) -> bool {
+        let is_due = time <= self.now();
+        if !is_due {
+            self.wake_at(time);
+        }
+        is_due
+    }
+}
+
+/// Tells the connections of a composite apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionId(pub usize);
+
+/// Why a part waits.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PartProgress {
+    /// Another member, or an entry, is known to come first.
+    pub(crate) is_queued: bool,
+    /// How many waiters come first, as far as it knows.
+    pub(crate) ahead: usize,
+    /// The end of a new master's pause for which it waits.
+    pub(crate) pause_ends: Option<Instant>,
+    /// It cannot use its server, and goes on trying.
+    pub(crate) is_stalled: bool,
+    /// Since when it scans for silent members. Only a few waiters of a lock do that.
+    pub(crate) scans_since: Option<Instant>,
+}
+
+impl PartProgress {
+    /// Asks the machine of a part.
+    pub fn of<C: Clone>(machine: &Machine<C>, now: Instant) -> Self {
+        Self {
+            is_queued: machine.is_queued(),
+            ahead: machine.ahead().unwrap_or(0),
+            pause_ends: machine.deferred_until(now),
+            is_stalled: machine.is_stalled(),
+            scans_since: machine.scans_since(),
+        }
+    }
+
+    pub(crate) fn is_blocked(self) -> bool {
+        self.is_queued || self.pause_ends.is_some()
+    }
+}
+
+/// What a hold is, beside its parts.
+#[derive(Default)]
+pub struct Granted {
+    /// The part whose fencing token is that of the whole.
+    pub main: Option<usize>,
+    /// The slots of its permits.
+    pub slots: Vec<u32>,
+}
+
+/// The one timeout for all parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// The acquire does not wait.
+    Once,
+    /// It waits until this time.
+    Until(Instant),
+    /// It waits without a limit.
+    None,
+}
+
+impl Limit {
+    /// The limit of an acquire that begins now.
+    pub fn of(wait: Wait, now: Instant) -> Self {
+        match wait {
+            Wait::Once | Wait::For(Duration::ZERO) => Self::Once,
+            Wait::For(span) => Self::Until(now + span.min(MAX_SPAN)),
+            Wait::Forever | Wait::Default => Self::None,
+        }
+    }
+
+    /// The timeout for a part that begins now. When the time is up, a part is still taken if it is free.
+    pub(crate) fn rest(self, now: Instant) -> Wait {
+        match self {
+            Self::Once => Wait::Once,
+            Self::Until(end) => {
+                Wait::For(end.saturating_duration_since(now).max(Duration::from_millis(1)))
+            }
+            Self::None => Wait::Forever,
+        }
+    }
+
+    /// Acquires a part within the rest of the time.
+    pub(crate) fn acquire(self, parts: &mut dyn Parts, part: usize) -> Result<bool> {
+        parts.acquire(part, self.rest(parts.now()))
+    }
+
+    /// This time, or the timeout if that comes first.
+    pub(crate) fn bounded(self, time: Instant) -> Instant {
+        if let Self::Until(end) = self { end.min(time) } else { time }
+    }
+
+    /// Whether there is a timeout, and it has passed.
+    pub(crate) fn has_expired(self, now: Instant) -> bool {
+        matches!(self, Self::Until(end) if end <= now)
+    }
+
+    /// Whether it is too late to begin again.
+    pub(crate) fn is_over(self, now: Instant) -> bool {
+        self == Self::Once || self.has_expired(now)
+    }
+}

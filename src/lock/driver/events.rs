@@ -1,0 +1,397 @@
+//! A queue of events that the application fetches. It replaces callbacks for programs with an event loop, and for
+//! languages that cannot run callbacks on foreign threads.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, PipeReader, PipeWriter, Read, Write};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use once_cell::race::OnceBox;
+
+use crate::base::descriptors;
+use crate::base::error::{Error, Result, Status};
+use crate::base::log_entry::LogEntry;
+use crate::base::loss::Loss;
+use crate::base::mutex::lock;
+use crate::redis::transport::await_descriptor;
+
+/// The number of events at which the queue is full. Beyond it, the queue still keeps the latest result of an acquire
+/// and the latest loss of each lock.
+pub const MAX_EVENTS: usize = 4096;
+
+/// An event of a client or a lock.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Event {
+    /// What has happened.
+    pub kind: EventKind,
+    /// The name of the lock. Empty for an overflow.
+    pub name: String,
+    /// The tag of the lock ([`Lock::set_tag`](crate::Lock::set_tag)).
+    pub tag: usize,
+}
+
+/// The kind of an event.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum EventKind {
+    /// A started acquire has ended.
+    Acquired(Result<()>),
+    /// A held lock is lost. If an event reports the grant, that event comes first.
+    Lost(Loss),
+    /// An acquire of this lock has ended the connection of a silent member. The text is the member's id, if it is
+    /// known.
+    Reaped(Option<String>),
+    /// An acquire has a problem with the server and continues. Reported once for each kind of problem.
+    Trouble(Error),
+    /// This number of events was dropped, because the queue was full. They are `Reaped` and `Trouble`. A result or a
+    /// loss gives way only to a later one of the same lock, if the program acquires again without fetching it.
+    Overflow(u64),
+    /// A line of the log. Only the queue that the C interface has for the log gets these.
+    #[doc(hidden)]
+    Log(Box<LogEntry>),
+    /// A verification that the C interface has started for this hold has ended.
+    #[doc(hidden)]
+    Verified(u64, Result<()>),
+    /// The same for a release.
+    #[doc(hidden)]
+    Released(u64, Result<()>),
+}
+
+/// The events of a client and its locks. The queue exists only after the application has asked for it.
+#[derive(Debug, Default)]
+pub(crate) struct EventQueue(OnceBox<Events>);
+
+impl EventQueue {
+    /// Returns the queue, and creates it at the first call.
+    pub(crate) fn open(&self) -> Result<&Events> {
+        if let Some(events) = self.0.get() {
+            return Ok(events);
+        }
+        let new = Events::new()?;
+        Ok(self.0.get_or_init(|| Box::new(new)))
+    }
+
+    /// The queue, if it exists.
+    pub(crate) fn get(&self) -> Option<&Events> {
+        self.0.get()
+    }
+}
+
+/// A bounded queue. Its descriptor can be read while the queue has events.
+#[derive(Debug)]
+pub(crate) struct Events {
+    queue: Mutex<Queue>,
+    reader: PipeReader,
+    writer: PipeWriter,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// The oldest events, up to [`MAX_EVENTS`].
+    events: VecDeque<(Topic, Event)>,
+    /// The events that wait for room in `events`.
+    backlog: Backlog,
+    closed: bool,
+}
+
+impl Queue {
+    fn push(&mut self, topic: Topic, event: Event) {
+        match self.events.len() < MAX_EVENTS {
+            true => self.events.push_back((topic, event)),
+            false => self.backlog.push(topic, event),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Event> {
+        let (_, event) = self.events.pop_front()?;
+        self.refill();
+        Some(event)
+    }
+
+    fn forget(&mut self, lock: LockAddress) {
+        let topics =
+            [Topic::Result, Topic::Verification, Topic::Release, Topic::Loss, Topic::Notice]
+                .map(|topic| topic(lock));
+        self.events.retain(|(topic, _)| !topics.contains(topic));
+        for topic in topics {
+            self.backlog.remove(topic);
+        }
+        self.refill();
+    }
+
+    fn refill(&mut self) {
+        let room = MAX_EVENTS - self.events.len();
+        self.events.extend(std::iter::from_fn(|| self.backlog.pop()).take(room));
+    }
+}
+
+/// What an event is about. Tags do not tell locks apart, because the application chooses them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    Result(LockAddress),
+    Verification(LockAddress),
+    Release(LockAddress),
+    Loss(LockAddress),
+    /// Something that does not change the state of the lock.
+    Notice(LockAddress),
+    Overflow,
+}
+
+impl Topic {
+    fn of(event: &Event, lock: LockAddress) -> Self {
+        match event.kind {
+            EventKind::Acquired(_) => Self::Result(lock),
+            EventKind::Verified(..) => Self::Verification(lock),
+            EventKind::Released(..) => Self::Release(lock),
+            EventKind::Lost(_) => Self::Loss(lock),
+            EventKind::Reaped(_) | EventKind::Trouble(_) | EventKind::Log(_) => Self::Notice(lock),
+            EventKind::Overflow(_) => Self::Overflow,
+        }
+    }
+}
+
+/// The latest event of each topic, in order, without notices. So the number of locks bounds its size.
+#[derive(Debug, Default)]
+struct Backlog {
+    by_position: BTreeMap<u64, (Topic, Event)>,
+    positions: BTreeMap<Topic, u64>,
+}
+
+impl Backlog {
+    fn push(&mut self, topic: Topic, event: Event) {
+        if let Topic::Notice(_) = topic {
+            return self.count_dropped();
+        }
+        if self.remove(topic).is_some() {
+            self.count_dropped();
+        }
+        self.append(topic, event);
+    }
+
+    fn count_dropped(&mut self) {
+        let before = match self.remove(Topic::Overflow) {
+            Some(Event { kind: EventKind::Overflow(dropped), .. }) => dropped,
+            _ => 0,
+        };
+        let kind = EventKind::Overflow(before + 1);
+        self.append(Topic::Overflow, Event { kind, name: String::new(), tag: 0 });
+    }
+
+    fn append(&mut self, topic: Topic, event: Event) {
+        let position = self.by_position.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.positions.insert(topic, position);
+        self.by_position.insert(position, (topic, event));
+    }
+
+    fn remove(&mut self, topic: Topic) -> Option<Event> {
+        let position = self.positions.remove(&topic)?;
+        self.by_position.remove(&position).map(|(_, event)| event)
+    }
+
+    fn pop(&mut self) -> Option<(Topic, Event)> {
+        let (_, (topic, event)) = self.by_position.pop_first()?;
+        self.positions.remove(&topic);
+        Some((topic, event))
+    }
+}
+
+/// Identifies a lock that is not closed: the address of its field that says so.
+type LockAddress = usize;
+
+impl Events {
+    pub(crate) fn new() -> Result<Self> {
+        let failed = |error: io::Error| {
+            descriptors::failure(&error, Status::Internal, "no descriptor for events")
+        };
+        let (reader, writer) = io::pipe().map_err(failed)?;
+        let reader = descriptors::above_standard_streams(reader).map_err(failed)?;
+        let writer = descriptors::above_standard_streams(writer).map_err(failed)?;
+        for end in [reader.as_fd(), writer.as_fd()] {
+            rustix::io::ioctl_fionbio(end, true).map_err(|error| failed(error.into()))?;
+        }
+        Ok(Self { queue: Mutex::default(), reader, writer })
+    }
+
+    /// The descriptor. The application may only poll it for reading.
+    pub(crate) fn descriptor(&self) -> RawFd {
+        self.reader.as_raw_fd()
+    }
+
+    /// Adds an event, unless its lock is closed. So no event of a lock comes after [`forget`](Self::forget).
+    pub(crate) fn push(&self, event: Event, lock_closed: &AtomicBool) {
+        let mut queue = lock(&self.queue);
+        if queue.closed || lock_closed.load(Ordering::Acquire) {
+            return;
+        }
+        queue.push(Topic::of(&event, address_of(lock_closed)), event);
+        if queue.events.len() == 1 {
+            self.raise();
+        }
+    }
+
+    /// Waits for the next event. `None` if none comes before the given time. Fails if the client is freed.
+    pub(crate) fn next(&self, until: Option<Instant>) -> Result<Option<Event>> {
+        loop {
+            let mut queue = lock(&self.queue);
+            if queue.closed {
+                return Err(Error::new(Status::Invalid, "the client was freed before"));
+            }
+            if let Some(event) = queue.pop() {
+                self.lower_if(queue.events.is_empty());
+                return Ok(Some(event));
+            }
+            drop(queue);
+            let left = until.map(|until| until.saturating_duration_since(Instant::now()));
+            if left == Some(Duration::ZERO) {
+                return Ok(None);
+            }
+            await_descriptor(&self.reader, left);
+        }
+    }
+
+    /// Removes the events of a closed lock.
+    pub(crate) fn forget(&self, lock_closed: &AtomicBool) {
+        let mut queue = lock(&self.queue);
+        if queue.events.is_empty() {
+            return;
+        }
+        queue.forget(address_of(lock_closed));
+        self.lower_if(queue.events.is_empty());
+    }
+
+    /// Closes the queue, and wakes the threads that wait for an event.
+    pub(crate) fn close(&self) {
+        let mut queue = lock(&self.queue);
+        *queue = Queue { closed: true, ..Queue::default() };
+        self.raise();
+    }
+
+    // Both functions ignore errors: the pipe has room for the few bytes that can be in it, and a read finds a byte or
+    // nothing.
+    fn raise(&self) {
+        let _ = (&self.writer).write(&[1]);
+    }
+
+    fn lower_if(&self, empty: bool) {
+        if empty {
+            let _ = (&self.reader).read(&mut [0; 8]);
+        }
+    }
+}
+
+fn address_of(lock_closed: &AtomicBool) -> LockAddress {
+    std::ptr::from_ref(lock_closed).addr()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::loss::LossReason;
+
+    fn event(tag: usize) -> Event {
+        Event { kind: EventKind::Acquired(Ok(())), name: "name".into(), tag }
+    }
+
+    fn notice(tag: usize) -> Event {
+        Event { kind: EventKind::Reaped(None), ..event(tag) }
+    }
+
+    fn loss(tag: usize) -> Event {
+        let loss = Loss::of(LossReason::Disconnected, &Error::new(Status::Disconnected, "closed"));
+        Event { kind: EventKind::Lost(loss), ..event(tag) }
+    }
+
+    fn tags(events: &Events) -> Vec<usize> {
+        std::iter::from_fn(|| next(events)).map(|event| event.tag).collect()
+    }
+
+    fn push(events: &Events, tag: usize) {
+        events.push(event(tag), &AtomicBool::new(false));
+    }
+
+    fn is_raised(events: &Events) -> bool {
+        let mut entry = libc::pollfd { fd: events.descriptor(), events: libc::POLLIN, revents: 0 };
+        // SAFETY: one valid entry.
+        unsafe { libc::poll(&mut entry, 1, 0) == 1 }
+    }
+
+    fn next(events: &Events) -> Option<Event> {
+        events.next(Some(Instant::now())).unwrap()
+    }
+
+    #[test]
+    fn the_descriptor_is_readable_while_there_are_events() {
+        let events = Events::new().unwrap();
+        assert!(!is_raised(&events) && next(&events).is_none());
+        push(&events, 1);
+        push(&events, 2);
+        assert!(is_raised(&events));
+        assert_eq!(next(&events).unwrap().tag, 1);
+        assert!(is_raised(&events));
+        assert_eq!(next(&events).unwrap().tag, 2);
+        assert!(!is_raised(&events) && next(&events).is_none());
+    }
+
+    #[test]
+    fn an_overflow_event_counts_the_dropped_events() {
+        let events = Events::new().unwrap();
+        (0..MAX_EVENTS + 3).for_each(|tag| events.push(notice(tag), &AtomicBool::new(false)));
+        (0..MAX_EVENTS).for_each(|tag| assert_eq!(next(&events).unwrap().tag, tag));
+        push(&events, 7);
+        assert!(matches!(next(&events).unwrap().kind, EventKind::Overflow(3)));
+        assert_eq!(next(&events).unwrap().tag, 7);
+        assert!(!is_raised(&events));
+    }
+
+    #[test]
+    fn a_full_queue_keeps_the_result_and_the_loss_of_every_lock_in_order() {
+        let events = Events::new().unwrap();
+        let locks: Vec<_> = (0..2 * MAX_EVENTS).map(|_| AtomicBool::new(false)).collect();
+        for (at, lock) in locks.iter().enumerate() {
+            events.push(event(2 * at), lock);
+            events.push(loss(2 * at + 1), lock);
+        }
+        events.forget(&locks[0]);
+        events.forget(locks.last().unwrap());
+        assert!(tags(&events).into_iter().eq(2..2 * locks.len() - 2));
+        assert!(!is_raised(&events));
+    }
+
+    #[test]
+    fn the_queue_of_a_program_that_never_fetches_stays_bounded() {
+        let (events, lock) = (Events::new().unwrap(), AtomicBool::new(false));
+        for round in 0..=MAX_EVENTS {
+            events.push(event(round), &lock);
+            events.push(loss(round + 1), &lock);
+            events.push(notice(round), &lock);
+        }
+        assert_eq!(tags(&events)[MAX_EVENTS..], [MAX_EVENTS, MAX_EVENTS + 1, 0]);
+    }
+
+    #[test]
+    fn events_of_a_closed_lock_are_removed() {
+        let events = Events::new().unwrap();
+        let locks = [AtomicBool::new(false), AtomicBool::new(false)];
+        // Both locks have the same tag.
+        [0, 1, 0].into_iter().for_each(|at| events.push(event(7), &locks[at]));
+        events.forget(&locks[0]);
+        assert_eq!(next(&events).unwrap().tag, 7);
+        assert!(!is_raised(&events) && next(&events).is_none());
+    }
+
+    #[test]
+    fn closing_the_queue_wakes_a_waiting_thread() {
+        let events = Events::new().unwrap();
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| events.next(None));
+            std::thread::sleep(Duration::from_millis(20));
+            events.close();
+            assert_eq!(waiting.join().unwrap().unwrap_err().status(), Status::Invalid);
+        });
+        push(&events, 1);
+        assert!(events.next(None).is_err());
+    }
+}

@@ -1,0 +1,284 @@
+//! What every lock object has for its program, whether it is one lock or a composite: its name and options, its callbacks
+//! and events, the numbers of its holds, and its closing.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use once_cell::race::OnceBox;
+
+use super::callbacks::{AcquiredCallback, Callback, CallbackSlot, LostCallback, Retired};
+use super::events::{Event, EventKind, EventQueue};
+use super::tally::Tally;
+use super::wait_reason::WaitReason;
+use crate::base::error::{Error, Result, Status};
+use crate::base::fork::Generation;
+use crate::base::loss::Loss;
+use crate::base::mutex::lock;
+use crate::base::oneshot::Sender;
+use crate::base::options::{LockOptions, Wait};
+use crate::connection::Pool;
+use crate::lock::state::{HoldId, closed_error, lost_error, not_held_error};
+use crate::runtime::dispatch;
+
+/// A program need not release a lost hold, so their list has a limit.
+const MAX_LOST_HOLDS: usize = 64;
+
+static NEXT_HOLD: AtomicU64 = AtomicU64::new(1);
+
+/// The program's side of a lock object. Its owner begins, reports and closes under the mutex of its state. So the program
+/// learns of each grant before its loss, and no acquire crosses the close.
+pub(crate) struct Handle {
+    /// Without the prefix of the client.
+    pub(crate) name: Box<str>,
+    pub(crate) options: LockOptions,
+    pub(crate) generation: Generation,
+    pub(crate) events: Arc<EventQueue>,
+    /// A part has that of its composite.
+    pub(crate) tally: Arc<Tally>,
+    /// The composite, if this is one of its parts.
+    whole: Option<Arc<Handle>>,
+    tag: AtomicUsize,
+    closed: AtomicBool,
+    /// Whether the present acquire, or else the next, is a campaign after a lost term.
+    follows_term: AtomicBool,
+    latest_hold: AtomicU64,
+    pub(crate) on_wait: OnceBox<fn(WaitReason<'_>)>,
+    on_lost: CallbackSlot<Loss>,
+    on_acquired: CallbackSlot<Result<()>>,
+    reports: Mutex<Reports>,
+}
+
+#[derive(Default)]
+struct Reports {
+    /// Where the result of the present acquire goes, unless its thread drives it.
+    outlet: Option<Outlet>,
+    /// The latest holds that were lost, until each is released by its number.
+    lost_holds: BTreeMap<HoldId, Loss>,
+    /// The kinds of problems that parts have reported in the present acquire. Each part that waits meets them.
+    troubles: Vec<Status>,
+}
+
+enum Outlet {
+    Thread(Sender<Result<()>>),
+    Callback(Arc<Callback<Result<()>>>),
+    Queue,
+}
+
+impl Handle {
+    pub(crate) fn new(
+        name: &str,
+        options: LockOptions,
+        pool: &Pool,
+        events: Arc<EventQueue>,
+    ) -> Self {
+        let tally = Arc::new(Tally::new(pool.counters().clone()));
+        Self::with_tally(name, options, pool.generation(), events, tally)
+    }
+
+    fn with_tally(
+        name: &str,
+        options: LockOptions,
+        generation: Generation,
+        events: Arc<EventQueue>,
+        tally: Arc<Tally>,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            options,
+            generation,
+            events,
+            tally,
+            whole: None,
+            tag: AtomicUsize::new(0),
+            closed: AtomicBool::new(false),
+            follows_term: AtomicBool::new(false),
+            latest_hold: AtomicU64::new(0),
+            on_wait: OnceBox::new(),
+            on_lost: CallbackSlot::default(),
+            on_acquired: CallbackSlot::default(),
+            reports: Mutex::default(),
+        }
+    }
+
+    /// The handle of one of its parts.
+    pub(super) fn part(self: &Arc<Self>, name: &str, options: LockOptions) -> Self {
+        let part = Self::with_tally(
+            name,
+            options,
+            self.generation,
+            self.events.clone(),
+            self.tally.clone(),
+        );
+        Self { whole: Some(self.clone()), ..part }
+    }
+
+    pub(super) fn is_part(&self) -> bool {
+        self.whole.is_some()
+    }
+
+    /// Counts what the program sees. That is nothing of a part.
+    pub(super) fn count(&self, count: impl FnOnce(&Tally)) {
+        if self.whole.is_none() {
+            count(&self.tally);
+        }
+    }
+
+    pub(crate) fn set_tag(&self, tag: usize) {
+        self.tag.store(tag, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_lost_term(&self) {
+        self.follows_term.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn follows_term(&self) -> bool {
+        self.whole.as_deref().unwrap_or(self).follows_term.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn on_lost(&self, callback: Option<LostCallback>) {
+        self.on_lost.set(callback);
+        // Otherwise the last owner of a closed lock would drop it, and that can be the keep-alive thread.
+        if self.is_closed() {
+            self.on_lost.set(None);
+        } else if self.latest_hold() != HoldId(0) {
+            // The lock may be held already. Before its first acquire, a program may count on having no other thread.
+            self.on_lost.prepare();
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn latest_hold(&self) -> HoldId {
+        HoldId(self.latest_hold.load(Ordering::Acquire))
+    }
+
+    /// Numbers an acquire, which `begin` begins with its timeout. Fails if the lock object is closed.
+    pub(super) fn begin(
+        &self,
+        wait: Wait,
+        begin: impl FnOnce(HoldId, Wait) -> Result<()>,
+    ) -> Result<HoldId> {
+        if self.is_closed() {
+            return Err(closed_error());
+        }
+        let hold = HoldId(NEXT_HOLD.fetch_add(1, Ordering::Relaxed));
+        begin(hold, if wait == Wait::Default { self.options.wait } else { wait })?;
+        self.latest_hold.store(hold.0, Ordering::Release);
+        self.count(Tally::begins);
+        Ok(hold)
+    }
+
+    /// Lets this callback get the result of the present acquire, or without one the event queue.
+    pub(super) fn report_to(&self, done: Option<AcquiredCallback>) {
+        let done = done.map(|call| self.on_acquired.add(call));
+        if let Some(done) = done.as_ref().filter(|_| self.is_closed()) {
+            done.retire();
+        }
+        lock(&self.reports).outlet = Some(done.map_or(Outlet::Queue, Outlet::Callback));
+    }
+
+    /// Lets a thread get the result of the present acquire.
+    pub(super) fn report_to_thread(&self, sender: Sender<Result<()>>) {
+        lock(&self.reports).outlet = Some(Outlet::Thread(sender));
+    }
+
+    /// Reports the end of the present acquire.
+    pub(super) fn acquired(self: &Arc<Self>, outcome: Result<()>) {
+        self.follows_term.store(false, Ordering::Relaxed);
+        self.count(|tally| tally.ends(&outcome));
+        if outcome.is_ok() {
+            self.on_lost.prepare();
+        }
+        let mut reports = lock(&self.reports);
+        reports.troubles.clear();
+        match reports.outlet.take() {
+            None => {}
+            Some(Outlet::Thread(sender)) => sender.send(outcome),
+            Some(Outlet::Queue) => self.report(EventKind::Acquired(outcome)),
+            Some(Outlet::Callback(done)) => {
+                let handle = self.clone();
+                dispatch(Box::new(move || {
+                    done.run(&outcome);
+                    handle.on_acquired.remove(&done);
+                }));
+            }
+        }
+    }
+
+    /// Reports the loss of the latest hold.
+    pub(super) fn lose(&self, loss: Loss) {
+        self.count(Tally::lost);
+        let lost_holds = &mut lock(&self.reports).lost_holds;
+        if lost_holds.len() == MAX_LOST_HOLDS {
+            lost_holds.pop_first();
+        }
+        lost_holds.insert(self.latest_hold(), loss.clone());
+        self.report(EventKind::Lost(loss.clone()));
+        self.on_lost.fire(loss);
+    }
+
+    /// Adds an event to the client's queue, if the program uses it. A part passes on what matters for the whole.
+    pub(crate) fn report(&self, kind: EventKind) {
+        match (&self.whole, &kind) {
+            (Some(whole), EventKind::Trouble(error)) if !whole.is_new(error.status()) => {}
+            (Some(whole), EventKind::Trouble(_) | EventKind::Reaped(_)) => whole.report(kind),
+            (Some(_), _) => {}
+            (None, _) => {
+                if let Some(events) = self.events.get() {
+                    let (name, tag) = (self.name.to_string(), self.tag.load(Ordering::Relaxed));
+                    events.push(Event { kind, name, tag }, &self.closed);
+                }
+            }
+        }
+    }
+
+    pub(super) fn report_wait(&self, reason: WaitReason<'_>) {
+        if let Some(listener) = self.whole.as_deref().unwrap_or(self).on_wait.get() {
+            listener(reason);
+        }
+    }
+
+    fn is_new(&self, trouble: Status) -> bool {
+        let troubles = &mut lock(&self.reports).troubles;
+        let is_new = !troubles.contains(&trouble);
+        troubles.extend(is_new.then_some(trouble));
+        is_new
+    }
+
+    /// Removes and returns the loss of a hold.
+    pub(super) fn take_loss(&self, hold: HoldId) -> Option<Loss> {
+        lock(&self.reports).lost_holds.remove(&hold)
+    }
+
+    /// The error of a release that is limited to this hold. It is `Lost` also if the object was acquired again.
+    pub(crate) fn explain(&self, hold: HoldId, error: Error) -> Error {
+        self.take_loss(hold).as_ref().map_or(error, lost_error)
+    }
+
+    /// Turns the result of a check of the lock object into that for one hold.
+    pub(crate) fn check_hold(&self, hold: HoldId, outcome: Result<()>) -> Result<()> {
+        if let Some(loss) = lock(&self.reports).lost_holds.get(&hold) {
+            return Err(lost_error(loss));
+        }
+        if self.latest_hold() == hold { outcome } else { Err(not_held_error()) }
+    }
+
+    /// Refuses further acquires, and ends the reports of their results. [`end_close`](Self::end_close) has to follow.
+    pub(super) fn begin_close(&self) -> Retired<Result<()>> {
+        self.closed.store(true, Ordering::Release);
+        self.count(Tally::close);
+        self.on_acquired.retire()
+    }
+
+    /// Ends all reports, and waits for callbacks that are running. The lock has to be free, and its mutex unlocked.
+    pub(crate) fn end_close(&self, acquired: Retired<Result<()>>) {
+        if let Some(events) = self.events.get() {
+            events.forget(&self.closed);
+        }
+        self.on_lost.set(None);
+        acquired.wait();
+    }
+}

@@ -1,0 +1,80 @@
+//! Whether a lock is held, for threads that ask often. Reading it never waits.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use crate::connection::session::Usage;
+use crate::lock::state::{Join, Notice};
+use crate::protocol::Terms;
+use crate::protocol::hold::{Certainty, Deadline};
+use crate::runtime::AtomicUptime;
+
+/// A copy of what the machine of a lock knows, outside its mutex. All times are uptimes.
+#[derive(Default)]
+pub struct HoldStatus {
+    is_held: AtomicBool,
+    /// When the lock was last granted.
+    granted: AtomicUptime,
+    /// The confirmed time of the hold, and its terms. They are replaced only while the lock is not held.
+    confirmed: RwLock<Option<(Arc<AtomicUptime>, Terms)>>,
+    /// By how much its session has become shorter since then.
+    shortened_by: AtomicUptime,
+    /// When the hold reaches its time limit. Zero if it has none.
+    ends: AtomicUptime,
+}
+
+impl HoldStatus {
+    /// Notes a join on a connection that has this confirmed time.
+    pub fn joins_on(&self, join: &Join, of_connection: &Arc<AtomicUptime>) {
+        let (terms, usage) = join.kind;
+        let confirmed = match usage {
+            Usage::Plain => of_connection.clone(),
+            // Only its reservation confirms such a hold, on whichever connection.
+            Usage::Reserving => Arc::default(),
+            Usage::Returning => return,
+        };
+        self.shortened_by.reset();
+        self.ends.reset();
+        *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) = Some((confirmed, terms));
+    }
+
+    /// Follows a notice of the machine.
+    pub fn note(&self, notice: &Notice, now: impl FnOnce() -> Duration) {
+        match notice {
+            Notice::Granted { .. } => {
+                self.granted.advance(now());
+                self.is_held.store(true, Ordering::Release);
+            }
+            Notice::Renewed(at) => self.confirm(*at),
+            Notice::Shortened(shorter) => {
+                if let Ok(Some((_, terms))) = self.confirmed.try_read().as_deref() {
+                    self.shortened_by
+                        .advance(terms.certain_for().saturating_sub(shorter.certain_for()));
+                }
+            }
+            Notice::Limited(ends) => self.ends.advance(*ends),
+            Notice::Unheld => self.is_held.store(false, Ordering::Release),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn confirm(&self, at: Duration) {
+        if let Ok(Some((confirmed, _))) = self.confirmed.try_read().as_deref() {
+            confirmed.advance(at);
+        }
+    }
+
+    /// Returns how certain the hold is. `None` if the lock is not held.
+    pub fn certainty(&self, now: impl FnOnce() -> Duration) -> Option<Certainty> {
+        let confirmed = self.confirmed.try_read().ok()?;
+        let (confirmed, terms) =
+            confirmed.as_ref().filter(|_| self.is_held.load(Ordering::Acquire))?;
+        let terms = terms.shorter_by(self.shortened_by.get());
+        // The clock comes last: a thread that stands still in between must not go by an old time.
+        let (deadline, granted) = (Deadline::after(confirmed.get(), terms), self.granted.get());
+        let (ends, now) = (self.ends.get(), now());
+        let certainty = deadline.certainty(granted, now);
+        Some(if ends.is_zero() { certainty } else { certainty.within(ends.saturating_sub(now)) })
+    }
+}

@@ -1,0 +1,503 @@
+//! The machine of one lock under its mutex. This file feeds it with the events of connections, and passes its notices on:
+//! to the program, the log and the counters.
+
+use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use super::alarm::Alarm;
+use super::events::EventKind;
+use super::handle::Handle;
+use super::hold_status::HoldStatus;
+use super::holder_info;
+use super::process_holds::ProcessHold;
+use super::tally::Tally;
+use super::wait_reason::WaitReason;
+use crate::base::error::{Error, Status};
+use crate::base::first_time::FirstTime;
+use crate::base::mutex::lock;
+use crate::connection::session::{
+    AttemptId, Eviction, RefusingMaster, RequestEvent, RequestObserver,
+};
+use crate::connection::{Connection, LoginRetry, Pool};
+use crate::lock::state::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, pause_hint};
+use crate::protocol::hold::Storage;
+use crate::protocol::wire::HolderInfo;
+use crate::protocol::{Entry, HolderId, Names, Terms};
+use crate::redis::transport::Address;
+use crate::runtime::{uptime, wake};
+
+/// One lock. Its program, its driver and its connections share it.
+pub(crate) struct LockCore {
+    pub(super) own: Weak<Self>,
+    pub(super) pool: Arc<Pool>,
+    pub(super) names: Arc<Names>,
+    pub(crate) handle: Arc<Handle>,
+    pub(super) status: HoldStatus,
+    /// It runs while the keep-alive thread has a job to drive.
+    pub(super) alarm: Alarm,
+    /// The started acquire, which that thread drives. Its driver keeps this locked, before the mutex of any connection.
+    pub(super) started: Mutex<Option<HoldId>>,
+    /// Its reservation time, for the pauses of the client's other lock objects.
+    pub(super) own_time: Mutex<Option<Arc<Duration>>>,
+    /// Whether another acquire has met this one, since a recipe last asked.
+    pub(super) was_met: AtomicBool,
+    /// Locked after the mutex of a connection.
+    inner: Mutex<Inner>,
+    changed: Condvar,
+}
+
+/// The data under the mutex.
+pub(super) struct Inner {
+    pub(super) machine: Machine<Arc<Connection>>,
+    /// The address that the latest look-up has put first.
+    pub(super) server: Option<Address>,
+    /// What the present acquire knows of logins: how many facts about the server, and its refusals.
+    pub(super) login: (u8, LoginRetry),
+    /// Called at each change, in addition to the threads that sleep.
+    pub(super) watcher: Option<Weak<dyn Watcher>>,
+    /// Why an unused period could not be removed, until somebody asks.
+    pub(super) unremoved: Option<Box<Error>>,
+    sleepers: usize,
+    /// The alarms of started verifications and releases. They are woken like the threads that sleep.
+    operations: Vec<Weak<Alarm>>,
+    listed: Option<ProcessHold>,
+    /// Whether the tally counts it as away.
+    is_away: bool,
+    /// Alive while a witness of an eviction is open.
+    witness: Weak<()>,
+}
+
+/// Learns of changes of a lock's state.
+pub(super) trait Watcher: Send + Sync {
+    /// Schedules a look at the state on another thread. Called while the state is locked.
+    fn wake(&self);
+}
+
+impl LockCore {
+    pub(crate) fn new(pool: Arc<Pool>, handle: Handle, names: Names) -> Arc<Self> {
+        let expires = !handle.options.fencing_expiry.is_zero();
+        let names = Arc::new(if expires { names.with_expiring_counter() } else { names });
+        let mut settings = Settings::new(names.clone(), &handle.options, pool.connect_timeout());
+        (settings.hops, settings.steps_to_resolve) =
+            (pool.hops(), pool.target().steps_to_addresses());
+        settings.may_be_fixed = pool.target().may_be_fixed();
+        let inner = Inner {
+            machine: Machine::new(settings),
+            server: None,
+            login: (0, pool.credentials().begin()),
+            watcher: None,
+            unremoved: None,
+            sleepers: 0,
+            operations: Vec::new(),
+            listed: None,
+            is_away: false,
+            witness: Weak::new(),
+        };
+        let core = Arc::new_cyclic(|own| Self {
+            own: own.clone(),
+            pool,
+            names,
+            handle: Arc::new(handle),
+            status: HoldStatus::default(),
+            alarm: Alarm::default(),
+            started: Mutex::default(),
+            own_time: Mutex::default(),
+            was_met: AtomicBool::new(false),
+            inner: Mutex::new(inner),
+            changed: Condvar::new(),
+        });
+        if core.handle.options.follows_failovers() {
+            core.pool.add_follower(core.own.clone());
+        }
+        core
+    }
+
+    /// The member id of the current acquire or hold.
+    pub(crate) fn id(&self) -> Option<HolderId> {
+        self.inner().machine.id()
+    }
+
+    pub(super) fn connection(&self) -> Option<Arc<Connection>> {
+        self.inner().machine.connection().cloned()
+    }
+
+    /// The name of the connection of the current acquire or hold.
+    pub(crate) fn client_name(&self) -> Option<String> {
+        let id = self.id()?;
+        match self.connection().and_then(|connection| connection.shared_id()) {
+            Some(shared_id) => Some(Names::library_connection_name(shared_id).to_string()),
+            None if self.pool.is_shared() => None,
+            None => Some(self.names.client_name(id).to_string()),
+        }
+    }
+
+    pub(super) fn inner(&self) -> MutexGuard<'_, Inner> {
+        lock(&self.inner)
+    }
+
+    /// Gives the machine an input that is no answer of a driver.
+    pub(super) fn change<R>(
+        &self,
+        inner: &mut Inner,
+        change: impl FnOnce(&mut Machine<Arc<Connection>>, Now) -> R,
+    ) -> R {
+        let result = change(&mut inner.machine, now());
+        self.schedule_upkeep(inner);
+        self.pass_on(inner);
+        result
+    }
+
+    /// Like [`change`](Self::change), and wakes all who wait if the machine asks for that.
+    pub(super) fn tell(
+        &self,
+        inner: &mut Inner,
+        tell: impl FnOnce(&mut Machine<Arc<Connection>>, Now) -> bool,
+    ) {
+        if self.change(inner, tell) {
+            self.wake(inner);
+        }
+    }
+
+    /// Asks the machine for the next action of a job.
+    pub(super) fn step(
+        &self,
+        inner: &mut Inner,
+        job: Job,
+        input: Input,
+    ) -> Action<Arc<Connection>> {
+        inner.machine.renew_terms(|| self.terms());
+        let action = inner.machine.step(job, input, now());
+        if job != Job::Upkeep {
+            self.schedule_upkeep(inner);
+        }
+        self.pass_on(inner);
+        action
+    }
+
+    fn terms(&self) -> Terms {
+        self.pool.target().terms(&self.handle.options)
+    }
+
+    fn schedule_upkeep(&self, inner: &mut Inner) {
+        let Some(own) = inner.machine.needs_upkeep().then(|| self.own.upgrade()).flatten() else {
+            return;
+        };
+        match self.alarm.start(own) {
+            Ok(()) => self.alarm.by(Some(Instant::now())),
+            Err(error) => inner.machine.abort(Job::Upkeep, error.message(), Instant::now()),
+        }
+    }
+
+    /// Sleeps until a change, or until this time. Can return early.
+    pub(super) fn sleep<'a>(
+        &self,
+        mut inner: MutexGuard<'a, Inner>,
+        until: Option<Instant>,
+    ) -> MutexGuard<'a, Inner> {
+        inner.sleepers += 1;
+        inner = match until.map(|until| until.saturating_duration_since(Instant::now())) {
+            None => self.changed.wait(inner).unwrap_or_else(PoisonError::into_inner),
+            Some(left) => {
+                self.changed.wait_timeout(inner, left).unwrap_or_else(PoisonError::into_inner).0
+            }
+        };
+        inner.sleepers -= 1;
+        inner
+    }
+
+    fn wake(&self, inner: &Inner) {
+        self.wake_sleepers(inner);
+        self.alarm.wake();
+        if let Some(watcher) = inner.watcher.as_ref().and_then(Weak::upgrade) {
+            watcher.wake();
+        }
+    }
+
+    pub(super) fn add_operation(&self, alarm: &Arc<Alarm>) {
+        let operations = &mut self.inner().operations;
+        operations.retain(|other| other.strong_count() > 0);
+        operations.push(Arc::downgrade(alarm));
+    }
+
+    fn wake_sleepers(&self, inner: &Inner) {
+        for alarm in inner.operations.iter().filter_map(Weak::upgrade) {
+            alarm.by(Some(Instant::now()));
+        }
+        // This costs a system call.
+        if inner.sleepers > 0 {
+            wake(self.own.clone());
+        }
+    }
+
+    /// Reports a pause that the acquire of this lock has not met itself.
+    pub(super) fn report_pause(&self, until: Instant) {
+        self.announce(&Notice::Deferred(until), self.id());
+    }
+
+    /// Passes a notice to the log, and to the listener for waits.
+    fn announce(&self, notice: &Notice, id: Option<HolderId>) {
+        let channel = self.names.channel();
+        match notice {
+            // The locks of a semaphore or a set all meet the same pause, again and again.
+            Notice::Deferred(until) if !self.pool.note_pause(*until) => return,
+            Notice::Deferred(until) => {
+                let left = until.saturating_duration_since(Instant::now());
+                self.handle.report_wait(WaitReason::Pause(left));
+            }
+            Notice::Silence(description) => {
+                self.handle.report_wait(WaitReason::Silence { channel, description })
+            }
+            _ => {}
+        }
+        log(notice, channel, id, pause_hint(self.pool.target().may_be_fixed()));
+    }
+
+    fn shorten(&self, inner: &mut Inner) {
+        if let Some(terms) = self.pool.target().shortest_terms(&self.handle.options) {
+            self.tell(inner, |machine, _| machine.shorten(terms));
+        }
+    }
+
+    fn pass_on(&self, inner: &mut Inner) {
+        while let Some(notice) = inner.machine.next_notice() {
+            self.announce(&notice, inner.machine.latest_id());
+            self.act_on(inner, notice);
+        }
+    }
+
+    fn act_on(&self, inner: &mut Inner, notice: Notice) {
+        let handle = &self.handle;
+        self.status.note(&notice, uptime);
+        self.count(inner, &notice);
+        match notice {
+            Notice::Trouble(error) => handle.report(EventKind::Trouble(error)),
+            Notice::Reaped(whom) => handle.report(EventKind::Reaped(whom.map(|id| id.to_string()))),
+            Notice::Failed(error, _) => {
+                if error.status() == Status::Timeout {
+                    self.pool.busy_locks.note_timeout(self.names.channel(), uptime());
+                }
+                handle.acquired(Err(error));
+            }
+            Notice::Granted { .. } => {
+                let list = |on: &Arc<Connection>| {
+                    ProcessHold::new(self.names.channel(), handle.latest_hold(), on.address())
+                };
+                inner.listed = inner.machine.connection().map(list);
+                handle.acquired(Ok(()));
+            }
+            Notice::Unheld => {
+                inner.listed = None;
+                handle.count(Tally::holds_no_more);
+                // Threads that wait for a verification can return now.
+                self.wake_sleepers(inner);
+                // Otherwise the timer of a time limit would keep the lock object until it fires.
+                self.alarm.wake();
+            }
+            Notice::Period(Storage::Invisible) => warn_of_invisible_period(),
+            Notice::Lost(loss) => {
+                handle.lose(loss);
+                self.wake(inner);
+            }
+            Notice::Orphaned(attempt, orphan) => self.remove_orphan(attempt, orphan),
+            Notice::Unused
+            | Notice::Stalled(_)
+            | Notice::Queued(_)
+            | Notice::Silence(_)
+            | Notice::InPeriod(_)
+            | Notice::Period(_)
+            | Notice::Renewed(_)
+            | Notice::Shortened(_)
+            | Notice::Limited(_)
+            | Notice::Deferred(_)
+            | Notice::Verified
+            | Notice::Suspended(_)
+            | Notice::Resumed(_)
+            | Notice::Released => {}
+        }
+    }
+
+    /// Tells the tally what only a single lock knows, also if it is a part.
+    fn count(&self, inner: &mut Inner, notice: &Notice) {
+        let tally = &self.handle.tally;
+        match *notice {
+            Notice::Stalled(ref error) => tally.note_stall(error),
+            Notice::Failed(_, Some(_)) => tally.note_wait(None),
+            Notice::Granted { waited: Some(_), is_hand_over } => {
+                tally.note_wait(Some(is_hand_over))
+            }
+            Notice::Suspended(_) if !inner.is_away => {
+                inner.is_away = true;
+                tally.note_away();
+            }
+            Notice::Resumed(_) | Notice::Unheld if inner.is_away => {
+                inner.is_away = false;
+                tally.end_away(matches!(notice, Notice::Resumed(_)));
+            }
+            _ => {}
+        }
+    }
+}
+
+impl RequestObserver for LockCore {
+    fn notify(&self, attempt: AttemptId, event: RequestEvent) {
+        if let RequestEvent::Met = event {
+            return self.was_met.store(true, Ordering::Release);
+        }
+        if let RequestEvent::Reaped(_) = event {
+            self.pool.counters().reaped(1);
+        }
+        self.pool.busy_locks.note(self.names.channel(), &event, uptime);
+        if let RequestEvent::Granted { .. }
+        | RequestEvent::Queued(_)
+        | RequestEvent::Blocked(_)
+        | RequestEvent::Deferred(_)
+        | RequestEvent::Unanswered = event
+        {
+            self.handle.tally.note_answer();
+        }
+        let is_confirmed = matches!(event, RequestEvent::Granted { .. } | RequestEvent::Renewed(_));
+        let mut inner = self.inner();
+        self.tell(&mut inner, |machine, now| machine.notify(attempt, event, now));
+        // The nodes of a cluster tell their setting with each claim.
+        if is_confirmed {
+            self.shorten(&mut inner);
+        }
+    }
+
+    fn confirm(&self, at: Duration) {
+        self.status.confirm(at);
+    }
+
+    fn holder_info(&self) -> Option<HolderInfo> {
+        holder_info::of(&self.handle.options)
+    }
+
+    fn is_gate(&self) -> bool {
+        self.handle.options.is_gate
+    }
+
+    fn unix_ms(&self) -> u64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH);
+        since.map_or(0, |span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn meet(&self, own: HolderId, announced: Duration) {
+        self.pool.target().reservation_times.meet(&self.names, own, announced);
+    }
+
+    fn follow_setting(&self) {
+        self.shorten(&mut self.inner());
+    }
+
+    fn pause(&self, entry: &Entry) -> Duration {
+        self.pool.target().reservation_times.pause(&self.names, entry)
+    }
+
+    fn is_replaced(&self, master: &RefusingMaster<'_>, session: Duration, now: Instant) -> bool {
+        self.pool.connector.is_replaced(master, session, now)
+    }
+
+    /// Opens a witness, unless one is open. If an operator ends it, the holds of the eviction end.
+    fn asked_to_evict(&self, eviction: Eviction) {
+        let mut inner = self.inner();
+        if inner.witness.strong_count() == 0 {
+            let is_open = Arc::new(());
+            inner.witness = Arc::downgrade(&is_open);
+            self.pool.witness(self.names.clone(), eviction, is_open);
+        }
+    }
+
+    fn evict(&self, attempt: AttemptId) -> bool {
+        self.change(&mut self.inner(), |machine, now| machine.evict(attempt, now.instant))
+    }
+}
+
+impl AsRef<Condvar> for LockCore {
+    fn as_ref(&self) -> &Condvar {
+        &self.changed
+    }
+}
+
+impl Watcher for Alarm {
+    fn wake(&self) {
+        self.by(Some(Instant::now()));
+    }
+}
+
+pub(super) fn now() -> Now {
+    Now { uptime: uptime(), instant: Instant::now() }
+}
+
+fn warn_of_invisible_period() {
+    static SAID: FirstTime = FirstTime::new();
+    SAID.call_once(|| log::warn!(
+        target: "portalock::setup",
+        "this client cannot see periods, so a job can run again during a period whose holder has exited: allow \
+         +exists, or use redis-cluster:// for a cluster"
+    ));
+}
+
+fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
+    let holder = id.as_ref().map_or(&"-" as &dyn Display, |id| id);
+    match notice {
+        Notice::Trouble(error) => {
+            log::info!(channel, holder:%, state = "waiting", status:? = error.status(); "continuing after: {error}");
+        }
+        Notice::Stalled(error) => log::warn!(
+            channel, holder:%, state = "waiting", status:? = error.status();
+            "the server cannot be used, and the acquire keeps trying: {error}"
+        ),
+        Notice::Queued(ahead) => {
+            log::debug!(channel, holder:%, state = "waiting", ahead; "others come first")
+        }
+        Notice::Silence(why) => {
+            log::info!(target: "portalock::silence", channel, holder:%, state = "waiting"; "{why}");
+        }
+        Notice::InPeriod(until) => log::info!(
+            channel, holder:%, state = "waiting",
+            wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
+            "a period keeps the lock"
+        ),
+        Notice::Unused => {
+            log::info!(channel, holder:%, state = "released"; "the job has not started, so its period is given back");
+        }
+        Notice::Deferred(until) => log::info!(
+            target: "portalock::pause",
+            channel, holder:%, state = "waiting",
+            wait_ms = until.saturating_duration_since(Instant::now()).as_millis();
+            "the server waits once after its start or promotion, so that holders can return{pause_hint}"
+        ),
+        Notice::Failed(error, _) => {
+            log::info!(channel, holder:%, state = "failed", status:? = error.status(); "{error}");
+        }
+        Notice::Granted { waited, .. } => {
+            let waited_ms = waited.map_or(0, |wait| wait.as_millis());
+            log::info!(channel, holder:%, state = "held", waited_ms; "acquired");
+        }
+        Notice::Shortened(terms) => log::warn!(
+            channel, holder:%, state = "held", session_timeout_ms = terms.certain_for().as_millis();
+            "a sentinel or the node has a lower timeout now, so this hold has a shorter session"
+        ),
+        Notice::Verified => log::debug!(channel, holder:%, state = "held"; "a check has come back"),
+        Notice::Suspended(cause) => log::warn!(
+            channel, holder:%, state = "away", reason:? = cause.reason;
+            "the lock needs another connection: {}", cause.message
+        ),
+        Notice::Resumed(away) => {
+            log::warn!(channel, holder:%, state = "held", away_ms = away.as_millis(); "returned");
+        }
+        Notice::Released => log::info!(channel, holder:%, state = "released"; "released"),
+        Notice::Lost(loss) => log::error!(
+            channel, holder:%, state = "lost", reason:? = loss.reason;
+            "the lock is lost: {}", loss.message
+        ),
+        Notice::Reaped(_)
+        | Notice::Renewed(_)
+        | Notice::Limited(_)
+        | Notice::Unheld
+        | Notice::Period(_)
+        | Notice::Orphaned(..) => {}
+    }
+}

@@ -1,0 +1,76 @@
+//! What differs between one lock and a [`Composite`](super::Composite) of several.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::callbacks::{AcquiredCallback, Retired};
+use super::handle::Handle;
+use super::lingering::Lingering;
+use super::lock_core::{LockCore, now};
+use super::operation::Operation;
+use crate::base::error::Result;
+use crate::base::options::Wait;
+use crate::lock::state::{HoldId, Release};
+use crate::protocol::Mode;
+use crate::protocol::hold::Certainty;
+
+/// The work behind [`Lock`](crate::Lock), which documents it. The argument `only` limits a function to one hold.
+pub(crate) trait Lockable: Send + Sync + 'static {
+    fn handle(&self) -> &Handle;
+
+    fn acquire(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<HoldId>;
+    fn start(
+        self: Arc<Self>,
+        mode: Mode,
+        wait: Wait,
+        done: Option<AcquiredCallback>,
+    ) -> Result<HoldId>;
+    /// Returns `true` if the lock is held. Otherwise the event queue gets the result.
+    fn start_here(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<bool> {
+        self.start(mode, wait, None).map(|_| false)
+    }
+    /// A started acquire that `only` names has ended when this returns. It may have got the lock first.
+    fn cancel(&self, only: Option<HoldId>);
+
+    /// `None` if the lock is not held. Does not wait.
+    fn certainty(&self) -> Option<Certainty>;
+    /// Waits until this time for a health check. Without a time it asks the server only in doubt.
+    fn check(self: Arc<Self>, until: Option<Instant>) -> Operation;
+    /// The single locks of the hold. Without a hold, all that it has used.
+    fn parts(&self) -> Vec<Arc<LockCore>>;
+    /// Adds its single locks to those that may linger, also those that it builds later.
+    fn report_parts_to(&self, lingering: &Arc<Lingering>) {
+        self.parts().iter().for_each(|part| lingering.add(part));
+    }
+    fn fencing_token(&self) -> Option<u64>;
+    fn slots(&self) -> Vec<u32> {
+        Vec::new()
+    }
+
+    /// Removes the periods of a grant whose job has not started, and returns whether it had any. Without `only`, the lock has to be
+    /// held or lost. The period of a reader stays: it may be another's too.
+    fn give_period_back(&self, only: Option<HoldId>) -> bool;
+    fn release(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation {
+        let is_other = only.is_some_and(|hold| hold != self.handle().latest_hold());
+        if how == Release::Abandon || is_other || self.handle().options.hold_at_least.is_zero() {
+            return self.end_hold(only, how);
+        }
+        // A lock with a period stays for a while, so no answer to its release can tell whether it was held until now.
+        let parts = self.parts();
+        let lingering =
+            parts.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
+        // A confirmed release needs a new answer of the server. The others ask only in doubt.
+        let checks = match how {
+            Release::Confirmed(until) => Operation::checks(lingering, Some(until)),
+            Release::Unconfirmed => {
+                Operation::on_all(lingering, |core| core.begin_check(None).map(|_| None))
+            }
+            _ => Operation::checks(lingering, None),
+        };
+        checks.then(move |was_held| self.end_hold(only, how).map(|outcome| outcome.and(was_held)))
+    }
+    /// Releases the single locks of the hold.
+    fn end_hold(self: Arc<Self>, only: Option<HoldId>, how: Release) -> Operation;
+    /// Calls `Handle::begin_close`, and cancels the acquire in the same step: no grant follows.
+    fn begin_close(&self) -> Retired<Result<()>>;
+}

@@ -1,0 +1,49 @@
+//! Lock objects at work: this folder connects the state machine of a lock to threads, connections and the program.
+//!
+//! `lock_core` keeps a machine under a mutex and passes its notices on, and `actions` carries out its actions. `single` and
+//! `composite` are the two kinds of `lockable`. Each has a `handle`, through which results and losses reach `callbacks`, or
+//! the queue in `events`, and are counted in its `tally`.
+//!
+//! This folder may use `lock::state`, `connection`, `runtime`, and types of `session`, `transport` and `protocol`. Start with `actions`.
+
+mod actions;
+mod alarm;
+mod awaited;
+mod callbacks;
+mod check;
+mod composite;
+mod events;
+mod handle;
+mod hold_status;
+mod holder_info;
+mod lingering;
+mod lock_core;
+mod lockable;
+mod operation;
+mod outage;
+mod periods;
+mod process_holds;
+mod random;
+mod single;
+mod tally;
+mod wait_reason;
+
+pub(crate) use awaited::start_async;
+pub use callbacks::{AcquiredCallback, LostCallback};
+#[cfg(feature = "simulation")]
+pub use composite::recipe::{Blueprint, PartProgress};
+pub use composite::recipe::{ConnectionId, Granted, Limit, Parts, Plan, Recipe};
+pub use composite::refusals::Refusals;
+pub(crate) use composite::refusals::Refused;
+pub(crate) use composite::{Composite, Mailbox};
+pub use events::{Event, EventKind, MAX_EVENTS};
+pub(crate) use events::{EventQueue, Events};
+pub(crate) use handle::Handle;
+#[cfg(feature = "simulation")]
+pub use hold_status::HoldStatus;
+pub(crate) use lingering::Lingering;
+pub(crate) use lock_core::LockCore;
+pub(crate) use lockable::Lockable;
+pub(crate) use operation::Operation;
+pub(crate) use tally::Tally;
+pub use wait_reason::WaitReason;

@@ -1,0 +1,197 @@
+//! A verification or a release that may still wait for the server. Its caller can wait for the result, or leave that to the
+//! keep-alive thread. Both take the same steps.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use super::actions::{Caller, Progress, drive};
+use super::alarm::Alarm;
+use super::check::Check;
+use super::lock_core::LockCore;
+use crate::base::error::{Error, Result, Status};
+use crate::base::mutex::lock;
+use crate::lock::state::Job;
+use crate::runtime::Task;
+
+/// How long an operation waits for the removal of reservations and unused periods.
+const REMOVAL_PATIENCE: Duration = Duration::from_secs(2);
+
+#[must_use = "a release does not end unless it is awaited or started"]
+pub(crate) struct Operation {
+    /// The first error so far.
+    outcome: Result<()>,
+    /// The commands for all of them have been sent.
+    awaited: VecDeque<(Arc<LockCore>, Awaited)>,
+    next: Option<Box<dyn FnOnce(Result<()>) -> Self + Send>>,
+}
+
+/// What an operation expects of one single lock.
+pub(super) enum Awaited {
+    Check(Check),
+    Release(Job),
+    Removals { until: Instant },
+}
+
+impl From<Result<()>> for Operation {
+    fn from(outcome: Result<()>) -> Self {
+        Self { outcome, awaited: VecDeque::new(), next: None }
+    }
+}
+
+impl Operation {
+    /// Begins the same work on all these locks, before it waits for any. `begin` returns `None` if the work is done.
+    pub(super) fn on_all<'a>(
+        cores: impl IntoIterator<Item = &'a Arc<LockCore>>,
+        begin: impl Fn(&LockCore) -> Result<Option<Awaited>>,
+    ) -> Self {
+        let mut operation = Self::from(Ok(()));
+        for core in cores {
+            match begin(core) {
+                Ok(awaited) => {
+                    operation.awaited.extend(awaited.map(|awaited| (core.clone(), awaited)))
+                }
+                Err(error) => operation.note(Err(error)),
+            }
+        }
+        operation
+    }
+
+    pub(super) fn checks<'a>(
+        cores: impl IntoIterator<Item = &'a Arc<LockCore>>,
+        until: Option<Instant>,
+    ) -> Self {
+        Self::on_all(cores, |core| Ok(Some(Awaited::Check(core.begin_check(until)?))))
+    }
+
+    /// Waits until these locks have removed their reservations and unused periods. Fails if one may stay.
+    pub(crate) fn removals(cores: &[Arc<LockCore>]) -> Self {
+        let until = Instant::now() + REMOVAL_PATIENCE;
+        Self::on_all(cores, |_| Ok(Some(Awaited::Removals { until })))
+    }
+
+    /// Goes on with the result. `next` can run on the keep-alive thread, so it must not block.
+    pub(crate) fn then(mut self, next: impl FnOnce(Result<()>) -> Self + Send + 'static) -> Self {
+        if self.awaited.is_empty() {
+            return next(self.outcome);
+        }
+        self.next = Some(match self.next.take() {
+            Some(earlier) => Box::new(|outcome| earlier(outcome).then(next)),
+            None => Box::new(next),
+        });
+        self
+    }
+
+    pub(crate) fn map(
+        self,
+        change: impl FnOnce(Result<()>) -> Result<()> + Send + 'static,
+    ) -> Self {
+        self.then(|outcome| change(outcome).into())
+    }
+
+    /// Blocks until the result is known.
+    pub(crate) fn wait(mut self) -> Result<()> {
+        while !self.awaited.is_empty() {
+            self.step(Caller::Waiting);
+        }
+        self.outcome
+    }
+
+    /// Returns the result if it is known at once. Otherwise `report` gets it on the keep-alive thread.
+    pub(crate) fn start(
+        mut self,
+        report: impl FnOnce(Result<()>) + Send + 'static,
+    ) -> Option<Result<()>> {
+        while !self.awaited.is_empty() {
+            if let Progress::Pending(_) = self.step(Caller::Polling) {
+                let state =
+                    State { operation: self, report: Box::new(report), watched: Weak::new() };
+                let started =
+                    Arc::new(Started { alarm: Arc::default(), state: Mutex::new(Some(state)) });
+                match started.alarm.start(started.clone()) {
+                    Ok(()) => started.alarm.by(Some(Instant::now())),
+                    Err(error) => started.abandon(error.message()),
+                }
+                return None;
+            }
+        }
+        Some(self.outcome)
+    }
+
+    fn note(&mut self, outcome: Result<()>) {
+        if self.outcome.is_ok() {
+            self.outcome = outcome;
+        }
+    }
+
+    /// Works on the first of the awaited locks.
+    fn step(&mut self, caller: Caller) -> Progress {
+        let progress = match self.awaited.front() {
+            Some((core, Awaited::Check(check))) if self.outcome.is_ok() => {
+                core.finish_check(check, caller)
+            }
+            // These have to end also after an error.
+            Some((core, Awaited::Release(job))) => drive(core, *job, caller),
+            Some((core, Awaited::Removals { until })) => core.await_removals(*until, caller),
+            _ => Progress::Ended(Ok(())),
+        };
+        if let Progress::Ended(outcome) = &progress {
+            self.note(outcome.clone());
+            self.awaited.pop_front();
+            if let Some(next) = self.next.take_if(|_| self.awaited.is_empty()) {
+                *self = next(self.outcome.clone());
+            }
+        }
+        progress
+    }
+}
+
+/// An operation on the keep-alive thread. Each has its own timer, so none waits for another.
+struct Started {
+    alarm: Arc<Alarm>,
+    /// `None` after the report.
+    state: Mutex<Option<State>>,
+}
+
+struct State {
+    operation: Operation,
+    report: Box<dyn FnOnce(Result<()>) + Send>,
+    /// The latest lock that has been told to ring the alarm.
+    watched: Weak<LockCore>,
+}
+
+impl Started {
+    fn end(&self, outcome: Result<()>) {
+        self.alarm.end();
+        let Some(state) = lock(&self.state).take() else { return };
+        (state.report)(outcome);
+    }
+}
+
+impl Task for Started {
+    fn attend(&self) {
+        // Unset first: every later change sets the timer again.
+        self.alarm.set(None);
+        let mut state = lock(&self.state);
+        let Some(State { operation, watched, .. }) = &mut *state else { return };
+        while let Some((core, _)) = operation.awaited.front() {
+            if core.is_blocked() {
+                return self.alarm.put_off();
+            }
+            if !watched.ptr_eq(&core.own) {
+                core.add_operation(&self.alarm);
+                watched.clone_from(&core.own);
+            }
+            if let Progress::Pending(until) = operation.step(Caller::Polling) {
+                return self.alarm.by(until);
+            }
+        }
+        let outcome = operation.outcome.clone();
+        drop(state);
+        self.end(outcome);
+    }
+
+    fn abandon(&self, why: &str) {
+        self.end(Err(Error::new(Status::Internal, why)));
+    }
+}

@@ -1,0 +1,57 @@
+//! The holds of all clients of this process, so that an error can say when the process has waited for itself.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::{Mutex, MutexGuard};
+
+use crate::base::fork::PerProcess;
+use crate::base::mutex::lock;
+use crate::lock::state::{HoldId, THIS_PROCESS};
+use crate::redis::transport::Address;
+
+/// The hash of the lock channel saves a copy of it at each grant. A collision changes only a message.
+type Key = (u64, HoldId);
+
+static HOLDS: PerProcess<Mutex<BTreeMap<Key, Address>>> = PerProcess::new();
+
+/// Lists a hold until it is dropped.
+pub(super) struct ProcessHold(Key);
+
+impl ProcessHold {
+    pub(super) fn new(channel: &str, hold: HoldId, server: &Address) -> Self {
+        let key = (hash(channel), hold);
+        if let Some(mut holds) = holds() {
+            holds.insert(key, server.clone());
+        }
+        Self(key)
+    }
+}
+
+impl Drop for ProcessHold {
+    fn drop(&mut self) {
+        drop(holds().and_then(|mut holds| holds.remove(&self.0)));
+    }
+}
+
+/// Names the holder of a lock that is in use, for a message.
+pub(super) fn describe_holder(channel: &str, server: &Address) -> &'static str {
+    let (hash, holds) = (hash(channel), holds());
+    let same_name = (hash, HoldId(0))..=(hash, HoldId(u64::MAX));
+    let mut own = holds.iter().flat_map(|holds| holds.range(same_name.clone())).peekable();
+    if own.peek().is_none() {
+        "another client"
+    } else if own.any(|(_, address)| address.is_same(server)) {
+        THIS_PROCESS
+    } else {
+        // One server can have several addresses.
+        "another client or this process"
+    }
+}
+
+fn holds() -> Option<MutexGuard<'static, BTreeMap<Key, Address>>> {
+    HOLDS.get_or_make(|_| true, || Ok(Mutex::default())).ok().map(|(holds, _)| lock(holds))
+}
+
+fn hash(channel: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(channel)
+}

@@ -1,0 +1,535 @@
+//! One acquire. It makes attempts until one is granted, the time is up, or a retry cannot help.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use super::arrival::Arrival;
+use super::errors::{cancelled_error, orphan_error, pause_error};
+use super::io::{Action, Call, Input, Notice, Remedy};
+use super::join::{Expected, Join, Purpose};
+use super::removals::Removals;
+use super::retry::{Next, RetryPolicy, is_passing, worth_another};
+use super::settings::Settings;
+use super::silence::Silence;
+use crate::base::error::{Error, Result, Status};
+use crate::connection::session::{Ask, AttemptId, Obstacle, RequestEvent, Stopped};
+use crate::protocol::{HolderId, Mode, Stop};
+
+/// How long connecting to one of several addresses may take. The network can drop all packets of one address family,
+/// for example.
+const BRIEF: Duration = Duration::from_secs(1);
+
+/// How soon an acquire that does not wait tries again, if a reservation of its own may be what keeps the lock.
+const AFTER_ORPHAN: Duration = Duration::from_millis(20);
+
+/// A cancel casts doubt on a server that has not answered the join for this long. Some programs end all their acquires by
+/// cancels, and would otherwise keep asking a dead master.
+const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(100);
+
+/// What lasts for all states of a lock object.
+#[derive(Default)]
+pub(super) struct Member {
+    /// The latest attempt. Events of earlier ones are ignored.
+    pub(super) attempt: AttemptId,
+    /// Its id on the lock channel.
+    pub(super) id: Option<HolderId>,
+    /// When its reservation was last confirmed, by the clock of deadlines.
+    pub(super) confirmed: Duration,
+    pub(super) random: u64,
+    pub(super) is_reader: bool,
+    pub(super) removals: Removals,
+}
+
+impl Member {
+    /// The random part of the next id. The odd stride repeats no number, and keeps ids far apart.
+    pub(super) fn draw(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        self.random
+    }
+}
+
+/// An acquire in progress.
+pub(super) struct Acquire<C> {
+    pub(super) stage: Stage<C>,
+    pub(super) policy: RetryPolicy,
+    pub(super) interrupt: Option<Interrupt>,
+    mode: Mode,
+    /// The time in all its ids. So it keeps its place in the queue when the server restarts.
+    arrival: Arrival,
+    expected: Expected,
+    /// Whether it had to wait for another member, or for its answer.
+    has_waited: bool,
+    /// How many addresses the server has, and how many of them this round has tried.
+    addresses: usize,
+    tried: usize,
+    /// How many redirects of a cluster it has followed at once.
+    hops: u8,
+    /// Whether another address or connection can be tried at once if the latest attempt fails.
+    has_alternative: bool,
+    /// Whether it has reported members that do not answer.
+    has_told_silence: bool,
+    /// The status of the last reported problem.
+    trouble: Option<Status>,
+    /// The status of the problem that has made it back off, until a server has answered a join.
+    pub(super) stalled_by: Option<Status>,
+}
+
+pub(super) enum Stage<C> {
+    /// It looks for a connection to the server.
+    Resolving(Resolving),
+    /// It is a member of the lock channel, or waits in the line.
+    Attempting(Attempt<C>),
+    /// The next attempt begins at this time.
+    BackingOff(Instant),
+}
+
+pub(super) enum Resolving {
+    Due,
+    /// It waits for the server's addresses until this time.
+    Asked(Instant),
+    Answered(Result<usize>),
+}
+
+/// Why an acquire has to end without the lock.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Interrupt {
+    /// A grant that comes first still counts.
+    Cancel,
+    /// No grant counts any more.
+    Close,
+}
+
+pub(super) struct Attempt<C> {
+    pub(super) connection: C,
+    /// Whether a member has left since the attempt learned its place.
+    pub(super) is_hand_over: bool,
+    failure: Option<Error>,
+    /// How many waiters come first. `None` until that is known.
+    pub(super) ahead: Option<usize>,
+    /// Whether that number is up to date.
+    pub(super) is_queued: bool,
+    pub(super) silence: Silence,
+    /// Before this time the server makes no reservation.
+    deferred_until: Option<Instant>,
+    /// What it waits for, if that is no holder.
+    obstacle: Option<Obstacle>,
+}
+
+impl<C> Attempt<C> {
+    pub(super) fn on(connection: C) -> Self {
+        Self {
+            connection,
+            is_hand_over: false,
+            failure: None,
+            ahead: None,
+            is_queued: false,
+            silence: Silence::default(),
+            deferred_until: None,
+            obstacle: None,
+        }
+    }
+
+    /// Whether an acquire that does not wait has to end.
+    fn is_blocked(&self) -> bool {
+        self.is_queued || self.deferred_until.is_some()
+    }
+
+    /// Whether it waits for a known reason, and not for an answer of the server.
+    fn is_answered(&self, now: Instant) -> bool {
+        self.is_queued || self.deferred_until.is_some_and(|until| now < until)
+    }
+}
+
+/// What one step of an acquire works with.
+pub(super) struct Context<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) member: &'a mut Member,
+    pub(super) notices: &'a mut VecDeque<Notice>,
+    pub(super) now: Instant,
+}
+
+impl<C: Clone> Acquire<C> {
+    pub(super) fn new(
+        mode: Mode,
+        policy: RetryPolicy,
+        arrival: Arrival,
+        expected: Expected,
+    ) -> Self {
+        Self {
+            stage: Stage::Resolving(Resolving::Due),
+            policy,
+            interrupt: None,
+            mode,
+            arrival,
+            expected,
+            has_waited: false,
+            addresses: 1,
+            tried: 0,
+            hops: 0,
+            has_alternative: false,
+            has_told_silence: false,
+            trouble: None,
+            stalled_by: None,
+        }
+    }
+
+    pub(super) fn attempt(&self) -> Option<&Attempt<C>> {
+        if let Stage::Attempting(attempt) = &self.stage { Some(attempt) } else { None }
+    }
+
+    /// How long it has waited. `None` if it did not have to wait.
+    pub(super) fn waited(&self, now: Instant) -> Option<Duration> {
+        self.has_waited.then(|| self.policy.elapsed(now))
+    }
+
+    /// Whether its attempt has to end, whatever the time is.
+    pub(super) fn has_news(&self) -> bool {
+        let is_over = |attempt: &Attempt<C>| {
+            attempt.failure.is_some() || self.policy.is_impatient() && attempt.is_blocked()
+        };
+        self.interrupt.is_some() || self.attempt().is_some_and(is_over)
+    }
+
+    /// Takes an event of the latest attempt. Returns `true` if the acquire has to act on it.
+    pub(super) fn notify(
+        &mut self,
+        event: RequestEvent,
+        notices: &mut VecDeque<Notice>,
+        settings: &Settings,
+        now: Instant,
+    ) -> bool {
+        let Stage::Attempting(attempt) = &mut self.stage else { return false };
+        let is_news = matches!(
+            event,
+            RequestEvent::Queued(_)
+                | RequestEvent::Blocked(_)
+                | RequestEvent::Failed(_)
+                | RequestEvent::Deferred(_)
+        );
+        match event {
+            RequestEvent::Blocked(obstacle) => {
+                attempt.obstacle = obstacle;
+                self.notify(RequestEvent::Queued(0), notices, settings, now);
+                notices.extend(obstacle.map(|obstacle| match obstacle {
+                    Obstacle::Period(end) => Notice::InPeriod(end),
+                    Obstacle::Pause(end) => Notice::Deferred(end),
+                }));
+            }
+            RequestEvent::Queued(ahead) => {
+                (self.has_waited, self.stalled_by) = (true, None);
+                (attempt.ahead, attempt.is_queued, attempt.is_hand_over) =
+                    (Some(ahead), true, false);
+                notices.push_back(Notice::Queued(ahead));
+            }
+            RequestEvent::Waited(ahead) => {
+                (self.has_waited, attempt.ahead, attempt.is_hand_over) = (true, Some(ahead), true);
+            }
+            RequestEvent::Unqueued => attempt.is_queued = false,
+            RequestEvent::Failed(error) => attempt.failure = Some(error),
+            RequestEvent::Deferred(until) => {
+                attempt.deferred_until = Some(until);
+                notices.push_back(Notice::Deferred(until));
+            }
+            RequestEvent::Taken => {
+                attempt.deferred_until = None;
+                self.policy.forget_pause();
+            }
+            RequestEvent::Unanswered => {
+                (self.has_waited, self.stalled_by) = (true, None);
+                attempt.silence.note_late();
+                if attempt.silence.is_lasting(settings.timing.unavailable, now) {
+                    self.tell_silence(notices);
+                }
+            }
+            RequestEvent::Scanning(is_scanning) => {
+                attempt.silence.note_scan(is_scanning, now);
+                return is_scanning && settings.is_gate;
+            }
+            RequestEvent::Hindered(what) => attempt.silence.note_hindrance(what),
+            RequestEvent::Freed => attempt.is_hand_over = attempt.ahead.is_some(),
+            _ => {}
+        }
+        is_news
+    }
+
+    fn tell_silence(&mut self, notices: &mut VecDeque<Notice>) {
+        if !std::mem::replace(&mut self.has_told_silence, true) {
+            notices.extend(self.attempt().map(|its| Notice::Silence(its.silence.describe())));
+        }
+    }
+
+    /// The next action. `End` always has an error: a grant ends the acquire from outside.
+    pub(super) fn step(&mut self, input: Input, cx: &mut Context<'_>) -> Action<C> {
+        match input {
+            Input::Woken | Input::CaughtUp => self.go_on(cx),
+            Input::NoConnection => {
+                let limit = cx.now + cx.settings.connect_timeout;
+                let until = self.policy.bounded(cx.settings.steps_to_resolve, limit);
+                self.stage = Stage::Resolving(Resolving::Asked(until));
+                Action::Resolve
+            }
+            Input::Joined { is_new } => {
+                self.has_alternative = !is_new || self.use_address(cx.settings);
+                self.go_on(cx)
+            }
+            Input::NotJoined(error) => {
+                let has_alternative = self.use_address(cx.settings);
+                self.fail(error, has_alternative)
+            }
+            Input::Progressed(at) => {
+                if let Some(at) = at {
+                    self.policy.stepped(at);
+                }
+                self.conclude(cx)
+            }
+            Input::Stopped { stopped: Stopped::Held | Stopped::Unproven, .. } => {
+                // Only a closed lock object is still acquiring after its grant.
+                self.call(Call::Release(Ask::Never), cx)
+            }
+            Input::Released(stopped) => {
+                let spare = self.attempt().filter(|_| stopped == Stopped::Held);
+                Action::End(Err(cancelled_error()), spare.map(|its| its.connection.clone()))
+            }
+            Input::Stopped { stopped, silence, holder } => {
+                let error = self.why_stopped(stopped, silence, holder, cx);
+                if matches!(error.status(), Status::Locked | Status::Timeout)
+                    && self.blames_silence(cx)
+                {
+                    self.tell_silence(cx.notices);
+                }
+                let doubts_topology = match stopped {
+                    // The server has answered. Others come first, or a new master pauses.
+                    Stopped::Waiting => false,
+                    Stopped::Joining if error.status() == Status::Cancelled => {
+                        // On a shared connection, it may have spent that time behind another lock object.
+                        let has_queued =
+                            self.attempt().is_some_and(|attempt| attempt.ahead.is_some());
+                        !has_queued && self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
+                    }
+                    _ => doubts_topology(error.status()),
+                };
+                self.has_alternative = false;
+                self.diagnose(error, doubts_topology)
+            }
+            Input::Diagnosed(error, remedy) => match self.after_failure(error, remedy, cx) {
+                Next::Retry(at) => {
+                    self.stage = Stage::BackingOff(at);
+                    self.go_on(cx)
+                }
+                Next::End(error) => Action::End(Err(error), None),
+            },
+        }
+    }
+
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Action<C> {
+        match &self.stage {
+            Stage::Attempting(_) if self.policy.is_late(cx.now) => self.call(Call::Progress, cx),
+            Stage::Attempting(_) => self.conclude(cx),
+            Stage::Resolving(Resolving::Due) => self.begin_attempt(cx),
+            _ if self.interrupt.is_some() => Action::End(Err(cancelled_error()), None),
+            Stage::Resolving(Resolving::Asked(until)) if cx.now < *until => {
+                Action::Wait(Some(*until))
+            }
+            Stage::Resolving(Resolving::Asked(_)) => Action::StopResolving,
+            Stage::Resolving(Resolving::Answered(Err(error))) => self.fail(error.clone(), false),
+            &Stage::Resolving(Resolving::Answered(Ok(addresses))) => {
+                self.addresses = addresses.max(1);
+                self.policy.stepped(cx.now);
+                let limit =
+                    if self.has_other_address() { BRIEF } else { cx.settings.connect_timeout };
+                self.join(Some(limit), cx)
+            }
+            &Stage::BackingOff(until) => match self.policy.bounded(1, until) {
+                until if cx.now < until => Action::Wait(Some(until)),
+                _ if self.policy.is_overdue(false, cx.now) => {
+                    Action::End(Err(self.policy.spent()), None)
+                }
+                _ => self.begin_attempt(cx),
+            },
+        }
+    }
+
+    fn begin_attempt(&mut self, cx: &mut Context<'_>) -> Action<C> {
+        self.policy.begin(cx.now);
+        self.stage = Stage::Resolving(Resolving::Due);
+        cx.member.attempt.number = cx.member.attempt.number.wrapping_add(1);
+        cx.member.confirmed = Duration::ZERO;
+        cx.member.removals.begin_attempt();
+        self.join(None, cx)
+    }
+
+    fn join(&self, connect_within: Option<Duration>, cx: &mut Context<'_>) -> Action<C> {
+        if connect_within.is_none() {
+            cx.member.draw();
+        }
+        let id = self.arrival.id(cx.member.random, cx.settings.announced());
+        cx.member.id = Some(id);
+        Action::Join(Join {
+            attempt: cx.member.attempt,
+            kind: (cx.settings.terms, cx.settings.usage),
+            connect_within,
+            answer_by: self.policy.limit(),
+            deadline: self.policy.deadline(),
+            mode: self.mode,
+            id,
+            purpose: Purpose::Acquire {
+                is_impatient: self.policy.is_impatient(),
+                expected: self.expected,
+            },
+        })
+    }
+
+    fn has_other_address(&self) -> bool {
+        self.tried % self.addresses + 1 < self.addresses
+    }
+
+    /// Counts a new connection. Returns whether the next one would go elsewhere.
+    fn use_address(&mut self, settings: &Settings) -> bool {
+        let goes_elsewhere = self.has_other_address() || self.hops < settings.hops;
+        (self.tried, self.hops) = (self.tried % self.addresses + 1, self.hops.saturating_add(1));
+        goes_elsewhere
+    }
+
+    fn call(&self, call: Call, cx: &Context<'_>) -> Action<C> {
+        let call = |its: &Attempt<C>| Action::Call(its.connection.clone(), cx.member.attempt, call);
+        self.attempt().map_or(Action::Wait(Some(cx.now)), call)
+    }
+
+    /// Ends the attempt if it has failed, or if its time is up.
+    fn conclude(&mut self, cx: &Context<'_>) -> Action<C> {
+        let attempt = self.attempt();
+        if let Some(error) = attempt.and_then(|attempt| attempt.failure.clone()) {
+            let has_alternative = self.has_alternative && worth_another(error.status());
+            return self.fail(error, has_alternative);
+        }
+        let is_answered = attempt.is_some_and(|attempt| attempt.is_answered(cx.now));
+        if self.interrupt.is_some() {
+            self.call(Call::Stop(Stop::Cancel), cx)
+        } else if self.has_news() || self.policy.is_overdue(is_answered, cx.now) {
+            self.call(Call::Stop(Stop::Timeout), cx)
+        } else {
+            Action::Wait(self.policy.next_look(cx.now))
+        }
+    }
+
+    fn why_stopped(
+        &self,
+        stopped: Stopped,
+        silence: Error,
+        holder: &str,
+        cx: &Context<'_>,
+    ) -> Error {
+        let (Some(attempt), None) = (self.attempt(), self.interrupt) else {
+            return cancelled_error();
+        };
+        let is_blocked = self.policy.is_impatient() && attempt.is_blocked();
+        if let Some(error) = attempt.failure.as_ref().filter(|_| stopped == Stopped::Ended) {
+            return error.clone();
+        }
+        if let Some(until) = self.pause_ends(cx.now).filter(|until| is_blocked || cx.now < *until) {
+            return pause_error(until.saturating_duration_since(cx.now), cx.settings.may_be_fixed);
+        }
+        let silence = (stopped == Stopped::Joining && !attempt.is_queued).then_some(silence);
+        let ahead = match attempt.ahead {
+            _ if self.blames_silence(cx) => Err(attempt.silence.describe()),
+            Some(ahead) => Ok(ahead),
+            None => Err("the timeout expired before the answers arrived".to_owned()),
+        };
+        let obstacle = attempt.obstacle.and_then(|obstacle| describe(obstacle, cx.now));
+        let holder = obstacle.unwrap_or_else(|| holder.to_owned());
+        self.policy.overdue(
+            cx.settings.names.channel(),
+            &holder,
+            is_blocked,
+            silence,
+            ahead,
+            cx.now,
+        )
+    }
+
+    fn blames_silence(&self, cx: &Context<'_>) -> bool {
+        let unavailable = cx.settings.timing.unavailable;
+        self.attempt()
+            .is_some_and(|its| its.silence.is_to_blame(its.ahead.is_some(), unavailable, cx.now))
+    }
+
+    /// In a pause, a member that comes first need not hold the lock. So what an earlier attempt has heard counts too.
+    pub(super) fn pause_ends(&self, now: Instant) -> Option<Instant> {
+        self.attempt().and_then(|attempt| attempt.deferred_until).or(self.policy.pause_ends(now))
+    }
+
+    fn fail(&mut self, error: Error, has_alternative: bool) -> Action<C> {
+        self.has_alternative = has_alternative;
+        let doubts_topology = doubts_topology(error.status());
+        self.diagnose(error, doubts_topology)
+    }
+
+    fn diagnose(&self, error: Error, doubts_topology: bool) -> Action<C> {
+        let connection = self.attempt().map(|attempt| attempt.connection.clone());
+        Action::Diagnose { error, connection, is_waiter: self.has_waited, doubts_topology }
+    }
+
+    fn after_failure(
+        &mut self,
+        error: Error,
+        remedy: Option<Remedy>,
+        cx: &mut Context<'_>,
+    ) -> Next {
+        if let Some(Remedy::OtherLogin) = remedy {
+            return Next::Retry(cx.now);
+        }
+        // Its own reservation may be in its way, or in that of the member that comes first. Then nobody would run the job.
+        if error.status() == Status::Locked
+            && cx.member.removals.may_have_blocked
+            && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
+        {
+            let unclear = orphan_error(cx.settings.names.channel());
+            return self.policy.postpone(unclear, cx.now + AFTER_ORPHAN);
+        }
+        let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);
+        let next = match deferred.and_then(|until| self.policy.defer(&error, until, cx.now)) {
+            Some(next) => next,
+            None => self.policy.failed(error.clone(), self.has_alternative, cx.now),
+        };
+        if let Some(Remedy::NewCredentials(pause)) = remedy {
+            return self.policy.postpone(error, cx.now + pause);
+        }
+        let status = error.status();
+        // Without these notices, the program would learn of the problem only at the end.
+        if matches!(next, Next::Retry(_)) && is_passing(status) {
+            if !self.has_alternative && self.stalled_by.replace(status) != Some(status) {
+                cx.notices.push_back(Notice::Stalled(error.clone()));
+            }
+            if self.trouble.replace(status) != Some(status) {
+                cx.notices.push_back(Notice::Trouble(error));
+            }
+        }
+        next
+    }
+}
+
+/// Whether an attempt can fail like this because the lock has moved. A doubt is costly: no lock of the client joins at that node
+/// until a new connection has asked for the slots.
+fn doubts_topology(status: Status) -> bool {
+    use Status::*;
+    !matches!(status, Locked | Timeout | Cancelled | Fence | TooManyFiles)
+}
+
+/// What holds the lock, for a message. `None` if it is over.
+fn describe(obstacle: Obstacle, now: Instant) -> Option<String> {
+    let (what, end) = match obstacle {
+        Obstacle::Period(end) => ("a period", end),
+        Obstacle::Pause(end) => ("a pause for holders to return to a new master", end),
+    };
+    Some(format!("{what} that ends in {}", describe_span(end.checked_duration_since(now)?)))
+}
+
+fn describe_span(span: Duration) -> String {
+    let seconds = span.as_secs();
+    match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, 0) => format!("{} ms", span.as_millis()),
+        (0, 0, seconds) => format!("{seconds}s"),
+        (0, minutes, seconds) => format!("{minutes}m {seconds}s"),
+        (hours, minutes, _) => format!("{hours}h {minutes}m"),
+    }
+}

@@ -1,0 +1,111 @@
+//! The plan for one membership of the lock channel.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::arrival::Arrival;
+use super::settings::Settings;
+use crate::connection::session::{
+    AttemptId, Comeback, Membership, Request, RequestObserver, Usage,
+};
+use crate::protocol::hold::Rules;
+use crate::protocol::{Contender, Entry, Hold, HolderId, Mode, Terms, Timing};
+
+/// How an attempt, or a holder that returns, joins the lock channel.
+pub struct Join {
+    /// The attempt.
+    pub attempt: AttemptId,
+    /// Only a connection with these terms and this usage will do.
+    pub kind: (Terms, Usage),
+    /// How long a new connection to the first address may take. `None` if only an open one will do.
+    pub connect_within: Option<Duration>,
+    /// When the acquire gives up if the server has not answered.
+    pub answer_by: Option<Instant>,
+    /// When the acquire gives up if others come first.
+    pub deadline: Option<Instant>,
+    pub(super) mode: Mode,
+    /// The member's id. For a holder that returns, that of its reservation.
+    pub id: HolderId,
+    pub(super) purpose: Purpose,
+}
+
+pub(super) enum Purpose {
+    Acquire { is_impatient: bool, expected: Expected },
+    Return { comeback: Comeback, entry: Box<Entry>, random: u64 },
+}
+
+/// What the latest acquires of a lock object have seen.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Expected {
+    pub(super) line: bool,
+    pub(super) timed_out: bool,
+    pub(super) crowd: bool,
+    /// Whether foreign members take turns.
+    pub(super) turn: bool,
+}
+
+impl Join {
+    /// Makes the membership. `entry` makes the reservation for the id of an acquire.
+    pub(crate) fn membership(
+        &self,
+        settings: &Settings,
+        observer: Arc<dyn RequestObserver>,
+        entry: impl FnOnce(HolderId, Mode) -> Entry,
+        clock: Arrival,
+        now: Instant,
+    ) -> Box<Membership> {
+        let (terms, usage) = self.kind;
+        let timing = |non_blocking| Timing { non_blocking, ..settings.timing };
+        let (contender, comeback) = match self.purpose {
+            Purpose::Acquire { is_impatient, expected } => {
+                let contender = Contender::new(self.id, self.mode, timing(is_impatient))
+                    .with_clock(clock.first_id())
+                    .until(self.deadline.map(|deadline| deadline.saturating_duration_since(now)));
+                (expected.prepare(contender), None)
+            }
+            // The old connection may still be there under the old id.
+            Purpose::Return { comeback, random, .. } => {
+                let id = clock.id(random, self.kind);
+                (Contender::new(id, self.mode, timing(false)).returning(), Some(comeback))
+            }
+        };
+        let (contender, names) = (contender.with_mutant(settings.mutant), settings.names.clone());
+        let is_new = comeback.is_none();
+        let tokens = settings.tokens.filter(|_| is_new);
+        let rules = Rules {
+            mode: self.mode,
+            terms,
+            unavailable: settings.timing.unavailable,
+            check_interval: settings.timing.check_interval,
+            reserves: usage != Usage::Plain,
+            fencing: tokens.is_some(),
+            has_periods: settings.has_periods,
+            period: Some(settings.hold_at_least).filter(|span| is_new && !span.is_zero()),
+        };
+        let mut hold = Hold::new(rules, contender.mutation());
+        if let Some(comeback) = comeback {
+            hold = hold.returning(comeback.confirmed);
+        }
+        let mut request = Request::new(observer, self.attempt, hold, tokens, now);
+        if rules.reserves {
+            let entry = match &self.purpose {
+                Purpose::Acquire { .. } => entry(self.id, self.mode),
+                Purpose::Return { entry, .. } => Entry::clone(entry),
+            };
+            request = request.reserving(entry, comeback);
+        }
+        Box::new(Membership::new(contender, self.kind, names, request, now))
+    }
+}
+
+impl Expected {
+    fn prepare(self, contender: Contender) -> Contender {
+        let contender = match (self.line, self.timed_out) {
+            (false, _) => contender,
+            (true, false) => contender.expecting_line(),
+            (true, true) => contender.expecting_long_line(),
+        };
+        let contender = if self.crowd { contender.expecting_crowd() } else { contender };
+        if self.turn { contender.expecting_turn() } else { contender }
+    }
+}

@@ -1,0 +1,711 @@
+//! The states of a lock object, and the changes between them.
+
+use std::collections::VecDeque;
+use std::mem::{replace, take};
+use std::time::{Duration, Instant};
+
+use super::acquire::{Acquire, Attempt, Context, Interrupt, Member, Resolving, Stage};
+use super::arrival::Arrival;
+use super::errors::{in_use_error, lost_error, not_held_error};
+use super::io::{Action, Call, HoldId, Input, Job, Notice, Now, Outbox};
+use super::join::{Expected, Join, Purpose};
+use super::period::Period;
+use super::release::{LateLeave, Release, Releasing, Stay};
+use super::retry::RetryPolicy;
+use super::returning::{self, Return};
+use super::settings::Settings;
+use super::time_limit::TimeLimit;
+use crate::base::error::{Error, Result, Status};
+use crate::base::loss::{Loss, LossReason};
+use crate::base::options::Wait;
+use crate::connection::session::{AttemptId, Comeback, Contention, Orphan, RequestEvent, Usage};
+use crate::protocol::hold::Deadline;
+use crate::protocol::{Entry, HolderId, Mode, Mutant, Terms};
+
+/// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
+/// every few seconds.
+const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
+
+/// One lock object. `C` is a connection.
+///
+/// After each call, the caller takes the [notices](Self::next_notice). A function that returns `true` asks it to wake
+/// all who drive a job or wait for a verification.
+pub struct Machine<C> {
+    pub(super) settings: Settings,
+    state: State<C>,
+    pub(super) member: Member,
+    expected: Expected,
+    /// The end of the latest turn of a foreign member, and whether the next acquire has yet to wait for it.
+    turn: Option<(Instant, bool)>,
+    pub(super) period: Option<Period>,
+    /// The time limit of the present hold.
+    pub(super) limit: Option<TimeLimit>,
+    pub(super) late_leaves: Vec<LateLeave<C>>,
+    pub(super) outbox: Outbox<C>,
+}
+
+enum State<C> {
+    Idle,
+    /// It is resolving, attempting or backing off.
+    Acquiring(Box<Acquire<C>>),
+    Held(Hold<C>),
+    /// The connection has ended, and a reservation keeps the lock.
+    Suspended(Hold<C>, Box<Return<C>>),
+    Releasing(Releasing<C>),
+    /// It stays until a release has returned the loss, or until the next acquire begins.
+    Lost(Loss),
+}
+
+struct Hold<C> {
+    connection: C,
+    token: Option<u64>,
+    since: Instant,
+    /// When the latest verification was sent that has come back.
+    verified: Option<Instant>,
+    /// Whether its times are shorter than at its grant.
+    is_shortened: bool,
+}
+
+/// What the program asks.
+impl<C: Clone> Machine<C> {
+    /// Makes an idle lock object.
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            settings,
+            state: State::Idle,
+            member: Member::default(),
+            expected: Expected::default(),
+            turn: None,
+            period: None,
+            limit: None,
+            late_leaves: Vec::new(),
+            outbox: Outbox { notices: VecDeque::new(), chores: VecDeque::new() },
+        }
+    }
+
+    /// The numbers by which it works.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Removes and returns the earliest change that the caller does not know yet.
+    pub fn next_notice(&mut self) -> Option<Notice> {
+        let next = self.outbox.notices.pop_front();
+        match next {
+            Some(Notice::Orphaned(_, ref orphan)) => self.member.removals.add(orphan),
+            // A holder has few notices, and there may be many holders. So free the memory.
+            None if self.is_held() => self.outbox.notices = VecDeque::new(),
+            _ => {}
+        }
+        next
+    }
+
+    /// Whether [`Job::Upkeep`] has work, now or later.
+    pub fn needs_upkeep(&self) -> bool {
+        matches!(self.state, State::Suspended(..))
+            || self.limit.is_some()
+            || !self.late_leaves.is_empty()
+            || !self.outbox.chores.is_empty()
+    }
+
+    /// Whether the removal of a reservation or of an unused period is under way.
+    pub fn is_removing(&self) -> bool {
+        !self.member.removals.are_done()
+    }
+
+    /// The member id of the latest attempt, also after its end.
+    pub fn latest_id(&self) -> Option<HolderId> {
+        self.member.id
+    }
+
+    /// The member id of the current acquire or hold.
+    pub fn id(&self) -> Option<HolderId> {
+        self.member.id.filter(|_| self.acquiring().is_some() || self.hold().is_some())
+    }
+
+    /// The connection of the current attempt or hold.
+    pub fn connection(&self) -> Option<&C> {
+        let attempt = || Some(&self.acquiring()?.attempt()?.connection);
+        self.hold().map(|hold| &hold.connection).or_else(attempt)
+    }
+
+    /// Whether it is held or suspended.
+    pub fn is_held(&self) -> bool {
+        self.hold().is_some()
+    }
+
+    /// The fencing token of the hold.
+    pub fn token(&self) -> Option<u64> {
+        self.hold()?.token
+    }
+
+    /// The loss, until a release or the next acquire.
+    pub fn loss(&self) -> Option<&Loss> {
+        if let State::Lost(loss) = &self.state { Some(loss) } else { None }
+    }
+
+    /// The attempt that holds the lock, and when the latest verification was sent that has come back.
+    ///
+    /// # Errors
+    /// `Lost` or `NotHeld`.
+    pub fn held(&self) -> Result<(AttemptId, Option<Instant>)> {
+        let hold =
+            self.hold().ok_or_else(|| self.loss().map_or_else(not_held_error, lost_error))?;
+        Ok((self.member.attempt, hold.verified))
+    }
+
+    /// Whether this acquire is in progress.
+    pub fn is_acquiring(&self, hold: HoldId) -> bool {
+        self.is_latest(Some(hold)) && self.acquiring().is_some()
+    }
+
+    /// Whether the current acquire knows that another member, or a reservation, comes first.
+    pub fn is_queued(&self) -> bool {
+        self.acquiring().and_then(Acquire::attempt).is_some_and(|attempt| attempt.is_queued)
+    }
+
+    /// How many waiters come before the current acquire, if it knows.
+    pub fn ahead(&self) -> Option<usize> {
+        self.acquiring()?.attempt()?.ahead
+    }
+
+    /// Since when the current acquire scans for silent members.
+    pub fn scans_since(&self) -> Option<Instant> {
+        self.acquiring()?.attempt()?.silence.since
+    }
+
+    /// The end of a new master's pause for which the current acquire waits.
+    pub fn deferred_until(&self, now: Instant) -> Option<Instant> {
+        self.acquiring()?.pause_ends(now).filter(|end| now < *end)
+    }
+
+    /// Whether the current acquire has had to back off, and no server has answered its join since.
+    pub fn is_stalled(&self) -> bool {
+        self.acquiring().is_some_and(|acquire| acquire.stalled_by.is_some())
+    }
+
+    /// Whether this acquire has to act, whatever the time is.
+    pub fn has_news(&self, hold: HoldId) -> bool {
+        !self.is_latest(Some(hold)) || self.acquiring().is_none_or(Acquire::has_news)
+    }
+
+    /// Tells the next acquire what other lock objects of the client have just met.
+    pub fn expect(&mut self, Contention { line, timeout, crowd }: Contention) {
+        self.expected.line |= line;
+        self.expected.timed_out |= timeout;
+        // Only a member learns of a new master's pause, and of the end of a period.
+        self.expected.crowd = crowd && !self.settings.reconnects() && !self.settings.has_periods;
+    }
+
+    /// Begins [`Job::Acquire`]. `random` has to differ from that of all other acquires.
+    ///
+    /// # Errors
+    /// `Active`: the lock object is in use.
+    pub fn acquire(
+        &mut self,
+        hold: HoldId,
+        mode: Mode,
+        wait: Wait,
+        arrival: Arrival,
+        random: u64,
+        now: Instant,
+    ) -> Result<()> {
+        if !matches!(self.state, State::Idle | State::Lost(_)) {
+            return Err(in_use_error());
+        }
+        let Settings { timing, connect_timeout, step, .. } = self.settings;
+        let patience = connect_timeout.saturating_add(timing.unavailable * 2);
+        let policy = RetryPolicy::new(wait, timing.non_blocking, patience, step, now);
+        self.expected.turn = self.turn.is_some_and(|(end, _)| now < end + TURNS_REMEMBERED);
+        let mut acquire = Box::new(Acquire::new(mode, policy, arrival, self.expected));
+        self.expected.timed_out = false;
+        if let Some((end, is_due)) = &mut self.turn
+            && take(is_due)
+            && acquire.policy.outlasts(*end)
+        {
+            acquire.stage = Stage::BackingOff(*end);
+        }
+        let attempt = AttemptId { hold: hold.0, number: 0 };
+        let (is_reader, removals) = (mode == Mode::Shared, self.member.removals);
+        self.member = Member { attempt, random, is_reader, removals, ..Member::default() };
+        self.period = None;
+        self.state = State::Acquiring(acquire);
+        Ok(())
+    }
+
+    /// Cancels the current acquire, if it is `only` or that is `None`. It may still get the lock.
+    pub fn cancel(&mut self, only: Option<HoldId>) -> bool {
+        self.is_latest(only) && self.interrupt(Interrupt::Cancel)
+    }
+
+    /// Cancels the current acquire, so that it cannot get the lock any more.
+    pub fn close(&mut self) -> bool {
+        self.interrupt(Interrupt::Close)
+    }
+
+    /// Ends the hold, if it is `only` or that is `None`. Returns the job that does the rest, if one is needed.
+    ///
+    /// # Errors
+    /// `Lost`, once, or `NotHeld`.
+    pub fn release(&mut self, only: Option<HoldId>, how: Release, now: Now) -> Result<Option<Job>> {
+        if !self.is_latest(only) {
+            return Err(not_held_error());
+        }
+        self.expire(now);
+        let has_run = matches!(how, Release::Plain | Release::Unconfirmed | Release::Confirmed(_));
+        let (how, reason) = match (how, self.lingers_until(now)) {
+            (Release::At(_), _) | (_, None) => (how, Stay::Grace),
+            (_, Some(end)) => (Release::At(end), Stay::in_period(self.period_storage())),
+        };
+        // After an ordinary release, nothing may give the period back.
+        self.period.take_if(|_| has_run);
+        if self.is_overdue(now) && !matches!(how, Release::At(_)) {
+            let message = "the server has not confirmed the lock within the session timeout";
+            self.desert(Loss { reason: LossReason::Unresponsive, message: message.to_owned() });
+        }
+        let (hold, returning) = match replace(&mut self.state, State::Idle) {
+            State::Held(hold) => (hold, None),
+            State::Suspended(hold, returning) => (hold, Some(returning)),
+            State::Lost(loss) => return Err(lost_error(&loss)),
+            other => {
+                self.state = other;
+                return Err(not_held_error());
+            }
+        };
+        self.limit = None;
+        self.outbox.notices.push_back(Notice::Unheld);
+        let (connection, attempt) = (hold.connection, self.member.attempt);
+        let Release::At(at) = how else {
+            self.state = State::Releasing(Releasing::new(how, connection, returning));
+            return Ok(Some(Job::Release(HoldId(attempt.hold))));
+        };
+        // A holder that is suspended stays away. Its reservation keeps others out until it expires.
+        if let Some(returning) = returning {
+            returning.give_up(connection.clone(), attempt, &mut self.outbox.chores);
+        }
+        if reason != Stay::Grace {
+            // A reader can acquire again in its own period. One member keeps others out as well as many.
+            self.end_lingering(now.instant);
+        }
+        self.late_leaves.push(LateLeave { connection, attempt, at, reason, grace_ends: None });
+        self.outbox.notices.push_back(Notice::Released);
+        Ok(None)
+    }
+
+    /// Ends a job that nobody can drive any more.
+    pub fn abort(&mut self, job: Job, why: &str, now: Instant) {
+        let error = Error::new(Status::Internal, why);
+        match (job, &self.state) {
+            (Job::Acquire(hold), _) if self.is_acquiring(hold) => self.fail(error, now),
+            (Job::Upkeep, state)
+                if matches!(state, State::Suspended(..)) || self.limit.is_some() =>
+            {
+                self.lose(Loss::of(LossReason::Internal, &error))
+            }
+            _ => {}
+        }
+        if job == Job::Upkeep {
+            self.late_leaves.clear();
+            self.outbox.chores.clear();
+        }
+    }
+
+    pub(super) fn is_latest(&self, only: Option<HoldId>) -> bool {
+        only.is_none_or(|hold| hold.0 == self.member.attempt.hold)
+    }
+
+    fn acquiring(&self) -> Option<&Acquire<C>> {
+        if let State::Acquiring(acquire) = &self.state { Some(acquire) } else { None }
+    }
+
+    fn hold(&self) -> Option<&Hold<C>> {
+        if let State::Held(hold) | State::Suspended(hold, _) = &self.state {
+            Some(hold)
+        } else {
+            None
+        }
+    }
+
+    fn interrupt(&mut self, interrupt: Interrupt) -> bool {
+        let State::Acquiring(acquire) = &mut self.state else { return false };
+        acquire.interrupt = acquire.interrupt.max(Some(interrupt));
+        true
+    }
+
+    /// The time until the deadline of a hold with a reservation. The session watches that of other holds.
+    fn time_left(&self, now: Now) -> Option<Duration> {
+        Deadline::after(self.member.confirmed, self.settings.terms).left(now.uptime)
+    }
+
+    fn is_overdue(&self, now: Now) -> bool {
+        self.settings.reconnects() && self.hold().is_some() && self.time_left(now).is_none()
+    }
+}
+
+/// What the driver and the connections report.
+impl<C: Clone> Machine<C> {
+    /// Takes the answer to the previous action of a job, and returns the next action.
+    pub fn step(&mut self, job: Job, input: Input, now: Now) -> Action<C> {
+        match job {
+            Job::Acquire(hold) => self.step_acquire(hold, input, now.instant),
+            Job::Release(hold) => self.step_release(hold, input, now.instant),
+            Job::Upkeep => self.step_upkeep(input, now),
+        }
+    }
+
+    /// Sets the terms of the next attempt, which may depend on what the client has learned of its servers.
+    pub fn renew_terms(&mut self, terms: impl FnOnce() -> Terms) {
+        if self.acquiring().is_some_and(|acquire| acquire.attempt().is_none()) {
+            self.settings.terms = terms();
+        }
+    }
+
+    /// Lets the hold go by these times if they are shorter. To believe for a shorter time is always safe.
+    pub fn shorten(&mut self, terms: Terms) -> bool {
+        let (State::Held(hold) | State::Suspended(hold, _)) = &mut self.state else { return false };
+        if terms.certain_for() >= self.settings.terms.certain_for()
+            || self.settings.mutant == Some(Mutant::KeepLongSession)
+        {
+            return false;
+        }
+        (self.settings.terms, hold.is_shortened) = (terms, true);
+        let call = Action::Call(hold.connection.clone(), self.member.attempt, Call::Shorten(terms));
+        self.outbox.chores.push_back(call);
+        self.outbox.notices.push_back(Notice::Shortened(terms));
+        true
+    }
+
+    /// Takes the number of the server's addresses. The answer to an earlier question is as good as that to the latest.
+    pub fn resolved(&mut self, found: Result<usize>, now: Instant) -> bool {
+        match &mut self.state {
+            State::Acquiring(acquire)
+                if matches!(acquire.stage, Stage::Resolving(Resolving::Asked(_))) =>
+            {
+                acquire.stage = Stage::Resolving(Resolving::Answered(found));
+            }
+            State::Suspended(_, returning) if returning.stage == returning::Stage::Resolving => {
+                match found {
+                    Ok(_) => returning.stage = returning::Stage::Resolved,
+                    Err(error) => returning.fail(error.to_string(), now),
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Notes the connection for a [`Join`], before it can report anything.
+    pub fn joins_on(&mut self, join: &Join, connection: C) {
+        match &mut self.state {
+            State::Acquiring(acquire) if join.attempt == self.member.attempt => {
+                acquire.stage = Stage::Attempting(Attempt::on(connection));
+            }
+            State::Suspended(_, returning) if join.attempt == self.member.attempt => {
+                returning.connection = Some(connection);
+            }
+            // The hold has ended while its return was connecting.
+            _ => self.outbox.chores.extend(returning::desert(connection, join.attempt)),
+        }
+    }
+
+    /// Notes that the removal of an orphan has ended.
+    pub fn removed(&mut self, attempt: AttemptId, orphan: &Orphan, now: Now) -> bool {
+        self.member.removals.end(orphan);
+        matches!(orphan, Orphan::Reservation(_))
+            && self.notify(attempt, RequestEvent::Unreserved, now)
+    }
+
+    /// Takes an event of a connection.
+    pub fn notify(&mut self, attempt: AttemptId, event: RequestEvent, now: Now) -> bool {
+        self.member.removals.note(attempt, &event);
+        let notices = &mut self.outbox.notices;
+        match (&mut self.state, event) {
+            (_, RequestEvent::Orphaned(entry)) => {
+                notices.push_back(Notice::Orphaned(attempt, Orphan::Reservation(entry)))
+            }
+            (_, RequestEvent::Period(storage)) => self.period_answered(attempt, storage, now),
+            _ if attempt != self.member.attempt => {}
+            (_, RequestEvent::BackOff(until)) => self.turn = Some((until, true)),
+            (_, RequestEvent::MetLine(line)) => self.expected.line = line,
+            (_, RequestEvent::Reaped(whom)) => notices.push_back(Notice::Reaped(whom)),
+            (_, RequestEvent::Renewed(at)) => return self.renew(at, now),
+            (State::Acquiring(_), RequestEvent::Granted { id, token }) => {
+                return self.grant(id, token, now);
+            }
+            // The program has not seen the grant, or has released the lock.
+            (State::Acquiring(_) | State::Releasing(_), RequestEvent::Away(_, entry)) => {
+                notices.push_back(Notice::Orphaned(attempt, Orphan::Reservation(entry)));
+            }
+            (State::Acquiring(acquire), event) => {
+                return acquire.notify(event, notices, &self.settings, now.instant);
+            }
+            (State::Held(_) | State::Suspended(..), event) => {
+                return self.notify_holder(event, now);
+            }
+            (State::Releasing(_), event) => return self.notify_release(event),
+            (State::Idle | State::Lost(_), _) => {}
+        }
+        false
+    }
+
+    fn notify_holder(&mut self, event: RequestEvent, now: Now) -> bool {
+        match (&mut self.state, event) {
+            (State::Held(hold) | State::Suspended(hold, _), RequestEvent::Verified(sent)) => {
+                hold.verified = Some(sent);
+                self.outbox.notices.push_back(Notice::Verified);
+            }
+            // The deadline has come during a try, which does not know why the earlier connections have ended.
+            (
+                State::Suspended(_, returning),
+                RequestEvent::Lost(Loss { reason: LossReason::Unresponsive, .. }),
+            ) => {
+                let loss = returning.loss();
+                self.lose(loss);
+            }
+            (
+                _,
+                RequestEvent::Lost(loss)
+                | RequestEvent::Away(loss @ Loss { reason: LossReason::Internal, .. }, _),
+            ) => {
+                self.lose(loss);
+            }
+            (State::Suspended(_, returning), RequestEvent::Away(cause, _)) => {
+                returning.fail(cause.message, now.instant)
+            }
+            (State::Suspended(_, returning), RequestEvent::Refused(error)) => {
+                returning.failure = Some(error.to_string())
+            }
+            (_, RequestEvent::Away(cause, entry)) => self.suspend(cause, entry, now.instant),
+            (_, RequestEvent::Back(id)) => self.resume(id, now),
+            _ => return false,
+        }
+        true
+    }
+
+    fn notify_release(&mut self, event: RequestEvent) -> bool {
+        let State::Releasing(releasing) = &mut self.state else { return false };
+        match event {
+            RequestEvent::Unreserved => releasing.is_confirmed = true,
+            // The end of a try to return says nothing about the reservation.
+            _ if releasing.was_suspended => return false,
+            RequestEvent::Departed => releasing.is_confirmed = true,
+            // The reservation proves the hold until its release.
+            RequestEvent::Unconfirmed(_) if self.settings.reconnects() => {
+                releasing.is_confirmed = true
+            }
+            RequestEvent::Lost(loss) | RequestEvent::Unconfirmed(loss) => self.lose(loss),
+            _ => return false,
+        }
+        true
+    }
+
+    fn step_acquire(&mut self, hold: HoldId, input: Input, now: Instant) -> Action<C> {
+        // Only this job ends its acquire with an error. So it was granted, even if the lock is released or lost by now.
+        let (true, State::Acquiring(acquire)) = (self.is_latest(Some(hold)), &mut self.state)
+        else {
+            return Action::End(Ok(()), None);
+        };
+        let (settings, member, notices) =
+            (&self.settings, &mut self.member, &mut self.outbox.notices);
+        let action = acquire.step(input, &mut Context { settings, member, notices, now });
+        if let Action::End(Err(error), _) = &action {
+            self.fail(error.clone(), now);
+        }
+        action
+    }
+
+    fn step_release(&mut self, hold: HoldId, input: Input, now: Instant) -> Action<C> {
+        let is_own = self.is_latest(Some(hold));
+        if let (true, State::Releasing(releasing)) = (is_own, &mut self.state) {
+            match releasing.step(input, self.member.attempt, &self.settings, &mut self.outbox, now)
+            {
+                Action::End(Err(error), _) if releasing.how == Release::Plain => {
+                    self.lose(Loss::of(LossReason::Unresponsive, &error));
+                }
+                end @ Action::End(..) => {
+                    self.state = State::Idle;
+                    self.outbox.notices.push_back(Notice::Released);
+                    return end;
+                }
+                action => return action,
+            }
+        }
+        let Some(error) = self.loss().filter(|_| is_own).map(lost_error) else {
+            // Another thread has taken the loss, or has acquired the lock again.
+            let error = Error::new(Status::Lost, "the lock was lost while it was released");
+            return Action::End(Err(error), None);
+        };
+        self.state = State::Idle;
+        Action::End(Err(error), None)
+    }
+
+    fn step_upkeep(&mut self, input: Input, now: Now) -> Action<C> {
+        self.expire(now);
+        let left = self.time_left(now);
+        if let State::Suspended(_, returning) = &mut self.state {
+            if let Input::NotJoined(error) = input {
+                returning.fail(error.to_string(), now.instant);
+            }
+            if left.is_none() {
+                let loss = returning.loss();
+                self.lose(loss);
+            }
+        }
+        let due = self.late_leaves.extract_if(.., |leave| leave.due() <= now.instant);
+        self.outbox
+            .chores
+            .extend(due.map(|its| Action::Call(its.connection, its.attempt, Call::Leave)));
+        if let Some(chore) = self.outbox.chores.pop_front() {
+            return chore;
+        }
+        let expiry = self.limit.map(|limit| now.instant + limit.left(now));
+        let next_end = self.late_leaves.iter().map(LateLeave::due).chain(expiry).min();
+        match left.and_then(|left| self.step_return(left, now.instant)) {
+            Some(Action::Wait(until)) => Action::Wait(until.into_iter().chain(next_end).min()),
+            Some(action) => action,
+            None if next_end.is_some() => Action::Wait(next_end),
+            None => Action::End(Ok(()), None),
+        }
+    }
+
+    fn step_return(&mut self, left: Duration, now: Instant) -> Option<Action<C>> {
+        let State::Suspended(hold, returning) = &mut self.state else { return None };
+        let (settings, member) = (&self.settings, &mut self.member);
+        let token = hold.token.zip(self.settings.tokens);
+        let comeback = Comeback { confirmed: member.confirmed, since: hold.since, token };
+        Some(returning.step(left, now, |entry, limit| {
+            Action::Join(Join {
+                attempt: member.attempt,
+                kind: (settings.terms, Usage::Returning),
+                connect_within: Some(limit),
+                answer_by: None,
+                deadline: None,
+                mode: entry.mode,
+                id: entry.id,
+                purpose: Purpose::Return {
+                    comeback,
+                    entry: Box::new(entry.clone()),
+                    random: member.draw(),
+                },
+            })
+        }))
+    }
+}
+
+/// The changes of state.
+impl<C: Clone> Machine<C> {
+    fn fail(&mut self, error: Error, now: Instant) {
+        // An acquire that gives up at once has not waited.
+        let waited = self.acquiring().and_then(|acquire| acquire.waited(now));
+        let waited = waited.filter(|_| error.status() != Status::Locked);
+        self.expected.timed_out = error.status() == Status::Timeout;
+        self.state = State::Idle;
+        self.outbox.notices.push_back(Notice::Failed(error, waited));
+    }
+
+    fn grant(&mut self, id: HolderId, token: Option<u64>, now: Now) -> bool {
+        let Some((acquire, attempt)) = self.acquiring().and_then(|its| Some((its, its.attempt()?)))
+        else {
+            return false;
+        };
+        let is_closed = acquire.interrupt == Some(Interrupt::Close);
+        let (waited, is_hand_over) = (acquire.waited(now.instant), attempt.is_hand_over);
+        let connection = attempt.connection.clone();
+        let span = Some(self.settings.hold_at_least).filter(|span| !span.is_zero());
+        self.period = span.map(|span| Period::new(span, id, true, now));
+        if is_closed {
+            let removal = self.give_period_back(Some(HoldId(self.member.attempt.hold)), now);
+            self.outbox.chores.extend(removal.flatten());
+            return false;
+        }
+        self.state = State::Held(Hold {
+            connection,
+            token,
+            since: now.instant,
+            verified: None,
+            is_shortened: false,
+        });
+        self.member.id = Some(id);
+        self.limit_hold(self.settings.hold_at_most, now.uptime);
+        self.outbox.notices.push_back(Notice::Granted { waited, is_hand_over });
+        true
+    }
+
+    fn renew(&mut self, at: Duration, now: Now) -> bool {
+        // The session's clock is from before its read. A hold whose deadline has passed must not come back.
+        if !self.is_overdue(now) {
+            self.member.confirmed = self.member.confirmed.max(at);
+            self.outbox.notices.push_back(Notice::Renewed(at));
+            return false;
+        }
+        let cause = Loss {
+            reason: LossReason::Unresponsive,
+            message: "the process has stalled".to_owned(),
+        };
+        self.desert(match &self.state {
+            State::Suspended(_, returning) => returning.loss(),
+            _ => returning::late_loss(&cause, None),
+        });
+        true
+    }
+
+    fn suspend(&mut self, cause: Loss, entry: Entry, now: Instant) {
+        self.state = match replace(&mut self.state, State::Idle) {
+            State::Held(hold) => {
+                self.outbox.notices.push_back(Notice::Suspended(cause.clone()));
+                State::Suspended(hold, Box::new(Return::new(entry, cause, now)))
+            }
+            other => other,
+        };
+    }
+
+    fn resume(&mut self, id: HolderId, now: Now) {
+        self.state = match replace(&mut self.state, State::Idle) {
+            State::Suspended(mut hold, returning) => {
+                if let Some(new) = returning.connection {
+                    let old = replace(&mut hold.connection, new);
+                    self.outbox.chores.push_back(Action::Call(
+                        old,
+                        self.member.attempt,
+                        Call::StopLingering,
+                    ));
+                }
+                self.outbox.notices.push_back(Notice::Resumed(
+                    now.instant.saturating_duration_since(returning.since),
+                ));
+                self.member.id = Some(id);
+                // The try may have begun with the longer times.
+                if hold.is_shortened {
+                    let (on, call) = (hold.connection.clone(), Call::Shorten(self.settings.terms));
+                    self.outbox.chores.push_back(Action::Call(on, self.member.attempt, call));
+                }
+                self.send_period_again(&hold.connection, id, now);
+                State::Held(hold)
+            }
+            other => other,
+        };
+    }
+
+    /// Loses a hold whose connection still believes in it.
+    fn desert(&mut self, loss: Loss) {
+        if let State::Held(hold) = &self.state {
+            let desert = Action::Call(hold.connection.clone(), self.member.attempt, Call::Desert);
+            self.outbox.chores.push_back(desert);
+        }
+        self.lose(loss);
+    }
+
+    pub(super) fn lose(&mut self, loss: Loss) {
+        self.limit = None;
+        let Outbox { notices, chores } = &mut self.outbox;
+        match replace(&mut self.state, State::Lost(loss.clone())) {
+            State::Releasing(releasing) => chores.push_back(Action::Discard(releasing.connection)),
+            State::Suspended(hold, returning) => {
+                returning.give_up(hold.connection, self.member.attempt, chores);
+                notices.push_back(Notice::Unheld);
+            }
+            _ => notices.push_back(Notice::Unheld),
+        }
+        notices.push_back(Notice::Lost(loss));
+    }
+}

@@ -1,0 +1,100 @@
+//! A holder whose connection has ended. It tries one new connection after the other, until the server confirms its
+//! reservation.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use super::io::{Action, Call};
+use crate::base::loss::Loss;
+use crate::connection::session::AttemptId;
+use crate::protocol::Entry;
+
+/// The time between two tries. The first one begins at once.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Which part of the time until the deadline one step of connecting may take. The system repeats a lost first packet only
+/// after a second.
+const CONNECT_PART: u32 = 3;
+
+/// The way back of a suspended holder.
+pub(super) struct Return<C> {
+    pub(super) entry: Entry,
+    pub(super) since: Instant,
+    pub(super) stage: Stage,
+    /// The connection of the latest try.
+    pub(super) connection: Option<C>,
+    /// Why the hold's connection has ended, and why the latest try has failed.
+    cause: Loss,
+    pub(super) failure: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The next try begins at this time.
+    BackingOff(Instant),
+    /// It has doubted what the client knows, and asks for the addresses next.
+    Doubting,
+    Resolving,
+    Resolved,
+    Attempting,
+}
+
+impl<C: Clone> Return<C> {
+    pub(super) fn new(entry: Entry, cause: Loss, now: Instant) -> Self {
+        let stage = Stage::BackingOff(now);
+        Self { entry, since: now, stage, connection: None, cause, failure: None }
+    }
+
+    /// The next action, with this time `left` until the deadline. `join` makes the one that joins within a time.
+    pub(super) fn step(
+        &mut self,
+        left: Duration,
+        now: Instant,
+        join: impl FnOnce(&Entry, Duration) -> Action<C>,
+    ) -> Action<C> {
+        let (stage, action) = match self.stage {
+            Stage::BackingOff(until) if now < until => {
+                (self.stage, Action::Wait(Some(until.min(now + left))))
+            }
+            Stage::BackingOff(_) => (Stage::Doubting, Action::Distrust(self.connection.take())),
+            Stage::Doubting => (Stage::Resolving, Action::Resolve),
+            Stage::Resolved => {
+                (Stage::Attempting, join(&self.entry, (left / CONNECT_PART).max(PAUSE)))
+            }
+            Stage::Resolving | Stage::Attempting => (self.stage, Action::Wait(Some(now + left))),
+        };
+        self.stage = stage;
+        action
+    }
+
+    /// Notes that the latest try has failed.
+    pub(super) fn fail(&mut self, why: String, now: Instant) {
+        (self.failure, self.stage) = (Some(why), Stage::BackingOff(now + PAUSE));
+    }
+
+    /// The loss if the holder does not get back in time.
+    pub(super) fn loss(&self) -> Loss {
+        late_loss(&self.cause, self.failure.as_deref())
+    }
+
+    /// Ends the memberships on the hold's connection, and on that of the latest try.
+    pub(super) fn give_up(self, old: C, attempt: AttemptId, chores: &mut VecDeque<Action<C>>) {
+        chores.push_back(Action::Call(old, attempt, Call::Desert));
+        if let Some(connection) = self.connection {
+            chores.extend(desert(connection, attempt));
+        }
+    }
+}
+
+/// Ends a try that is not wanted any more.
+pub(super) fn desert<C: Clone>(connection: C, attempt: AttemptId) -> [Action<C>; 2] {
+    [Action::Call(connection.clone(), attempt, Call::Desert), Action::Discard(connection)]
+}
+
+/// The loss of a hold with a reservation at its deadline.
+pub(super) fn late_loss(Loss { reason, message }: &Loss, failure: Option<&str>) -> Loss {
+    let failure = failure.map(|why| format!(": {why}")).unwrap_or_default();
+    let message =
+        format!("{message}; no master has confirmed the lock within the session timeout{failure}");
+    Loss { reason: *reason, message }
+}

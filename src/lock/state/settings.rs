@@ -1,0 +1,106 @@
+//! The numbers by which a lock object works.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::options::LockOptions;
+use crate::connection::session::Usage;
+use crate::protocol::{Mutant, Names, Terms, Timing, Tokens};
+
+/// The time between two counts of the first waiter.
+const COUNT_EVERY: Duration = Duration::from_millis(22);
+/// How long a contender waits for answers to its first ping before it asks again.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// How many waiters stay on the lock channel. A called waiter needs three round trips to join and to ping, and a
+/// hand-over takes one.
+const CHANNEL_WAITERS: u32 = 3;
+/// Into how many steps the unavailable timeout is divided. A step should be at least one round trip.
+const STEPS: u32 = 4;
+/// The least time for an answer. A lost packet, which TCP sends again, must not look like a lost lock.
+const LEAST_ANSWER_LIMIT: Duration = Duration::from_secs(1);
+
+/// What the machine knows of a lock and its client.
+pub struct Settings {
+    /// The lock's channels and keys.
+    pub names: Arc<Names>,
+    /// The times by which it is held.
+    pub terms: Terms,
+    /// The times of its contenders.
+    pub timing: Timing,
+    /// How long the server has for each step of a first attempt, even if the time of the acquire is up.
+    pub step: Duration,
+    /// How many steps it takes to find the server's addresses.
+    pub steps_to_resolve: u32,
+    /// How often an acquire tries again at once when a cluster redirects it.
+    pub hops: u8,
+    /// Whether the URL could have the parameter `fixed_server`, and has not.
+    pub may_be_fixed: bool,
+    /// A known fault, for the simulator.
+    pub mutant: Option<Mutant>,
+    pub(super) connect_timeout: Duration,
+    pub(super) hold_at_least: Duration,
+    pub(super) hold_at_most: Duration,
+    /// Whether an acquire needs the server's word that no period runs.
+    pub(super) has_periods: bool,
+    /// Whether a released hold stays a member until the end of a period that the server keeps.
+    pub(super) lingers: bool,
+    /// Whether it is the gate of a semaphore, whose recipe acts on a scan.
+    pub(super) is_gate: bool,
+    pub(super) tokens: Option<Tokens>,
+    pub(super) usage: Usage,
+}
+
+impl Settings {
+    /// The settings for a lock at a single server.
+    pub fn new(names: Arc<Names>, options: &LockOptions, connect_timeout: Duration) -> Self {
+        let timed = Tokens::Timed { expiry: options.fencing_expiry };
+        Self {
+            names,
+            terms: options.terms(),
+            timing: Timing {
+                count_every: COUNT_EVERY,
+                ask_again: ASK_AGAIN.min(options.unavailable_timeout),
+                unavailable: options.unavailable_timeout,
+                check_interval: options.check_interval,
+                channel_waiters: CHANNEL_WAITERS,
+                non_blocking: options.fail_when_locked,
+            },
+            step: options.unavailable_timeout / STEPS,
+            steps_to_resolve: 1,
+            hops: 0,
+            may_be_fixed: false,
+            mutant: None,
+            connect_timeout,
+            hold_at_least: options.hold_at_least,
+            hold_at_most: options.hold_at_most,
+            has_periods: options.has_periods(),
+            lingers: options.linger,
+            is_gate: options.is_gate,
+            tokens: options
+                .fencing_clock
+                .then_some(timed)
+                .or(options.fencing.then_some(Tokens::Counted)),
+            usage: if options.reconnect { Usage::Reserving } else { Usage::Plain },
+        }
+    }
+
+    /// What the ids of its members announce. A waiter at the gate of a semaphore may be the next holder of a permit.
+    pub(super) fn announced(&self) -> (Terms, Usage) {
+        (self.terms, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
+    }
+
+    pub(super) fn reconnects(&self) -> bool {
+        self.usage != Usage::Plain
+    }
+
+    /// How long to wait for the server's answer before the lock counts as lost.
+    pub(crate) fn answer_limit(&self) -> Duration {
+        self.timing.unavailable.max(LEAST_ANSWER_LIMIT)
+    }
+
+    /// How old the confirmed time can be while the lock is certainly held. Even waiters that do not read announcements
+    /// end a connection only after twice this time of silence.
+    pub(crate) fn doubtless_age(&self) -> Duration {
+        self.timing.unavailable.min(self.terms.certain_for()) / 2
+    }
+}

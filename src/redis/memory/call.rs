@@ -1,0 +1,111 @@
+//! The scripts of the line (`src/redis/scripts/call.lua` and `src/redis/scripts/call_strays.lua`), for servers without Lua.
+
+use crate::redis::resp::reply::COUNT_LIMIT;
+
+/// The commands that the scripts use.
+pub trait ScriptHost {
+    /// `PUBSUB NUMSUB`
+    fn subscribers(&self, channel: &[u8]) -> u64;
+    /// `PUBLISH`
+    fn send(&mut self, channel: &[u8], payload: &[u8]);
+    /// `draw_ticket` of `src/redis/scripts/tickets.lua`
+    fn draw(&mut self, key: &[u8]) -> u64;
+}
+
+/// The level of the largest blocks of tickets, and how many of them are searched on each side of the own one.
+const TOP: u64 = 4;
+const REACH: u64 = 4;
+
+/// Runs `call.lua` with the words that follow it in `EVAL`. Returns `None` if they are not those of a call.
+pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>> {
+    let (key, arguments) = match words {
+        [b"1", key, arguments @ ..] => (Some(key), arguments),
+        [b"0", arguments @ ..] => (None, arguments),
+        _ => return None,
+    };
+    let [line, seats, channel, before, come, wait, numbers @ ..] = arguments else {
+        return None;
+    };
+    let numbers: Vec<u64> = numbers.iter().copied().map(number).collect::<Option<_>>()?;
+    let [most_seats, longest, count, own, passed, until] = numbers[..] else { return None };
+    let mut reply = [line, seats, channel].map(|channel| host.subscribers(channel)).to_vec();
+    let is_over = |count, most| count > most && count < COUNT_LIMIT;
+    let is_full = most_seats == 0 || is_over(reply[1], most_seats - 1);
+    if reply[0] == 0
+        || is_over(reply[0], longest)
+        || host.subscribers(before) > 0
+        || is_full && wait.is_empty()
+    {
+        return Some(reply);
+    }
+    let own = if own == 0 { host.draw(key?) } else { own };
+    if own >= 1 << 52 {
+        return Some(reply);
+    }
+    let name = block_names(seats)?;
+    let middle = own >> (4 * TOP);
+    let first = |host: &_, from| {
+        let has_waiter = |level, block| ScriptHost::subscribers(host, &name(level, block)) > 0;
+        let mut blocks = middle.saturating_sub(REACH)..=middle + REACH;
+        blocks.find_map(|block| lowest(&has_waiter, TOP, block, from))
+    };
+    let Some(head) = first(host, 1) else { return Some(reply) };
+    let start = if head == passed { first(host, until) } else { Some(head) };
+    let Some(start) = start else { return Some(reply) };
+    if is_full {
+        host.send(&name(0, start), wait);
+        return Some(reply);
+    }
+    let mut last = start;
+    for left in (0..count).rev() {
+        host.send(&name(0, last), come);
+        match (left > 0 && last != own).then(|| first(host, last + 1)).flatten() {
+            Some(next) => last = next,
+            None => break,
+        }
+    }
+    reply.extend([head, start, last]);
+    Some(reply)
+}
+
+/// Runs `call_strays.lua` with the words that follow it in `EVAL`. Returns whether it has told the line.
+pub fn run_call_strays(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<bool> {
+    let &[b"1", key, line, seats, drawn] = words else { return None };
+    let (drawn, waiters, name) = (number(drawn)?, host.subscribers(line), block_names(seats)?);
+    if waiters == 0 || drawn / 16 % waiters.div_ceil(16) > 0 {
+        return Some(false);
+    }
+    let blocks = (1..=TOP).flat_map(|level| {
+        let own = (drawn + waiters + 32) >> (4 * level);
+        let first = if level < TOP { own - own % 16 } else { own.saturating_sub(REACH) };
+        (first..own).map(move |block| (level, block))
+    });
+    if blocks.map(|(level, block)| host.subscribers(&name(level, block))).sum::<u64>() >= waiters {
+        return Some(false);
+    }
+    let latest = host.draw(key);
+    let message = format!(r#"{{"line":"counter","ticket":{latest},"waiters":{waiters}}}"#);
+    host.send(line, message.as_bytes());
+    Some(true)
+}
+
+fn number(word: &[u8]) -> Option<u64> {
+    std::str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// Returns a function that names the channel of a block, by its level and its number.
+fn block_names(seats: &[u8]) -> Option<impl Fn(u64, u64) -> Vec<u8>> {
+    let stem = seats.get(..seats.len().checked_sub(16)?)?;
+    Some(move |level, block| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat())
+}
+
+/// Returns the lowest ticket of a block that has a waiter, from the ticket `from` on.
+fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u64) -> Option<u64> {
+    if block < from >> (4 * level) || !has_waiter(level, block) {
+        return None;
+    }
+    match level {
+        0 => Some(block),
+        _ => (0..16).find_map(|part| lowest(has_waiter, level - 1, block * 16 + part, from)),
+    }
+}

@@ -1,0 +1,58 @@
+//! The commands of the line: tickets and calls. `src/redis/memory/call.rs` has their scripts in Rust.
+
+use super::answer::Expect;
+use super::commands::{Commands, words};
+use super::writer::Word;
+use crate::base::lua::{Script, lua};
+use crate::protocol::{Call, Cause, Names, Ticket, wire};
+
+/// Draws a ticket, and lets the counter expire.
+pub(crate) static DRAW_TICKET: Script = Script::new(lua!("tickets.lua", "draw_ticket.lua"));
+/// Carries out a [`Call`].
+pub(crate) static CALL: Script = Script::new(lua!("tickets.lua", "call.lua"));
+/// Tells the line the [`Counter`](crate::protocol::Counter), if it has tickets of another one.
+pub(crate) static CALL_STRAYS: Script = Script::new(lua!("tickets.lua", "call_strays.lua"));
+
+/// The first ticket is a reason to look for strays, and then one ticket in this many.
+const TEND_EVERY: u64 = 16;
+
+impl Commands {
+    /// Draws a ticket.
+    pub(crate) fn draw_ticket(&mut self, names: &Names) {
+        self.eval(Expect::Ticket, &DRAW_TICKET, words![names.ticket_key()], &[]);
+    }
+
+    /// Looks for waiters with tickets of another counter, which calls would never reach.
+    pub(crate) fn keep_counter(&mut self, names: &Names, drawn: Ticket) {
+        if drawn.0 % TEND_EVERY != 1 {
+            return;
+        }
+        let arguments = words![names.line(), names.seats(), drawn.0];
+        self.eval(Expect::BestEffort, &CALL_STRAYS, words![names.ticket_key()], arguments);
+    }
+
+    /// Calls the first waiter in the line if a seat is free, in one atomic step.
+    pub(crate) fn call(&mut self, names: &Names, own: Option<Ticket>, call: Call) {
+        let come = wire::write_come(call.come);
+        let (passed, resume) = call.come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
+        let own = own.map_or(0, |ticket| ticket.0);
+        let wait = if call.cause == Cause::Joined {
+            wire::write_wait(call.come.after)
+        } else {
+            Vec::new()
+        };
+        let longest = if call.cause == Cause::Entered { Cause::NEW_LINE } else { Ticket::LIMIT };
+        // No waiter has the last ticket.
+        let before =
+            Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
+        // A cluster refuses a script whose key has left a moving slot, and waiters that are refused leave the line.
+        let keys: &[_] = if own == 0 { words![names.ticket_key()] } else { &[] };
+        let arguments: [&[_]; 4] = [
+            words![names.line(), names.seats(), names.channel(), names.ticket_channel(before)],
+            words![&*come, &*wait],
+            words![u64::from(call.seats), longest, u64::from(call.count)],
+            words![own, passed, resume],
+        ];
+        self.evalsha(Expect::Called, &CALL, keys, &arguments.concat());
+    }
+}

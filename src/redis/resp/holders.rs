@@ -1,0 +1,58 @@
+//! What a waiter for a semaphore with reservations asks about its holders. It is no member of their locks.
+
+use std::time::Duration;
+
+use super::answer::Said;
+use super::commands::Commands;
+use super::pause::PauseLeft;
+use crate::protocol::{HolderId, Mode, Names, announced_in};
+use crate::redis::reservations::PERIOD_FIELD;
+
+/// The answers.
+#[derive(Debug, Default)]
+pub struct Holders {
+    /// The longest time that a holder announces.
+    pub(crate) longest: Option<Duration>,
+    /// How many permits are certainly held.
+    pub(crate) held: usize,
+    /// For how long the semaphore still pauses at a new master.
+    pub(crate) pause: Duration,
+}
+
+impl Commands {
+    /// Sends the questions for the [`Holders`] of the semaphore with this gate and these slots.
+    pub(crate) fn ask_holders(&mut self, gate: &Names, slots: &[Names]) {
+        // A pause is recorded at the size of the waiter that has met it, which can be another one. The first slot has it too.
+        for paused in [gate.size(), slots.first()] {
+            self.ask_pause(paused.unwrap_or(gate));
+        }
+        for slot in slots {
+            self.question(&["HGETALL", &slot.reservation_key(Mode::Exclusive).to_string()]);
+        }
+    }
+}
+
+impl Holders {
+    pub(crate) fn read(mut answers: Vec<Said>) -> Self {
+        let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
+        // In a pause, entries of earlier terms may be of holders that have released.
+        let record = answers.get(1).cloned().and_then(Said::text).unwrap_or_default();
+        let term = record.split(' ').next().unwrap_or_default();
+        let pauses = answers.as_chunks().0.iter().map(|it| PauseLeft::read(it.clone()).longest());
+        let mut holders = Self { pause: pauses.max().unwrap_or_default(), ..Self::default() };
+        for entries in slots {
+            let mut is_held = false;
+            for (field, entry) in entries.pairs().into_iter().filter_map(texts) {
+                let id = HolderId::parse(&field);
+                holders.longest = holders.longest.max(id.and_then(|id| announced_in(id.0)));
+                is_held |= field == PERIOD_FIELD || id.is_some() && entry.starts_with(term);
+            }
+            holders.held += usize::from(is_held);
+        }
+        holders
+    }
+}
+
+fn texts((field, entry): (Said, Said)) -> Option<(String, String)> {
+    field.text().zip(entry.text())
+}

@@ -1,0 +1,63 @@
+//! Asks for how long a lock still pauses at a new master. `docs/internals/protocol.md`, section 6, has the keys.
+
+use std::time::Duration;
+
+use super::answer::{Expect, Said};
+use super::commands::Commands;
+use crate::protocol::{Mode, Names};
+use crate::redis::reservations::PAUSE_FIELD;
+
+/// What is left of a pause that members have met. Both times are zero if there is none, or if the user may not ask.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PauseLeft {
+    /// By the members' own times.
+    pub(crate) own: Duration,
+    /// By the longer times of a holder that a member has met. It keeps all members out.
+    pub(crate) stored: Duration,
+    /// The time of the answer, in milliseconds since 1970 by the server's clock.
+    pub(crate) now_ms: u64,
+}
+
+impl PauseLeft {
+    /// How many answers [`Commands::ask_pause`] gets.
+    pub(crate) const ANSWERS: usize = 3;
+
+    /// Reads these answers.
+    pub(crate) fn read([time, record, entries]: [Said; Self::ANSWERS]) -> Self {
+        let Some(now) = millis_of(time) else { return Self::default() };
+        let left = |text: Option<String>| {
+            let end: Option<u64> = text.and_then(|text| text.split(' ').nth(1)?.parse().ok());
+            Duration::from_millis(end.unwrap_or(0).saturating_sub(now))
+        };
+        let is_pause = |(field, _): &(Said, Said)| *field == Said::Text(PAUSE_FIELD.to_owned());
+        let field = entries.pairs().into_iter().find(is_pause);
+        let stored = left(field.and_then(|(_, value)| value.text()));
+        Self { own: left(record.text()), stored, now_ms: now }
+    }
+
+    /// The time until all members can have the lock.
+    pub(crate) fn longest(self) -> Duration {
+        self.own.max(self.stored)
+    }
+}
+
+/// Reads the reply to `TIME`.
+pub(crate) fn millis_of(time: Said) -> Option<u64> {
+    let (seconds, micros) = time.pairs().pop()?;
+    let number = |said: Said| said.text()?.parse::<u64>().ok();
+    number(seconds)?.checked_mul(1_000)?.checked_add(number(micros)? / 1_000)
+}
+
+impl Commands {
+    /// Sends the questions for a [`PauseLeft`].
+    pub(crate) fn ask_pause(&mut self, names: &Names) {
+        self.question(&["TIME"]);
+        self.question(&["GET", &names.pause_key().to_string()]);
+        self.question(&["HGETALL", &names.reservation_key(Mode::Exclusive).to_string()]);
+    }
+
+    /// Removes the stored pause, as a question. The record stays: by it the members know not to store the pause again.
+    pub(crate) fn end_stored_pause(&mut self, names: &Names) {
+        self.remove_field(Expect::Question, names, Mode::Exclusive, PAUSE_FIELD, None);
+    }
+}

@@ -1,0 +1,65 @@
+//! Asks for how long a server has been the master, as a claim would count it. Unlike a claim, this starts no clock.
+
+use std::time::{Duration, Instant};
+
+use super::claims::Claims;
+use super::dialogue::Dialogue;
+use super::fixed_server::was_replica;
+use crate::base::error::Result;
+use crate::protocol::{Mutation, Names};
+use crate::redis::reservations::{AgeSource, Quorum, Replication, clock_key};
+use crate::redis::resp::{Commands, field, millis_of};
+
+impl Dialogue<'_> {
+    /// Returns the least age that a claim for this lock would go by. `None` if the server does not tell its time or its term.
+    pub(crate) fn age_of_master(
+        &mut self,
+        names: &Names,
+        quorum: Option<Quorum>,
+    ) -> Result<Option<Duration>> {
+        let mut term = Claims::new(self.server()).term;
+        let common = Names::master_key(names.slot());
+        let own = self.server().way().map(|way| clock_key(&way, &common, Mutation::default()));
+        let mut keys = Vec::from_iter(own.into_iter().chain([common]));
+        let mut commands = Commands::default();
+        commands.question(&["TIME"]);
+        let is_fixed = matches!(term.source(), AgeSource::Uptime);
+        commands.question(&["INFO", if is_fixed { "all" } else { "server" }]);
+        commands.question(&["INFO", "replication"]);
+        let is_node = matches!(term.source(), AgeSource::Node(_));
+        if let AgeSource::Node(anchors) = term.source() {
+            keys.extend(anchors.iter().map(|slot| Names::master_key(Some(*slot))));
+            commands.question(&["CLUSTER", "INFO"]);
+        }
+        keys.iter().for_each(|key| commands.question(&["GET", key]));
+        self.send(commands);
+
+        let now_ms = millis_of(self.answer()?);
+        let mut text = || self.answer().map(|said| said.text().unwrap_or_default());
+        let (server, replication) = (text()?, text()?);
+        let cluster = if is_node { text()? } else { String::new() };
+        let clocks = keys.iter().map(|_| text()).collect::<Result<Vec<_>>>()?;
+        let id = field(&replication, "master_replid").or_else(|| field(&server, "run_id"));
+        let (Some(now_ms), Some(id)) = (now_ms, id) else { return Ok(None) };
+
+        let uptime = field(&server, "uptime_in_seconds").and_then(|it| it.parse::<u64>().ok());
+        let replies = term.age_replies();
+        // The server subtracts whole seconds.
+        replies.uptime = Duration::from_secs(uptime.unwrap_or(0).saturating_sub(1));
+        if is_fixed && was_replica(&server) {
+            replies.uptime = Duration::ZERO;
+        }
+        replies.never_stood = !cluster.is_empty() && !cluster.contains("auth-req_sent");
+        let was_promoted = field(&replication, "second_repl_offset") != Some("-1");
+        let now = Instant::now();
+        term.set_quorum(quorum);
+        // There was no claim, so there is no verdict.
+        let _ = term.conclude(Some(Replication { id, was_promoted }), now);
+        let assumed = term.assume(now);
+        let age = |clock: &String| {
+            let (_, since) = clock.split_once(' ').filter(|(its, _)| *its == assumed.term)?;
+            now_ms.checked_sub(since.parse().ok()?).map(Duration::from_millis)
+        };
+        Ok(Some(clocks.iter().filter_map(age).chain(assumed.proven_age).max().unwrap_or_default()))
+    }
+}

@@ -1,0 +1,323 @@
+//! Decides what each claim for a reservation has to ask, and judges the master's term by the replies. `docs/internals/protocol.md`,
+//! section 6, has the rules.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use redis::{ServerError, Value};
+
+use super::fixed_server::{FixedServer, has_replicas, never_followed, was_replica};
+use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
+use super::look::Looking;
+use super::memory_policy::MemoryPolicy;
+use super::node_timeout::NodeTimeout;
+use super::server::{Kind, Server};
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::{Claim, Entry, HolderId, Mutant, Names, Verdict};
+use crate::redis::reservations::{ANCHOR, AgeSource, MasterTerm, Replication, Unusable, clock_key};
+use crate::redis::resp::reply::members_of;
+use crate::redis::resp::writer::Word;
+use crate::redis::resp::{
+    Answer, ClaimArguments, ClaimPart, Commands, Expect, claim_outcome, field, refusal, rule,
+    script, term_and_age, text_of,
+};
+
+/// How often a connection with claims asks for `cluster-node-timeout`, at most.
+const SETTING_EVERY: Duration = Duration::from_secs(1);
+
+/// What a connection has learned about reservations at its server.
+#[derive(Debug)]
+pub(crate) struct Claims {
+    /// A cluster refuses a command with several keys if they are in different slots, as with a URL for one node, or while
+    /// their slot is being moved. It lets a script use them nevertheless.
+    declares_all: bool,
+    pub(crate) looking: Looking,
+    pub(crate) term: Box<MasterTerm>,
+    memory_policy: Arc<MemoryPolicy>,
+    has_asked_policy: bool,
+    /// `None` unless the URL has that parameter.
+    fixed_server: Option<Arc<FixedServer>>,
+    /// See [`Server::way`].
+    way: Option<Box<str>>,
+    node_timeout: Arc<NodeTimeout>,
+    asked_setting: Option<Instant>,
+    needs_run_id: Arc<AtomicBool>,
+    /// The reply to [`ClaimPart::RunId`], until the end of its claim.
+    run_id: Option<Box<str>>,
+    /// `None` unless [`Server::extends_reservations`].
+    hidden_sentinels: Option<Arc<HiddenSentinels>>,
+    /// The reply to [`ClaimPart::Sentinels`], until that of its script.
+    sentinels: Option<u64>,
+    /// Since when the server refuses claims because it has too few replicas.
+    lacks_replicas_since: Option<Instant>,
+}
+
+impl Claims {
+    pub(super) fn new(server: &Server) -> Self {
+        let source = match &server.kind {
+            Kind::Named if server.access.is_fixed => AgeSource::Uptime,
+            Kind::Named => AgeSource::Nothing,
+            Kind::Master(_) => AgeSource::Sentinels(None),
+            Kind::Node(anchors) => AgeSource::Node(anchors.clone()),
+        };
+        Self {
+            declares_all: true,
+            looking: Looking::default(),
+            term: Box::new(MasterTerm::new(source)),
+            memory_policy: server.access.memory_policy.clone(),
+            has_asked_policy: false,
+            fixed_server: server.access.is_fixed.then(|| server.access.fixed_server.clone()),
+            way: server.way().map(Box::from),
+            node_timeout: server.access.node_timeout.clone(),
+            asked_setting: None,
+            needs_run_id: server.access.needs_run_id.clone(),
+            run_id: None,
+            hidden_sentinels: server
+                .extends_reservations()
+                .then(|| server.access.hidden_sentinels.clone()),
+            sentinels: None,
+            lacks_replicas_since: None,
+        }
+    }
+
+    /// Lets an entry outlive a master that sentinels have replaced, if the client has seen some behind its plain URL.
+    pub(crate) fn extend(&self, entry: &mut Entry) {
+        if self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.are_seen()) {
+            entry.life = entry.needed + DEMOTED_WITHIN;
+        }
+    }
+
+    /// Since when the server refuses claims because it has too few replicas.
+    pub(crate) fn lacks_replicas_since(&self) -> Option<Instant> {
+        self.lacks_replicas_since
+    }
+
+    /// Asks whether the server evicts keys, unless the client knows that. It goes before the first entry.
+    pub(crate) fn ask_memory_policy(&mut self, commands: &mut Commands) {
+        if !std::mem::replace(&mut self.has_asked_policy, true) && !self.memory_policy.is_known() {
+            commands.push(Expect::MemoryPolicy, &["INFO".into(), "memory".into()]);
+        }
+    }
+
+    /// Adds a claim, with the questions that show the master's term and age.
+    pub(crate) fn claim(
+        &mut self,
+        commands: &mut Commands,
+        run: &ClaimArguments<'_>,
+        now: Instant,
+    ) {
+        let (id, is_renewal) = (run.entry.id, run.claim == Claim::Renewal);
+        let expect = |part| Expect::Claimed { id, is_renewal, part };
+        let assumed = self.term.assume(now);
+        commands.need_master = true;
+        let common = &run.entry.master_key;
+        let clock = self.way.as_ref().map(|way| clock_key(way, common, self.term.mutation));
+        let keys = (clock.as_deref().unwrap_or(common), self.declares_all);
+        if !is_renewal && self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.need_count()) {
+            commands.count_sentinels(expect(ClaimPart::Sentinels));
+        }
+        let is_extended = run.entry.life > run.entry.needed;
+        commands.reserve(expect(ClaimPart::Script { is_extended }), run, &assumed, keys);
+        let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
+        if assumed.asks_age {
+            let question: &[Word<'_>] = match self.term.source() {
+                AgeSource::Node(_) => &["INFO", "server", "stats", "commandstats"].map(Word::from),
+                // Before Redis 7, the command takes only one section.
+                AgeSource::Uptime => &["INFO", "all"].map(Word::from),
+                _ => &["INFO", "server"].map(Word::from),
+            };
+            commands.push(expect(ClaimPart::Uptime), question);
+            if let AgeSource::Node(anchors) = self.term.source() {
+                commands.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
+                for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
+                    let (key, term) = (key.as_str().into(), assumed.term.as_str().into());
+                    commands.eval(expect(ClaimPart::Anchor), &ANCHOR, &[key], &[term]);
+                }
+            }
+        }
+        if in_cluster
+            && self.asked_setting.is_none_or(|at| at + SETTING_EVERY <= now)
+            && self.node_timeout.is_told()
+        {
+            self.asked_setting = Some(now);
+            commands.push(expect(ClaimPart::NodeTimeout), &NodeTimeout::QUESTION.map(Word::from));
+        }
+        if self.needs_run_id.load(Ordering::Relaxed) {
+            commands.push(expect(ClaimPart::RunId), &["INFO".into(), "server".into()]);
+        }
+        commands.push(expect(ClaimPart::Term), &["INFO".into(), "replication".into()]);
+    }
+
+    /// Learns from any reply. Returns the answer if it is to a part of a claim. Only a holder goes on after a refusal.
+    pub(super) fn read(
+        &mut self,
+        expect: Expect,
+        reply: &Value,
+        now: Instant,
+    ) -> Option<Result<Answer>> {
+        match (expect, reply) {
+            (Expect::Claimed { id, is_renewal, part }, _) => {
+                Some(match self.claimed(id, part, reply, now) {
+                    Err(why) if is_renewal => Ok(Answer::Claimed(id, Err(Box::new(why)))),
+                    answer => answer,
+                })
+            }
+            (Expect::MemoryPolicy, _) => {
+                self.memory_policy.read(&text_of(reply).unwrap_or_default());
+                None
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the answer to a claim whose hash the server has refused.
+    pub(super) fn script_not_run(&mut self, id: HolderId) -> Answer {
+        self.sentinels = None;
+        Answer::Claimed(id, Ok(Verdict::Void))
+    }
+
+    fn claimed(
+        &mut self,
+        id: HolderId,
+        part: ClaimPart,
+        reply: &Value,
+        now: Instant,
+    ) -> Result<Answer> {
+        let info = || text_of(reply).unwrap_or_default();
+        match (part, reply) {
+            (ClaimPart::Sentinels, Value::ServerError(error)) if !refusal::is_forbidden(error) => {}
+            (ClaimPart::Sentinels, _) => self.sentinels = Some(members_of(reply).unwrap_or(0)),
+            (ClaimPart::Script { .. }, Value::ServerError(error)) => {
+                self.sentinels = None;
+                if script::lacks_replicas(error) {
+                    self.lacks_replicas_since.get_or_insert(now);
+                }
+                return Ok(Answer::Claimed(id, Ok(self.refused(error)?)));
+            }
+            (ClaimPart::Script { is_extended }, _) => {
+                let strange = || {
+                    Error::new(Status::Unsupported, "the server has changed the reply of a script")
+                };
+                let (mut outcome, announced) = claim_outcome(reply).ok_or_else(strange)?;
+                if outcome.verdict == Verdict::Kept {
+                    self.lacks_replicas_since = None;
+                }
+                if let Some(hidden) = &self.hidden_sentinels {
+                    hidden.note_claim(self.sentinels.take(), outcome.is_in_pause);
+                    // The script has gone by times that are too short.
+                    if hidden.are_seen() && !is_extended {
+                        outcome.verdict = Verdict::Void;
+                    }
+                }
+                self.term.script_returned(outcome);
+                return Ok(announced.map_or(Answer::Nothing, Answer::Met));
+            }
+            (ClaimPart::Uptime, _) => {
+                let info = info();
+                let seconds = field(&info, "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
+                // The server subtracts whole seconds.
+                let mut seconds = seconds.unwrap_or(0).saturating_sub(1);
+                if let Some(fixed) = &self.fixed_server
+                    && was_replica(&info)
+                    && !self.term.mutation.is(Mutant::PromotionIgnored)
+                {
+                    fixed.warn_of_promotion();
+                    // Its uptime does not say since when it is the master.
+                    seconds = 0;
+                }
+                let replies = self.term.age_replies();
+                replies.uptime = Duration::from_secs(seconds.into());
+                replies.never_followed = never_followed(&info);
+            }
+            (ClaimPart::NodeTimeout, _) => self.node_timeout.read(reply),
+            (ClaimPart::RunId, _) => {
+                self.run_id = Some(hex_field(&info(), "run_id").unwrap_or_default().into());
+            }
+            (ClaimPart::Elections, _) => {
+                self.term.age_replies().never_stood =
+                    text_of(reply).is_some_and(|info| !info.contains("auth-req_sent"));
+            }
+            (ClaimPart::Anchor, _) => {
+                self.term.age_replies().anchors.extend(reply.as_sequence().and_then(term_and_age));
+            }
+            (ClaimPart::Term, _) => {
+                if let Some(verdict) = self.conclude(reply, now)? {
+                    return Ok(Answer::Claimed(id, Ok(verdict)));
+                }
+            }
+        }
+        Ok(Answer::Nothing)
+    }
+
+    /// Takes the reply to `INFO replication`.
+    fn conclude(&mut self, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
+        let (info, run_id) = (text_of(reply), self.run_id.take());
+        if let Some(fixed) = &self.fixed_server
+            && info.as_deref().is_some_and(has_replicas)
+        {
+            fixed.warn_of_replicas();
+        }
+        let id = match (&info, &run_id) {
+            (None, _) => None,
+            (Some(info), _) if hex_field(info, "master_replid").is_some() => {
+                hex_field(info, "master_replid")
+            }
+            _ if self.term.mutation.is(Mutant::RunIdIgnored) => Some("1"),
+            (_, Some(run_id)) => Some(&**run_id).filter(|id| !id.is_empty()),
+            (_, None) => {
+                self.needs_run_id.store(true, Ordering::Relaxed);
+                return Ok(self.term.discard());
+            }
+        };
+        let offset = info.as_ref().and_then(|info| field(info, "second_repl_offset"));
+        let replication = id.map(|id| Replication { id, was_promoted: offset != Some("-1") });
+        self.term.conclude(replication, now).map_err(|why| describe(why, reply))
+    }
+
+    fn refused(&mut self, error: &ServerError) -> Result<Verdict> {
+        if matches!(error.code(), "CROSSSLOT" | "TRYAGAIN")
+            && !refusal::details(error).contains(" @")
+        {
+            self.declares_all = false;
+            return Ok(Verdict::Void);
+        }
+        let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
+        let keys = rule::in_topology(rule::HOLD_KEYS, in_cluster);
+        Err(script::failure("the reservation", error, keys, in_cluster))
+    }
+}
+
+pub(super) fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    field(info, name).filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// `info` is the reply to `INFO replication`.
+fn describe(why: Unusable, info: &Value) -> Error {
+    match why {
+        Unusable::NoReplicationId => without_replication_id(info),
+        Unusable::Unsteady => Error::new(
+            Status::Unsupported,
+            "each reply has a different replication id, and reconnect needs one server behind a connection",
+        ),
+        Unusable::NoQuorum => Error::new(
+            Status::Unreachable,
+            "too few sentinels have confirmed this master in the last few seconds",
+        ),
+    }
+}
+
+fn without_replication_id(info: &Value) -> Error {
+    let (status, why) = match info {
+        Value::ServerError(error) => {
+            let status = refusal::status_of(error.code(), refusal::details(error));
+            let rule = if status == Status::Denied { " (missing rule: +info)" } else { "" };
+            (status, format!("{}{rule}", refusal::shown(error)))
+        }
+        _ => (Status::Unsupported, "INFO has neither master_replid nor run_id".to_owned()),
+    };
+    Error::new(
+        status,
+        format!("the server does not report its replication id, which reconnect needs: {why}"),
+    )
+}

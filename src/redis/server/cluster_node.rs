@@ -1,0 +1,202 @@
+//! A URL for one server that leads to a node of a cluster.
+//!
+//! Each node counts only its own subscribers, so each master would grant the same lock. The first login finds out that
+//! the server is a node, and fails. Later logins ask for the number of masters. Because a user may not be allowed to ask
+//! that, each attempt also touches a key of its lock, which only one node of a cluster accepts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use redis::Value;
+
+use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::FirstTime;
+use crate::redis::resp::{NodeQuestions, refusal, rule, text_of};
+
+/// The node that all clients use, by the URL parameter `cluster_node`.
+#[derive(Debug)]
+enum Pin {
+    /// Each connection has to lead to the node with this id.
+    Id(Arc<str>),
+    /// The URL does not say which node it is. It has been warned of that if this is done.
+    Unverified(FirstTime),
+}
+
+/// What the connections of a client know together.
+#[derive(Debug, Default)]
+pub(crate) struct ClusterNode {
+    pin: Option<Pin>,
+    found: AtomicBool,
+}
+
+impl ClusterNode {
+    /// Reads the value of the URL parameter.
+    pub(crate) fn pinned(value: &str) -> Option<Self> {
+        let pin = match value {
+            "pinned" => Pin::Unverified(FirstTime::new()),
+            id if is_id(id) => Pin::Id(id.to_ascii_lowercase().into()),
+            _ => return None,
+        };
+        Some(Self { pin: Some(pin), ..Self::default() })
+    }
+
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.pin.is_some()
+    }
+
+    /// The check for a new connection. `url` makes that of the cluster.
+    pub(super) fn check(self: &Arc<Self>, url: impl FnOnce() -> String) -> Option<NodeCheck> {
+        Some(match &self.pin {
+            Some(Pin::Id(id)) => NodeCheck::Pinned(id.clone()),
+            Some(Pin::Unverified(warning)) => {
+                warning.call_once(|| log::warn!(
+                    target: "portalock::setup",
+                    "cluster_node=pinned is not verified, so two clients can hold a lock if the address leads to several nodes: \
+                     use redis-cluster://, or replace pinned with the node's CLUSTER MYID"
+                ));
+                return None;
+            }
+            None if self.is_found() => {
+                NodeCheck::Suspected { url: url().into(), id: None, is_alone: false }
+            }
+            None => NodeCheck::Unsuspected(self.clone()),
+        })
+    }
+
+    /// Whether a connection has led to a node of a cluster.
+    pub(super) fn is_found(&self) -> bool {
+        self.found.load(Ordering::Acquire)
+    }
+}
+
+/// The check on one connection.
+pub(super) enum NodeCheck {
+    /// The server is taken for a single one.
+    Unsuspected(Arc<ClusterNode>),
+    /// The server is taken for a node.
+    Suspected {
+        /// The URL of the cluster, for errors.
+        url: Box<str>,
+        /// The id of the node, for errors.
+        id: Option<String>,
+        /// Whether the server has said that there is no other master with slots.
+        is_alone: bool,
+    },
+    /// The server has to be the node with this id.
+    Pinned(Arc<str>),
+}
+
+impl NodeCheck {
+    pub(super) fn is_suspected(&self) -> bool {
+        matches!(self, Self::Suspected { .. })
+    }
+
+    /// With RESP2, there may be no `HELLO` that shows a node.
+    pub(super) fn questions(&self, is_resp2: bool) -> NodeQuestions {
+        match self {
+            Self::Unsuspected(_) if is_resp2 => NodeQuestions::Masters,
+            Self::Unsuspected(_) => NodeQuestions::None,
+            Self::Suspected { .. } => NodeQuestions::IdAndMasters,
+            Self::Pinned(_) => NodeQuestions::Id,
+        }
+    }
+
+    /// Handles the reply to `CLUSTER MYID`.
+    pub(super) fn read_id(&mut self, reply: &Value) -> Result<()> {
+        let told = text_of(reply).filter(|id| is_id(id));
+        match self {
+            Self::Suspected { id, .. } => *id = told,
+            Self::Pinned(wanted) if told.as_deref() != Some(wanted) => {
+                return Err(told.map_or_else(|| no_id(reply), |told| other_node(&told)));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Handles the `mode` in the reply to `HELLO`.
+    pub(super) fn read_mode(&mut self, mode: &str) -> Result<()> {
+        match self {
+            Self::Unsuspected(node) if mode == "cluster" => {
+                node.found.store(true, Ordering::Release);
+                return Err(Error::new(Status::Server, "the server is a cluster node"));
+            }
+            Self::Suspected { is_alone, .. } if mode != "cluster" => *is_alone = true,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Handles the reply to `CLUSTER INFO`.
+    pub(super) fn read_info(&mut self, reply: &Value) -> Result<()> {
+        let text = text_of(reply).unwrap_or_default();
+        let size = |line: &str| line.strip_prefix("cluster_size:")?.trim().parse::<u64>().ok();
+        let Some(masters) = text.lines().find_map(size) else { return Ok(()) };
+        let Self::Suspected { url, id, is_alone } = self else { return self.read_mode("cluster") };
+        // A master that has just started reports the size 1 until its cluster is up.
+        let is_sure =
+            text.lines().any(|line| matches!(line, "cluster_state:ok" | "cluster_known_nodes:1"));
+        *is_alone = is_sure && masters <= 1;
+        match masters {
+            ..=1 => Ok(()),
+            _ => Err(wrong_url(&format!("with {masters} masters"), url, id.as_deref())),
+        }
+    }
+
+    /// Handles the reply to the command with a key of the lock.
+    pub(super) fn read_touch(&self, reply: &Value, only_observes: bool) -> Result<()> {
+        let (Self::Suspected { url, id, is_alone }, Value::ServerError(error)) = (self, reply)
+        else {
+            return Ok(());
+        };
+        match error.code() {
+            "MOVED" | "ASK" => Err(wrong_url("with several masters", url, id.as_deref())),
+            code if *is_alone || refusal::is_the_masters(code) => Ok(()),
+            // The documented user for observers may ask neither question, and cannot become a second holder.
+            "NOPERM" if only_observes => Ok(()),
+            "NOPERM" => {
+                let which =
+                    format!("that may have several masters (missing rule: {})", rule::STATE);
+                Err(wrong_url(&which, url, id.as_deref()))
+            }
+            _ => Err(Error::new(
+                Status::Server,
+                format!("the server says: {}", refusal::shown(error)),
+            )),
+        }
+    }
+}
+
+fn is_id(text: &str) -> bool {
+    text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn wrong_url(which: &str, url: &str, id: Option<&str>) -> Error {
+    let pin = id.map(|id| format!(", or add the same URL parameter cluster_node={id} in all, so that they use only this node"));
+    let text = format!(
+        "the server is a cluster node {which}, and each master would grant the same lock; use {url} in all clients{}",
+        pin.unwrap_or_default()
+    );
+    Error::new(Status::Unsupported, text)
+}
+
+/// The next connection may lead to the right node, so a retry can mend it.
+fn other_node(id: &str) -> Error {
+    let text = format!(
+        "the address has led to node {id}, and the URL parameter cluster_node names another; if it leads to several \
+         nodes, use redis-cluster:// in all clients"
+    );
+    Error::new(Status::Server, text)
+}
+
+fn no_id(reply: &Value) -> Error {
+    let (status, why) = match reply {
+        Value::ServerError(error) => match error.code() {
+            "NOPERM" => (Status::Denied, format!("missing rule: {}", rule::NODE_ID)),
+            "ERR" => (Status::Unsupported, refusal::shown(error)),
+            _ => (Status::Server, refusal::shown(error)),
+        },
+        _ => (Status::Unsupported, "a reply without an id".to_owned()),
+    };
+    Error::new(status, format!("the URL parameter cluster_node cannot be verified ({why})"))
+}

@@ -1,0 +1,79 @@
+//! The reasons why a connection ends.
+
+use std::io;
+
+use super::echo::GARBLING_SETTING;
+use super::server::Server;
+use crate::base::descriptors;
+use crate::base::error::{Error, Status};
+use crate::redis::transport;
+
+/// The reason why a connection cannot be used any more.
+#[derive(Debug)]
+pub(crate) enum ConnectionError {
+    /// The connection could not be established.
+    Connect(io::Error),
+    /// The connection ended.
+    Closed(Option<io::Error>),
+    /// The server sent something that is not RESP, or not an answer to the command. `true` if it has sent no valid
+    /// reply before.
+    Garbage(bool),
+    /// The server garbled a message that the connection published to itself. The next connection uses RESP2.
+    GarbledEcho,
+    /// The server refused a command that has to succeed.
+    Refused(Error),
+    /// The server is not the master of the lock's slot, or does not know whether it is.
+    Demoted(Error),
+}
+
+impl ConnectionError {
+    /// Describes the reason for the user. `logged_in` says whether the server had accepted the login.
+    pub(crate) fn describe(&self, server: &Server, logged_in: bool) -> Error {
+        if let Self::Connect(error) | Self::Closed(Some(error)) = self
+            && let Some(why) = transport::tls_error_text(error)
+        {
+            return Error::new(Status::Tls, format!("cannot use {server}: {why}"));
+        }
+        let hint = if logged_in { String::new() } else { server.causes_of_hang_up() };
+        match self {
+            Self::Connect(error) if descriptors::lacking(error).is_some() => {
+                descriptors::failure(error, Status::Unreachable, "no socket")
+            }
+            Self::Connect(error) => {
+                let text = format!("cannot connect to {server}: {error}");
+                Error::new(connect_status(error), text)
+            }
+            Self::Closed(None) => {
+                let text = format!("{server} closed the connection{hint}");
+                Error::new(Status::Disconnected, text)
+            }
+            Self::Closed(Some(error)) => {
+                let text = format!("the connection to {server} ended: {error}{hint}");
+                Error::new(Status::Disconnected, text)
+            }
+            Self::Refused(error) if server.was_found() => server.name_in(error),
+            Self::Refused(error) | Self::Demoted(error) => error.clone(),
+            Self::GarbledEcho => {
+                let text = format!("{server} garbled a message; set {GARBLING_SETTING} to 0 there");
+                Error::new(Status::Disconnected, text)
+            }
+            Self::Garbage(true) => {
+                Error::new(Status::NotRedis, format!("{server} is not a Redis server{hint}"))
+            }
+            Self::Garbage(false) => {
+                let text = format!("{server} sent an answer that does not match the command");
+                Error::new(Status::NotRedis, text)
+            }
+        }
+    }
+}
+
+fn connect_status(error: &io::Error) -> Status {
+    use io::ErrorKind::*;
+    match error.kind() {
+        ConnectionRefused => Status::Refused,
+        TimedOut | WouldBlock => Status::Unresponsive,
+        ConnectionReset | ConnectionAborted | BrokenPipe => Status::Disconnected,
+        _ => Status::Unreachable,
+    }
+}

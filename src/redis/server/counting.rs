@@ -1,0 +1,96 @@
+//! The counts by which waiters watch for crashed members. One command makes them for all waiters of a connection.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use super::batch::Lane;
+use super::send_queue::WINDOW;
+use crate::protocol::{Audience, Mode, Name};
+use crate::redis::resp::hello::Product;
+use crate::redis::resp::reply::counted_writers;
+use crate::redis::resp::{Answer, Commands, Expect, Owner};
+
+/// The least time between two commands. Waiters that were counted together are due together, so each is put off only once.
+const SPACING: Duration = Duration::from_millis(10);
+
+/// The count for one waiter.
+pub(crate) struct Count {
+    pub(crate) owner: Owner,
+    pub(crate) audience: Audience,
+    /// How old the latest question for the role may be.
+    pub(crate) role_age: Duration,
+}
+
+/// The counts of one connection that are not answered yet.
+pub(crate) struct Counting {
+    due: VecDeque<Count>,
+    sent: VecDeque<Vec<Count>>,
+    /// The earliest time for the next command.
+    next: Instant,
+    commands: u64,
+}
+
+impl Counting {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { due: VecDeque::new(), sent: VecDeque::new(), next: now, commands: 0 }
+    }
+
+    pub(crate) fn add(&mut self, count: Count) {
+        self.due.push_back(count);
+    }
+
+    /// When a command has to be sent.
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        (!self.due.is_empty()).then_some(self.next)
+    }
+
+    /// Returns the command, if its time has come.
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<(Lane, Commands)> {
+        let mut commands =
+            Commands::of(&self.due.front().filter(|_| self.next <= now)?.owner.names);
+        let mut bytes = 0;
+        let fits = |count: &&Count| {
+            bytes += count.owner.names.channel().len();
+            // Health checks wait behind the whole command, so it has to fit into the window. A reader has two names in it.
+            2 * bytes <= WINDOW
+        };
+        let number = self.due.iter().take_while(fits).count();
+        let counts: Vec<_> = self.due.drain(..number).collect();
+        let mut channels: Vec<Name<'_>> = Vec::with_capacity(number);
+        for Count { owner: Owner { names, .. }, audience, .. } in &counts {
+            channels.push(names.channel().into());
+            channels
+                .extend((*audience == Audience::Writers).then(|| names.mode_channel(Mode::Shared)));
+        }
+        commands.count_all(Expect::Counts, &channels);
+        commands.need_master = true;
+        commands.role_age = counts.iter().map(|count| count.role_age).min()?;
+        self.next = now + SPACING;
+        self.sent.push_back(counts);
+        self.commands += 1;
+        Some((Lane::Counts(self.commands), commands))
+    }
+
+    /// Returns the waiters of the oldest command, which the server has refused.
+    pub(super) fn refused(&mut self) -> Vec<Owner> {
+        self.sent.pop_front().into_iter().flatten().map(|count| count.owner).collect()
+    }
+
+    /// Divides the reply to the oldest command among its waiters. `None` if it does not fit.
+    pub(super) fn divide(
+        &mut self,
+        numbers: &[u64],
+        product: Product,
+    ) -> Option<Vec<(Owner, Answer)>> {
+        let mut numbers = numbers.iter().copied();
+        let answer = |Count { owner, audience, .. }| {
+            let members = numbers.next()?;
+            Some(match audience {
+                Audience::All => (owner, Answer::Counted(members)),
+                Audience::Writers => (owner, counted_writers(members, numbers.next()?, product)),
+            })
+        };
+        let answers = self.sent.pop_front()?.into_iter().map(answer).collect();
+        numbers.next().is_none().then_some(answers)?
+    }
+}

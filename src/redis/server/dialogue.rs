@@ -1,0 +1,244 @@
+//! A short-lived connection for a few questions. Only the calling thread uses it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::connection_error::ConnectionError;
+use super::dial::dial;
+use super::resp_stream::RespStream;
+use super::server::Server;
+use crate::base::error::{Error, Result, Status};
+use crate::protocol::Names;
+use crate::redis::resp::{Answer, Commands, Frame, Owner, Said};
+use crate::redis::transport::{Address, OwnSocket, Sockets, Stream, Validity, await_any};
+
+/// A connection with a deadline.
+pub(crate) struct Dialogue<'a> {
+    server: &'a Server,
+    address: Address,
+    stream: RespStream<Stream>,
+    sockets: Sockets,
+    until: Instant,
+    /// The connection has to be established by this time. One that was idle has to answer by then.
+    connected_by: Instant,
+    /// Whether the connection was idle, and has not answered since.
+    is_unproven: bool,
+    /// The lock that the questions are about.
+    owner: Option<Owner>,
+}
+
+/// The connection of a dialogue that has had all its answers.
+pub(crate) struct IdleDialogue {
+    address: Address,
+    stream: RespStream<Stream>,
+    sockets: Sockets,
+}
+
+impl IdleDialogue {
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Begins another dialogue. The server may have closed the connection meanwhile.
+    pub(crate) fn resume(self, server: &Server, until: Instant) -> Dialogue<'_> {
+        let Self { address, stream, sockets } = self;
+        let is_unproven = stream.is_logged_in();
+        Dialogue {
+            server,
+            address,
+            stream,
+            sockets,
+            until,
+            connected_by: until,
+            is_unproven,
+            owner: None,
+        }
+    }
+}
+
+impl<'a> Dialogue<'a> {
+    /// Begins to connect and to log in.
+    pub(crate) fn open(server: &'a Server, address: &Address, until: Instant) -> Result<Self> {
+        let streams = dial(server, address)?;
+        let sockets = Sockets::of(&streams.0, streams.1.as_ref());
+        let stream = RespStream::new(streams, server, server.access.login.get(), Instant::now());
+        Ok(IdleDialogue { address: address.clone(), stream, sockets }.resume(server, until))
+    }
+
+    /// Sends the last commands, and returns the connection if it still works. After the deadline, replies may be missing.
+    pub(crate) fn into_idle(mut self) -> Option<IdleDialogue> {
+        if self.is_over() {
+            return None;
+        }
+        self.stream.flush(Instant::now()).ok()?;
+        Some(IdleDialogue { address: self.address, stream: self.stream, sockets: self.sockets })
+    }
+
+    /// Opens a dialogue with each address of a server in turn, until `talk` succeeds. Each attempt can take `patience`.
+    /// An error names the server, because it is one of several.
+    pub(crate) fn hold<T>(
+        server: &'a Server,
+        patience: Duration,
+        talk: impl Fn(Self) -> Result<T>,
+    ) -> Result<T> {
+        let mut failure = None;
+        for address in server.location.addresses()? {
+            let until = Instant::now() + patience;
+            let attempt = || talk(Self::open(server, &address, until)?);
+            match server.access.try_in(attempt) {
+                Ok(result) => return Ok(result),
+                Err(error) => failure = Some(server.name_in(&error)),
+            }
+        }
+        let none = || Error::new(Status::Unreachable, format!("{server} has no address"));
+        Err(failure.unwrap_or_else(none))
+    }
+
+    /// Whether the connection is established and the server has accepted the login.
+    pub(crate) fn is_logged_in(&self) -> bool {
+        self.stream.is_logged_in()
+    }
+
+    /// The server at the other end.
+    pub(crate) fn server(&self) -> &'a Server {
+        self.server
+    }
+
+    /// The address at which it has reached the server.
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// How long the server's certificate stays valid. `None` without TLS.
+    pub(crate) fn validity(&self) -> Option<Validity> {
+        self.stream.transports().next()?.validity()
+    }
+
+    /// The socket. Another thread can end the dialogue with it.
+    pub(crate) fn socket(&self) -> Arc<OwnSocket> {
+        self.sockets.first()
+    }
+
+    /// Sets the deadline for connecting.
+    pub(crate) fn has_to_connect_by(&mut self, at: Instant) {
+        self.connected_by = at;
+    }
+
+    /// Sets the deadline of the whole dialogue.
+    pub(crate) fn set_deadline(&mut self, until: Instant) {
+        self.until = until;
+    }
+
+    /// Prepares a new dialogue for questions about a lock. Only a server that may grant it knows its members.
+    pub(crate) fn observe(&mut self, names: &Names) {
+        self.stream.observe_master();
+        self.owner = Some(Owner { names: Arc::new(names.clone()), serial: 0 });
+    }
+
+    /// No commands yet, for a lock at this kind of server. Waits for the login, which shows the kind.
+    pub(crate) fn commands(&mut self, names: &Names) -> Result<Commands> {
+        while !self.is_logged_in() {
+            self.next()?.ok_or_else(|| self.silence())?;
+        }
+        Ok(*self.stream.commands(names))
+    }
+
+    /// Sends commands.
+    pub(crate) fn send(&mut self, mut commands: Commands) {
+        self.stream.queue(&mut commands, Instant::now(), self.owner.as_ref());
+    }
+
+    fn deadline(&self) -> Instant {
+        if self.stream.is_connected() && !self.is_unproven {
+            return self.until;
+        }
+        self.until.min(self.connected_by)
+    }
+
+    /// The deadline of the whole dialogue.
+    pub(crate) fn ends_at(&self) -> Instant {
+        self.until
+    }
+
+    /// The time that is left.
+    pub(crate) fn time_left(&self) -> Duration {
+        self.deadline().saturating_duration_since(Instant::now())
+    }
+
+    /// Whether no time is left.
+    pub(crate) fn is_over(&self) -> bool {
+        self.time_left().is_zero()
+    }
+
+    /// Waits for the next frame from the server. `None` if none comes before the deadline.
+    pub(crate) fn next(&mut self) -> Result<Option<Frame>> {
+        self.next_until(self.until)
+    }
+
+    /// Waits for the next answer to a question. Published messages are skipped. Fails if no answer comes before the
+    /// deadline.
+    pub(crate) fn answer(&mut self) -> Result<Said> {
+        while let Some(frame) = self.next()? {
+            if let Frame::Answer(Answer::Said(said)) = frame {
+                return Ok(said);
+            }
+        }
+        Err(self.silence())
+    }
+
+    /// Like [`next`](Self::next), with an earlier deadline.
+    pub(crate) fn next_until(&mut self, until: Instant) -> Result<Option<Frame>> {
+        loop {
+            let now = Instant::now();
+            self.attempt(|stream| stream.flush(now))?;
+            if let Some(frame) = self.attempt(|stream| stream.next_frame(now))? {
+                // These can be left from the dialogue before.
+                self.is_unproven &=
+                    matches!(frame, Frame::Answer(Answer::Nothing) | Frame::Message { .. });
+                return Ok(Some(frame));
+            }
+            let left = until.min(self.deadline()).saturating_duration_since(now);
+            if left.is_zero() {
+                return Ok(None);
+            }
+            await_any(&self.sockets, self.stream.wants_write(), None, Some(left));
+        }
+    }
+
+    fn attempt<T>(
+        &mut self,
+        step: impl FnOnce(&mut RespStream<Stream>) -> std::result::Result<T, ConnectionError>,
+    ) -> Result<T> {
+        step(&mut self.stream)
+            .map_err(|error| error.describe(self.server, self.stream.is_logged_in()))
+    }
+
+    /// The error for a server that did not answer before the deadline.
+    pub(crate) fn silence(&self) -> Error {
+        if !self.stream.is_connected() {
+            return self.server.too_slow();
+        }
+        Error::new(Status::Unresponsive, format!("{} does not answer", self.server))
+    }
+
+    /// Measures one round trip.
+    pub(crate) fn round_trip(&mut self) -> Result<Duration> {
+        // The first answer also takes the time for connecting and logging in.
+        self.await_life()?;
+        let asked = Instant::now();
+        self.await_life()?;
+        Ok(asked.elapsed())
+    }
+
+    fn await_life(&mut self) -> Result<()> {
+        let mut commands = Commands::default();
+        commands.alive();
+        self.send(commands);
+        while let Some(frame) = self.next()? {
+            if let Frame::Answer(Answer::Alive) = frame {
+                return Ok(());
+            }
+        }
+        Err(self.silence())
+    }
+}

@@ -1,0 +1,88 @@
+//! Finds a server that garbles echoes: the messages that a RESP3 connection publishes to itself.
+//!
+//! Valkey 9 with many I/O threads writes the long strings of an echo before the reply to the command, and the rest after it
+//! (valkey-io/valkey#4231). Pings and health checks are echoes. With RESP2 another socket publishes them, so they arrive intact.
+
+use redis::Value;
+
+use crate::redis::resp::{Expect, hello};
+
+/// The setting of Valkey that turns the fault on and off.
+pub(crate) const GARBLING_SETTING: &str = "min-io-threads-avoid-copy-reply";
+
+/// The echo that a connection publishes after its first join.
+///
+/// The join is sent before the login has shown the kind of server. So the test goes to every server, and costs no round trip.
+#[derive(Default)]
+pub(super) struct EchoTest {
+    progress: Progress,
+    /// Whether the kind and the version of the server can have the fault.
+    is_suspect: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Due,
+    Sent,
+    Passed,
+}
+
+impl EchoTest {
+    pub(super) fn is_due(&self) -> bool {
+        self.progress == Progress::Due
+    }
+
+    pub(super) fn note_sent(&mut self) {
+        self.progress = Progress::Sent;
+    }
+
+    /// Whether grants have to wait for the result. On other servers they do not, because `CLIENT PAUSE WRITE` delays it.
+    pub(super) fn delays_grants(&self) -> bool {
+        self.is_suspect && self.progress == Progress::Sent
+    }
+
+    /// Reads what has come in the place of a reply. Returns `true` if it is a piece of an echo.
+    ///
+    /// The settings can change while the server runs, so this goes for every command that publishes.
+    pub(super) fn finds_garbling(&mut self, expect: Expect, value: &Value) -> bool {
+        match (expect, value) {
+            (_, Value::BulkString(_)) => return self.is_suspect && may_publish(expect),
+            (Expect::Hello, _) => self.is_suspect = may_be_valkey_9(value),
+            // Nothing was delivered, for example because the user may not use this lock. The next join tests again.
+            (Expect::EchoTest, Value::ServerError(_) | Value::Int(0)) if self.is_suspect => {
+                self.progress = Progress::Due;
+            }
+            (Expect::EchoTest, _) => self.progress = Progress::Passed,
+            _ => {}
+        }
+        false
+    }
+}
+
+fn may_be_valkey_9(hello: &Value) -> bool {
+    match hello::version(hello) {
+        // With `extended-redis-compatibility`, every Valkey calls itself Redis 7.2.4.
+        Some([7, 2, 4]) => true,
+        Some([(9..), ..]) => hello::field(hello, "server").is_some_and(|name| name == "valkey"),
+        _ => false,
+    }
+}
+
+/// None of these commands has a bulk string as its reply.
+fn may_publish(expect: Expect) -> bool {
+    matches!(
+        expect,
+        Expect::EchoTest
+            | Expect::Publish
+            | Expect::Pong
+            | Expect::PongElsewhere
+            | Expect::Receivers(_)
+            | Expect::ExactMembers(_)
+            | Expect::ExactWriters(_)
+            | Expect::Called
+            | Expect::Noted
+            | Expect::Offers
+            | Expect::BestEffort
+    )
+}

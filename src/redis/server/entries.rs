@@ -1,0 +1,25 @@
+//! Removes entries that another process has left on the server.
+
+use super::dialogue::Dialogue;
+use crate::base::error::{Error, Result};
+use crate::protocol::{Names, StoredEntry};
+use crate::redis::resp::{Commands, Expect, Said, refusal};
+
+impl Dialogue<'_> {
+    /// Removes entries, each from the lock with these names.
+    pub(crate) fn remove_entries(&mut self, entries: &[(Names, &StoredEntry)]) -> Result<()> {
+        let mut commands = Commands::default();
+        for (names, StoredEntry { mode, holder, is_period, .. }) in entries {
+            match is_period {
+                true => commands.cancel_period(Expect::Question, names, holder),
+                false => commands.remove_field(Expect::Question, names, *mode, &**holder, None),
+            }
+        }
+        self.send(commands);
+        entries.iter().try_for_each(|_| {
+            let Said::Refused { code, words } = self.answer()? else { return Ok(()) };
+            let text = format!("the server says: {}", refusal::join(&code, &words));
+            Err(Error::new(refusal::status_of(&code, &words), text))
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! The `UNSUBSCRIBE` commands that have no reply yet. A cluster node also ends subscriptions by itself, and a shared connection
+//! has to repeat a leave that the server refuses. Both need to know the channels.
+
+use std::collections::VecDeque;
+
+use redis::{ServerError, Value};
+
+use crate::redis::resp::{Commands, Expect, text_of, writer};
+
+#[derive(Default)]
+pub(super) struct Leaves {
+    /// The commands as they were sent, the oldest first.
+    sent: VecDeque<Box<[u8]>>,
+    oldest: Progress,
+}
+
+/// In a cluster a leave has two replies, because a `PING` follows it. This is what the first one has said.
+#[derive(Default)]
+enum Progress {
+    #[default]
+    Unanswered,
+    Left,
+    Refused(ServerError),
+}
+
+/// What a reply means for a leave on a shared connection.
+pub(super) enum Reply {
+    /// It is no refusal, or one that will not pass.
+    Other,
+    /// The leave is refused, and the reply to its `PING` is still to come.
+    Incomplete,
+    Refused {
+        channels: Vec<String>,
+        error: ServerError,
+    },
+}
+
+impl Leaves {
+    pub(super) fn note_sent(&mut self, commands: &Commands) {
+        let mut from = 0;
+        for asked in &commands.asked {
+            if asked.expect.is_leave() {
+                self.sent.push_back(commands.bytes[from..asked.end].into());
+            }
+            from = asked.end;
+        }
+    }
+
+    /// Notes that a command has all its replies.
+    pub(super) fn note_answered(&mut self, expect: Expect) {
+        if expect.is_leave() {
+            self.sent.pop_front();
+            self.oldest = Progress::Unanswered;
+        }
+    }
+
+    /// Notes that the node has none of the oldest leave's subscriptions any more.
+    pub(super) fn note_left(&mut self) {
+        if let Progress::Unanswered = self.oldest {
+            self.oldest = Progress::Left;
+        }
+    }
+
+    /// Whether the oldest leave names this channel.
+    pub(super) fn has(&self, channel: &[u8]) -> bool {
+        let mut word = Vec::with_capacity(channel.len() + 16);
+        writer::bulk(&mut word, channel);
+        self.sent.front().is_some_and(|command| memchr::memmem::find(command, &word).is_some())
+    }
+
+    /// Reads a reply to the oldest leave. A server refuses it during a long script, and some while they move its slot.
+    pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> Reply {
+        let error = match (&self.oldest, reply) {
+            (Progress::Refused(error), _) => error.clone(),
+            (Progress::Unanswered, Value::ServerError(error))
+                if matches!(error.code(), "BUSY" | "ASK" | "TRYAGAIN") =>
+            {
+                if let Expect::AfterLeave { .. } = expect {
+                    self.oldest = Progress::Refused(error.clone());
+                    return Reply::Incomplete;
+                }
+                error.clone()
+            }
+            _ => return Reply::Other,
+        };
+        match self.sent.front().map(|command| redis::parse_redis_value(command)) {
+            Some(Ok(Value::Array(words))) => Reply::Refused {
+                channels: words.iter().skip(1).filter_map(text_of).collect(),
+                error,
+            },
+            _ => Reply::Other,
+        }
+    }
+}

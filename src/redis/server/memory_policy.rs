@@ -1,0 +1,32 @@
+//! Warns of a server that evicts keys. Reservations and periods expire, so every policy but one can take them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::redis::resp::field;
+
+/// Whether a client has had the answer to `INFO memory`. It asks no second time, also after a refusal.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryPolicy {
+    is_known: AtomicBool,
+}
+
+impl MemoryPolicy {
+    pub(super) fn is_known(&self) -> bool {
+        self.is_known.load(Ordering::Relaxed)
+    }
+
+    /// Reads the reply. It has the policy also where `CONFIG` is hidden.
+    pub(super) fn read(&self, info: &str) {
+        if !self.is_known.swap(true, Ordering::Relaxed)
+            && field(info, "maxmemory").is_some_and(|limit| limit != "0")
+            && let Some(policy) =
+                field(info, "maxmemory_policy").filter(|name| *name != "noeviction")
+        {
+            log::warn!(
+                target: "portalock::setup", policy;
+                "a full server evicts period and reservation keys, so a job can run twice: set maxmemory-policy to \
+                 noeviction"
+            );
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Follows `cluster-node-timeout`. An operator can change it while locks are held.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use redis::Value;
+
+use crate::base::mutex::lock;
+use crate::base::options::MAX_SPAN;
+use crate::redis::resp::{Said, refusal};
+
+/// What the nodes have last told a client.
+#[derive(Debug, Default)]
+pub(crate) struct NodeTimeout(Mutex<Told>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Told {
+    #[default]
+    Nothing,
+    Value(Duration),
+    /// They do not tell this user.
+    Refused,
+}
+
+impl NodeTimeout {
+    pub(crate) const QUESTION: [&str; 3] = ["CONFIG", "GET", "cluster-node-timeout"];
+
+    /// Reads the answer to [`QUESTION`](Self::QUESTION).
+    pub(crate) fn in_answer(said: Said) -> Option<Duration> {
+        let millis = said.pairs().pop()?.1.text()?.parse().ok()?;
+        Some(Duration::from_millis(millis).min(MAX_SPAN))
+    }
+
+    pub(crate) fn latest(&self) -> Option<Duration> {
+        if let Told::Value(span) = *lock(&self.0) { Some(span) } else { None }
+    }
+
+    pub(super) fn is_told(&self) -> bool {
+        *lock(&self.0) != Told::Refused
+    }
+
+    pub(super) fn read(&self, reply: &Value) {
+        *lock(&self.0) = match (reply, Self::in_answer(Said::of(reply))) {
+            (_, Some(span)) => Told::Value(span),
+            (Value::ServerError(error), _) if !refusal::is_forbidden(error) => return,
+            _ => Told::Refused,
+        };
+    }
+}

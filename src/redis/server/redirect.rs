@@ -1,0 +1,67 @@
+//! The errors of a cluster node for a slot that it does not serve, or cannot serve now.
+
+use std::sync::Arc;
+
+use redis::ServerError;
+
+use super::route_observer::RouteObserver;
+use crate::base::error::{Error, Status};
+use crate::redis::resp::refusal;
+use crate::redis::transport::Location;
+
+/// A cluster node at the other end of a connection.
+pub(super) struct Node {
+    pub(super) name: String,
+    pub(super) host: Option<String>,
+    pub(super) router: Option<Arc<dyn RouteObserver>>,
+}
+
+impl Node {
+    /// Describes a node's refusal to serve a slot. `None` for all other errors.
+    pub(super) fn tls_error_text(&self, error: &ServerError) -> Option<Error> {
+        let (name, words) = (&self.name, refusal::details(error));
+        let text = match error.code() {
+            "MOVED" => self.moved(words),
+            "CLUSTERDOWN" => {
+                let words = refusal::clean(words);
+                format!("{name} reports that the cluster is down, or a part of it: {words}")
+            }
+            "READONLY" | "MASTERDOWN" => {
+                format!("{name} is a replica: {}", refusal::shown(error))
+            }
+            _ => return None,
+        };
+        Some(Error::new(Status::Disconnected, text))
+    }
+
+    /// Notes the new location of a slot, for the next connection to it.
+    fn moved(&self, words: &str) -> String {
+        let name = &self.name;
+        if let Some((slot, location)) = self.read_moved(words) {
+            let text = format!("slot {slot} of the cluster is on {location}, not on {name}");
+            if let Some(router) = &self.router {
+                router.moved(slot, location);
+            }
+            return text;
+        }
+        format!("{name} does not serve the lock's hash slot")
+    }
+
+    fn read_moved(&self, words: &str) -> Option<(u16, Location)> {
+        let (slot, place) = words.split_once(' ')?;
+        let (host, port) = place.rsplit_once(':')?;
+        let host = match (host, &self.host) {
+            ("", Some(own)) => own,
+            ("?", _) => return None,
+            (host, _) => host,
+        };
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        Some((slot.parse().ok()?, Location::Tcp(host, port.parse().ok()?)))
+    }
+}
+
+/// Whether a refusal is only about this slot, and not about the whole node.
+pub(super) fn is_about_slot(error: &ServerError) -> bool {
+    let is_unserved = || refusal::details(error).contains("not served");
+    error.code() == "MOVED" || error.code() == "CLUSTERDOWN" && is_unserved()
+}

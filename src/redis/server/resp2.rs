@@ -1,0 +1,128 @@
+//! Two sockets instead of one, for servers that speak only RESP2.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::batch::{Label, Lane, Unsent};
+use super::framed::Framed;
+use crate::redis::resp::{Commands, Expect, Side};
+use crate::redis::transport::Transport;
+
+/// The second socket of a connection to a server that speaks only RESP2. There, a connection with subscriptions cannot
+/// send other commands.
+///
+/// The sockets take turns, in *waves*: a wave is sent when the one before it is answered, and has the next step of every
+/// lane. So the server executes the commands of a lane in order, as on one socket, and all locks share the round trip that
+/// a change of the socket costs. The order of what comes back is not kept: a message and an answer can overtake each other.
+/// The explorer of the protocol covers that case (`two_streams`).
+pub(super) struct CommandSocket<T> {
+    pub(super) framed: Framed<T>,
+    /// The socket of the first wave, which may be in flight.
+    side: Side,
+    /// Never empty.
+    waves: VecDeque<Wave>,
+}
+
+#[derive(Default)]
+struct Wave {
+    unsent: VecDeque<Step>,
+    /// For each lane, how many of these steps its later commands have to follow.
+    lanes: HashMap<Lane, usize>,
+}
+
+/// Successive commands of a batch for the same socket.
+struct Step {
+    batch: Unsent,
+    is_first: bool,
+}
+
+impl<T: Transport> CommandSocket<T> {
+    pub(super) fn new(transport: T) -> Self {
+        Self { framed: Framed::new(transport), side: Side::Rest, waves: [Wave::default()].into() }
+    }
+
+    /// Puts each step of a batch into the earliest wave that keeps the order of its lane.
+    pub(super) fn add(&mut self, lane: &Lane, mut label: Label, commands: &Commands) {
+        // A wave that is in flight takes no more while another waits. Otherwise it might never end.
+        let is_closed = self.waves.len() > 1 && self.waves[0].unsent.is_empty();
+        let mut wave = self.last_wave_of(lane).unwrap_or(usize::from(is_closed));
+        let steps = commands.steps();
+        let last = steps.len() - 1;
+        for (number, (side, step)) in steps.into_iter().enumerate() {
+            if matches!(lane, Lane::Inquiry(_)) && side == Side::Rest {
+                wave = self.waves.len() - 1;
+            }
+            wave += usize::from(self.side_of(wave) != side);
+            self.waves.resize_with(self.waves.len().max(wave + 1), Wave::default);
+            // Nothing has to follow a closing `PING`. Otherwise each of many verifications would delay its lock's pongs.
+            let is_closing_ping = number == last
+                && matches!(step.asked[..], [only] if only.expect == Expect::Alive || commands.checks > 0);
+            if !is_closing_ping {
+                *self.waves[wave].lanes.entry(lane.clone()).or_default() += 1;
+            }
+            let pongs = step.asked.iter().filter(|asked| asked.expect.is_owed()).count();
+            let batch = Unsent { label: label.clone(), commands: step };
+            self.waves[wave].unsent.push_back(Step { batch, is_first: number == 0 });
+            label.next_pong += pongs as u64;
+        }
+    }
+
+    fn side_of(&self, wave: usize) -> Side {
+        if wave.is_multiple_of(2) { self.side } else { self.side.other() }
+    }
+
+    fn last_wave_of(&self, lane: &Lane) -> Option<usize> {
+        self.waves.iter().rposition(|wave| wave.lanes.contains_key(lane))
+    }
+
+    /// Removes and returns the next step whose turn it is. `is_answered` says that no command is in flight.
+    pub(super) fn next_step(&mut self, is_answered: bool) -> Option<Unsent> {
+        loop {
+            if let Some(step) = self.waves[0].unsent.pop_front() {
+                return Some(step.batch);
+            }
+            self.waves[0].lanes.clear();
+            if !is_answered || self.waves.len() == 1 {
+                return None;
+            }
+            self.waves.pop_front();
+            self.side = self.side.other();
+        }
+    }
+
+    /// Drops these batches of a lane, unless one is partly sent. Returns their part of the window.
+    pub(super) fn withdraw(&mut self, lane: &Lane, is_meant: impl Fn(&Label) -> bool) -> usize {
+        let mut steps = self.waves.iter().flat_map(|wave| &wave.unsent);
+        if !steps.find(|step| is_meant(&step.batch.label)).is_some_and(|step| step.is_first) {
+            return 0;
+        }
+        let mut window = 0;
+        for Wave { unsent, lanes } in &mut self.waves {
+            unsent.retain(|Step { batch, .. }| {
+                if is_meant(&batch.label) {
+                    window += batch.label.window(&batch.commands);
+                    lanes.entry(lane.clone()).and_modify(|steps| *steps -= 1);
+                }
+                !is_meant(&batch.label)
+            });
+            if lanes.get(lane) == Some(&0) {
+                lanes.remove(lane);
+            }
+        }
+        window
+    }
+
+    /// The socket of the commands that are in flight.
+    pub(super) fn side(&self) -> Side {
+        self.side
+    }
+
+    /// Whether commands wait for their wave.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.waves.iter().any(|wave| !wave.unsent.is_empty())
+    }
+
+    /// Whether new commands of this lane would have to follow such commands.
+    pub(super) fn has_unsent_in(&self, lane: &Lane) -> bool {
+        self.last_wave_of(lane).is_some()
+    }
+}

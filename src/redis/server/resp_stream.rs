@@ -1,0 +1,736 @@
+//! One connection to a server. It reads the replies and messages in stream order.
+
+mod sending;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redis::{PushKind, Value};
+
+use super::batch::{Label, Priority};
+use super::claims::Claims;
+use super::connection_error::ConnectionError;
+use super::counting::Counting;
+use super::echo::EchoTest;
+use super::framed::Framed;
+use super::leaves::{self, Leaves};
+use super::naming::Naming;
+use super::redirect::{self, Node};
+use super::resp2::CommandSocket;
+use super::role::RoleWatch;
+use super::script_cache::{ScriptCache, SentHash};
+use super::send_queue::SendQueue;
+use super::server::Server;
+use super::timeline::Timeline;
+use super::version::RespVersion;
+use super::warnings;
+use crate::base::error::Status;
+use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
+use crate::redis::resp::hello::{self, Product};
+use crate::redis::resp::reply::{self, Refusal, Setting};
+use crate::redis::resp::{
+    Answer, ClaimPart, Commands, Expect, Frame, Login, Match, Members, Outcome, Owner, Purpose,
+    RefusedLeave, RoleQuestion, Side,
+};
+use crate::redis::transport::Transport;
+
+/// Commands that were sent together and are not all answered.
+struct Batch {
+    label: Label,
+    sent: Time,
+    left: usize,
+    /// Its part of the window of the [`SendQueue`].
+    window: usize,
+    /// The length of the usual replies, and what they say. `None` if the parser has to read the replies.
+    usual: Option<(usize, Outcome)>,
+    hashes: Vec<SentHash>,
+}
+
+/// What matters only until the login has succeeded.
+struct PendingLogin {
+    /// The login, which errors must not repeat.
+    login: Login,
+    /// The progress of connecting at the last look.
+    steps: u32,
+}
+
+/// One connection to a server.
+pub(crate) struct RespStream<T> {
+    /// With RESP3, the whole connection. With RESP2, the part for channels.
+    main: Framed<T>,
+    /// With RESP2, the part for all other commands.
+    second: Option<Box<CommandSocket<T>>>,
+    /// `None` after the login.
+    pending: Option<PendingLogin>,
+    /// Notes that the server speaks only RESP2. All connections of the client share it.
+    version: Arc<RespVersion>,
+    /// The node of a cluster at the other end, if it is one.
+    node: Option<Node>,
+    role: RoleWatch,
+    naming: Naming,
+    echo: EchoTest,
+    product: Product,
+    database: i64,
+    client_id: Option<u64>,
+    /// The id of a connection that several locks share. They can be in different slots. The layers above ask this field
+    /// whether a connection is shared.
+    shared_id: Option<SharedConnectionId>,
+    send_queue: SendQueue,
+    leaves: Leaves,
+    scripts: ScriptCache,
+    expected: VecDeque<Expect>,
+    /// When these commands were sent, how many of them together, and by whom.
+    asked: VecDeque<Batch>,
+    /// The usual replies to those batches that have some.
+    usual: Vec<u8>,
+    /// Commands that were queued. Only their memory is still of use.
+    #[expect(clippy::vec_box, reason = "they are taken out and put back all the time")]
+    spare: Vec<Box<Commands>>,
+    /// Who sent the command that was answered last, and when it was queued.
+    answered_to: Option<Owner>,
+    answered_from: Time,
+    /// What the answers so far prove.
+    pub(crate) confirmation: Confirmation,
+    pub(crate) timeline: Timeline,
+    pub(crate) reservations: Claims,
+    pub(crate) counting: Counting,
+    receivers: u64,
+    /// Since when the server owes the next reply.
+    owed_since: Option<Instant>,
+    /// When connecting made progress, or the server answered.
+    stepped: Instant,
+    /// Health checks that were queued since [`take_checks`](Self::take_checks).
+    checks: u64,
+}
+
+impl<T> fmt::Debug for RespStream<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RespStream").field("expected", &self.expected).finish_non_exhaustive()
+    }
+}
+
+impl<T: Transport> RespStream<T> {
+    /// Logs in as soon as the connection is established: on one transport with RESP3, on two with RESP2.
+    pub(crate) fn new(
+        (main, second): (T, Option<T>),
+        server: &Server,
+        current: Login,
+        now: Instant,
+    ) -> Self {
+        let pending = PendingLogin { login: current.clone(), steps: 0 };
+        let mut stream = Self {
+            main: Framed::new(main),
+            second: second.map(|second| Box::new(CommandSocket::new(second))),
+            pending: Some(pending),
+            version: server.version().clone(),
+            node: server.node(),
+            role: RoleWatch::new(server, now),
+            naming: Naming::default(),
+            echo: EchoTest::default(),
+            product: Product::default(),
+            database: current.db,
+            client_id: None,
+            shared_id: None,
+            send_queue: SendQueue::default(),
+            leaves: Leaves::default(),
+            scripts: ScriptCache::default(),
+            expected: VecDeque::new(),
+            asked: VecDeque::new(),
+            usual: Vec::new(),
+            spare: Vec::new(),
+            confirmation: Confirmation::default(),
+            answered_to: None,
+            answered_from: Time::ZERO,
+            timeline: Timeline::new(now),
+            reservations: Claims::new(server),
+            counting: Counting::new(now),
+            receivers: 0,
+            owed_since: None,
+            stepped: now,
+            checks: 0,
+        };
+        let mut login = Commands::default();
+        let of_node = stream.role.node_questions(stream.second.is_some());
+        match stream.second {
+            None => login.login(&current, of_node),
+            Some(_) => login.login_twice(&current, of_node),
+        }
+        stream.queue(&mut login, now, None);
+        stream.send_wave(now);
+        stream
+    }
+
+    /// Prepares the connection for several locks: a command that is refused to one of them does not end it. Such refusals
+    /// come as [`Frame::Refused`] and [`Frame::SlotRefused`].
+    pub(crate) fn share(&mut self, id: SharedConnectionId) {
+        self.shared_id = Some(id);
+    }
+
+    /// The id of a shared connection.
+    pub(crate) fn shared_id(&self) -> Option<SharedConnectionId> {
+        self.shared_id
+    }
+
+    /// Whether several locks share the connection.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.shared_id.is_some()
+    }
+
+    /// Prepares a new connection for locks, which need a master. In a cluster, each node is asked for each slot.
+    pub(crate) fn need_master(&mut self) {
+        if self.node.is_none() {
+            self.role.turn_on();
+        }
+    }
+
+    /// Prepares the connection for a lock. `reserved_for` is the time after which its holder counts as gone, if it has a
+    /// reservation.
+    pub(crate) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
+        self.role.beware_of_sentinels(server, reserved_for);
+    }
+
+    /// Does the same as [`need_master`](Self::need_master) for an observer.
+    pub(crate) fn observe_master(&mut self) {
+        self.need_master();
+        self.role.only_observes = true;
+    }
+
+    /// The database that the login selects.
+    pub(crate) fn database(&self) -> i64 {
+        self.database
+    }
+
+    /// The server's id of the connection that subscribes, if the login has told it.
+    pub(crate) fn client_id(&self) -> Option<u64> {
+        self.client_id
+    }
+
+    /// No commands yet, for a lock. They use the memory of earlier ones, which [`keep`](Self::keep) has got.
+    pub(crate) fn commands(&mut self, names: &Names) -> Box<Commands> {
+        self.commands_of(Some(names))
+    }
+
+    /// The same for a lock, or for the connection itself.
+    pub(crate) fn commands_of(&mut self, names: Option<&Names>) -> Box<Commands> {
+        let mut commands = self.spare.pop().unwrap_or_default();
+        commands.restart(names);
+        commands.product = self.product;
+        commands
+    }
+
+    /// Keeps the memory of queued commands.
+    pub(crate) fn keep(&mut self, commands: Box<Commands>) {
+        self.spare.push(commands);
+    }
+
+    /// Whether the server has shown within this time that it is the master.
+    pub(crate) fn knows_role_within(&self, span: Duration, now: Instant) -> bool {
+        self.role.is_known_within(span, now)
+    }
+
+    /// Whether the next join has to be followed by [`Commands::test_echo`].
+    pub(crate) fn needs_echo_test(&self) -> bool {
+        self.second.is_none() && self.echo.is_due()
+    }
+
+    /// Whether the server may still turn out to garble the health checks of a holder.
+    pub(crate) fn delays_grants(&self) -> bool {
+        self.echo.delays_grants()
+    }
+
+    /// Writes as much as the connection takes.
+    pub(crate) fn flush(&mut self, now: Instant) -> Result<(), ConnectionError> {
+        self.send_wave(now);
+        if self.is_logged_in() && self.wants_write() == [false; 2] {
+            return Ok(());
+        }
+        let mut outcome = self.main.flush()?;
+        if let (Some(second), Ok(())) = (&mut self.second, &outcome) {
+            outcome = second.framed.flush()?;
+        }
+        self.note_steps(now);
+        outcome.map_err(|error| self.last_words(error, now))
+    }
+
+    fn note_steps(&mut self, now: Instant) {
+        let steps = self.transports().map(Transport::steps).sum();
+        if let Some(pending) = &mut self.pending
+            && std::mem::replace(&mut pending.steps, steps) != steps
+        {
+            self.stepped = now;
+        }
+    }
+
+    /// The reason why writing fails. The server may have sent it before it closed the connection.
+    fn last_words(&mut self, error: io::Error, now: Instant) -> ConnectionError {
+        loop {
+            match self.next_frame(now) {
+                Ok(Some(_)) => {}
+                Ok(None) | Err(ConnectionError::Closed(_)) => {
+                    return ConnectionError::Closed(Some(error));
+                }
+                Err(reason) => return reason,
+            }
+        }
+    }
+
+    /// Whether the first and the second transport have something to write.
+    pub(crate) fn wants_write(&self) -> [bool; 2] {
+        let second = self.second.as_ref().is_some_and(|second| second.framed.wants_write());
+        [self.main.wants_write(), second]
+    }
+
+    /// Whether all commands are on their way, so that the server executes them even if nobody serves the connection.
+    pub(crate) fn has_sent_all(&self) -> bool {
+        self.wants_write() == [false; 2]
+            && self.send_queue.is_empty()
+            && self.second.as_ref().is_none_or(|second| !second.has_unsent())
+    }
+
+    /// Whether the server may still ask for the text of a script.
+    pub(crate) fn may_repeat_script(&self) -> bool {
+        self.asked.iter().flat_map(|batch| &batch.hashes).any(|sent| sent.copy.is_some())
+    }
+
+    /// Whether the connection is established and the login has succeeded.
+    pub(crate) fn is_logged_in(&self) -> bool {
+        self.pending.is_none()
+    }
+
+    /// Whether the connection is established.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.transports().all(Transport::is_connected)
+    }
+
+    /// Whether the server has answered all commands.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.expected.is_empty()
+            && self.send_queue.is_empty()
+            && self.second.as_ref().is_none_or(|second| !second.has_unsent())
+    }
+
+    /// Since when the server owes the next reply.
+    pub(crate) fn owed_since(&self) -> Option<Instant> {
+        self.owed_since
+    }
+
+    /// The same, unless the first of the usual replies have come, as they do from a server that pauses writes.
+    pub(crate) fn silent_since(&self) -> Option<Instant> {
+        if self.main.has_unparsed() { None } else { self.owed_since }
+    }
+
+    /// When the server last showed progress, by a step of connecting or by an answer.
+    pub(crate) fn stepped(&self) -> Instant {
+        self.stepped
+    }
+
+    /// How many bytes of the transport for channels were parsed so far.
+    pub(crate) fn parsed_bytes(&self) -> u64 {
+        self.main.parsed
+    }
+
+    /// The next frame, if it is complete.
+    pub(crate) fn next_frame(&mut self, now: Instant) -> Result<Option<Frame>, ConnectionError> {
+        if let Some(batch) = self.asked.front_mut()
+            && let Some((length, _)) = batch.usual
+        {
+            match self.main.take(&self.usual[..length])? {
+                Match::TooFew => return Ok(None),
+                Match::All(_) => return Ok(self.answered_as_usual(now)),
+                Match::Other => batch.usual = None,
+            }
+            self.usual.drain(..length);
+        }
+        while let Some(value) = self.main.next_value(self.pending.is_some())? {
+            let frame = match &self.second {
+                None => self.interpret(value, now)?,
+                Some(_) => self.interpret_resp2(value, now)?,
+            };
+            if let Some(frame) = frame {
+                return Ok(Some(frame));
+            }
+        }
+        let Some(second) = &mut self.second else {
+            return Ok(None);
+        };
+        match second.framed.next_value(self.pending.is_some())? {
+            Some(value) => self.reply_by(Side::Rest, value, now).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Notes that the server has answered the next batch in the usual way.
+    fn answered_as_usual(&mut self, now: Instant) -> Option<Frame> {
+        let batch = self.asked.pop_front()?;
+        let (length, outcome) = batch.usual?;
+        self.usual.drain(..length);
+        self.pending = None;
+        for expect in self.expected.drain(..batch.left) {
+            if expect == Expect::Named {
+                self.naming = Naming::Named;
+            }
+            self.leaves.note_answered(expect);
+        }
+        self.send_queue.vacate(batch.window);
+        self.confirmation.answered(batch.sent, self.timeline.time(now));
+        (self.answered_to, self.answered_from) = (batch.label.owner, batch.label.queued);
+        self.owed_since = (!self.expected.is_empty()).then_some(now);
+        self.stepped = now;
+        if let Outcome::SameRole = outcome {
+            self.role.note_answer(Expect::Role(RoleQuestion::Hello3), now);
+        }
+        Some(Frame::of_usual(outcome))
+    }
+
+    fn interpret(&mut self, value: Value, now: Instant) -> Result<Option<Frame>, ConnectionError> {
+        let Value::Push { kind, data } = value else {
+            return self.reply(value, now).map(Some);
+        };
+        match kind {
+            PushKind::Message | PushKind::SMessage => Ok(Frame::of_message(data)),
+            PushKind::Subscribe | PushKind::SSubscribe => self.subscribed(now),
+            PushKind::Unsubscribe | PushKind::SUnsubscribe => self.unsubscribed(data, now),
+            _ => Ok(None),
+        }
+    }
+
+    /// Like [`interpret`](Self::interpret), for RESP2: messages are arrays that begin with their kind.
+    fn interpret_resp2(
+        &mut self,
+        value: Value,
+        now: Instant,
+    ) -> Result<Option<Frame>, ConnectionError> {
+        let items = match value {
+            Value::Array(items) if self.expected.front() != Some(&Expect::ClientId) => items,
+            reply => return self.reply_by(Side::Channels, reply, now).map(Some),
+        };
+        let mut items = items.into_iter();
+        let Some(Value::BulkString(kind)) = items.next() else {
+            return Err(ConnectionError::Garbage(self.pending.is_some()));
+        };
+        match kind.as_slice() {
+            b"message" | b"smessage" => Ok(Frame::of_message(items)),
+            b"subscribe" | b"ssubscribe" => self.subscribed(now),
+            b"unsubscribe" | b"sunsubscribe" => self.unsubscribed(items.collect(), now),
+            b"pong" => self.reply_by(Side::Channels, Value::Okay, now).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Reads a reply from one of two transports. Fails if the other one owes the next reply.
+    fn reply_by(
+        &mut self,
+        side: Side,
+        value: Value,
+        now: Instant,
+    ) -> Result<Frame, ConnectionError> {
+        let owes = self.second.as_ref().map(|second| second.side());
+        match value {
+            // A server that refuses a connection says so before it has received a command.
+            Value::ServerError(_) if self.pending.is_some() => self.reply(value, now),
+            _ if owes != Some(side) => Err(ConnectionError::Garbage(self.pending.is_some())),
+            _ => self.reply(value, now),
+        }
+    }
+
+    fn reply(&mut self, value: Value, now: Instant) -> Result<Frame, ConnectionError> {
+        let Some(expect) = self.expected.front().copied() else {
+            return Err(ConnectionError::Garbage(self.pending.is_some()));
+        };
+        if self.echo.finds_garbling(expect, &value) {
+            self.version.learn_garbling();
+            return Err(ConnectionError::GarbledEcho);
+        }
+        if expect == Expect::LoginAgain && reply::is_to_hello(&value) {
+            warnings::warn_of_refused_login(Status::Auth);
+            self.refused(expect, now);
+            return self.reply(value, now);
+        }
+        if expect.is_owed()
+            && let Some(Batch { label, .. }) = self.asked.front_mut()
+        {
+            // Any other refusal of a pong ends the membership.
+            let is_dropped = matches!(&value, Value::ServerError(error) if expect != Expect::Pong || error.code() == "BUSY");
+            self.confirmation.pong_ended(label.next_pong, is_dropped, self.timeline.time(now));
+            label.next_pong += 1;
+        }
+        if expect.is_leave()
+            && self.is_shared()
+            && let Some(frame) = self.refused_leave(expect, &value, now)
+        {
+            return Ok(frame);
+        }
+        if let (Some(node), Value::ServerError(error)) = (&self.node, &value)
+            && !matches!(
+                expect,
+                Expect::PongElsewhere
+                    | Expect::EchoTest
+                    | Expect::Counts
+                    | Expect::Claimed { part: ClaimPart::Anchor, .. }
+            )
+            && let Some(why) = node.tls_error_text(error)
+        {
+            let slot_alone = redirect::is_about_slot(error);
+            // The contender could not leave its channels. So the connection has to end, which ends the subscriptions.
+            let stays = matches!(expect, Expect::AfterLeave { .. }) && !slot_alone;
+            if !self.is_shared() || stays {
+                return Err(ConnectionError::Demoted(why));
+            }
+            let owner = self.refused(expect, now);
+            return Ok(Frame::SlotRefused { owner, slot_alone, why });
+        }
+        self.expected.pop_front();
+        if let Some(answer) = self.refused_hash(expect, &value, now) {
+            return Ok(Frame::Answer(answer));
+        }
+        let by_push =
+            matches!(expect, Expect::Subscribed(_) | Expect::Dropped(_) | Expect::Left(_));
+        if by_push && !matches!(value, Value::ServerError(_)) {
+            return Err(ConnectionError::Garbage(false));
+        }
+        self.answered(expect, &value, now)
+    }
+
+    /// Handles a reply if the server needs the text of a script. The script is repeated even if its sender has gone, because
+    /// other waiters depend on it.
+    fn refused_hash(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Answer> {
+        let batch = self.asked.front_mut()?;
+        let sent =
+            batch.hashes.remove(batch.hashes.iter().position(|sent| sent.left == batch.left)?);
+        if !self.scripts.needs_text(&sent, value) {
+            return None;
+        }
+        self.note_answer(now);
+        if let Expect::Claimed { id, .. } = expect {
+            return Some(self.reservations.script_not_run(id));
+        }
+        // The owner gets only the second reply.
+        if let (Some(mut copy), Some(owner)) = (sent.copy, self.answered_to.take()) {
+            copy.send_text(0);
+            self.queue_as(Priority::Urgent, &mut copy, now, &owner);
+        }
+        Some(Answer::Nothing)
+    }
+
+    /// Handles a reply if the server refuses this leave for now.
+    fn refused_leave(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Frame> {
+        let owner = self.asked.front()?.label.owner.clone()?;
+        match self.leaves.read(expect, value) {
+            leaves::Reply::Other => None,
+            leaves::Reply::Incomplete => {
+                self.answered_to = None;
+                Some(Frame::Answer(Answer::Nothing))
+            }
+            leaves::Reply::Refused { channels, error } => {
+                self.expected.pop_front();
+                self.leaves.note_answered(expect);
+                self.note_answer(now);
+                let is_awaited =
+                    matches!(expect, Expect::Left(_) | Expect::AfterLeave { confirm: true });
+                let why = reply::failure(expect, Status::Server, &error, self.node.is_some());
+                Some(Frame::LeaveRefused(Box::new(RefusedLeave {
+                    owner,
+                    channels,
+                    is_awaited,
+                    why,
+                })))
+            }
+        }
+    }
+
+    /// Removes the refused command from the queue and returns who sent it.
+    fn refused(&mut self, expect: Expect, now: Instant) -> Option<Owner> {
+        if let Expect::AfterLeave { .. } = expect {
+            // The node refused the `SUNSUBSCRIBE`. The reply to the `PING` behind it is still to come.
+            self.leaves.note_left();
+            return self.asked.front()?.label.owner.clone();
+        }
+        self.expected.pop_front();
+        self.note_answer(now);
+        self.answered_to.clone()
+    }
+
+    /// The server confirms a `SUBSCRIBE` with one push for each channel.
+    fn subscribed(&mut self, now: Instant) -> Result<Option<Frame>, ConnectionError> {
+        match self.expected.front_mut() {
+            Some(Expect::Subscribed(rest)) => *rest -= 1,
+            _ => return Err(ConnectionError::Garbage(false)),
+        }
+        self.confirmed(now)
+    }
+
+    /// The server confirms an `UNSUBSCRIBE` in the same way. Without a command, the push means that the server has
+    /// ended the subscription.
+    fn unsubscribed(
+        &mut self,
+        data: Vec<Value>,
+        now: Instant,
+    ) -> Result<Option<Frame>, ConnectionError> {
+        let channel = match data.into_iter().next() {
+            Some(Value::BulkString(channel)) => channel,
+            _ => Vec::new(),
+        };
+        match self.expected.front_mut() {
+            Some(Expect::Dropped(rest) | Expect::Left(rest)) => *rest -= 1,
+            Some(Expect::AfterLeave { .. }) if self.leaves.has(&channel) => {
+                self.leaves.note_left();
+                return Ok(None);
+            }
+            _ => return Ok(Some(Frame::Unsubscribed { channel })),
+        }
+        self.confirmed(now)
+    }
+
+    /// Counts a confirmation. The command is answered when the last one is here.
+    fn confirmed(&mut self, now: Instant) -> Result<Option<Frame>, ConnectionError> {
+        if let Some(Expect::Subscribed(1..) | Expect::Dropped(1..) | Expect::Left(1..)) =
+            self.expected.front()
+        {
+            return Ok(None);
+        }
+        let expect = self.expected.pop_front().unwrap_or(Expect::BestEffort);
+        self.answered(expect, &Value::Nil, now).map(Some)
+    }
+
+    fn answered(
+        &mut self,
+        expect: Expect,
+        value: &Value,
+        now: Instant,
+    ) -> Result<Frame, ConnectionError> {
+        self.note_answer(now);
+        self.leaves.note_answered(expect);
+        if expect == Expect::Hello && reply::knows_resp2_only(value) && self.version.learn_resp2() {
+            log::info!(
+                "the server speaks RESP2 only: the client opens two connections instead of one"
+            );
+        }
+        self.check_server(expect, value)?;
+        self.naming.read(expect, value).map_err(ConnectionError::Refused)?;
+        self.role.note_answer(expect, now);
+        if let Value::ServerError(error) = value {
+            warnings::warn_of_refusal(expect, error, self.node.is_some());
+        }
+        let login = self.pending.as_ref().map(|pending| &pending.login);
+        let setting = Setting { login, in_cluster: self.node.is_some(), product: self.product };
+        let answer = match self.reservations.read(expect, value, now) {
+            Some(answer) => answer.map_err(Refusal::Error),
+            None => reply::read(expect, value, &mut self.receivers, &setting),
+        };
+        if !expect.is_of_login() {
+            self.pending = None;
+        }
+        match answer.map(|answer| self.reservations.looking.read(expect, value, answer, now)) {
+            Ok(Answer::Counts(numbers)) => {
+                let answers = self.counting.divide(&numbers, self.product);
+                answers.map(Frame::Counted).ok_or(ConnectionError::Garbage(false))
+            }
+            Ok(answer) => Ok(Frame::Answer(answer)),
+            Err(Refusal::Error(why)) if expect == Expect::Counts && self.is_shared() => {
+                Ok(Frame::NotCounted(self.counting.refused(), why))
+            }
+            Err(Refusal::Error(why)) => match (&self.answered_to, purpose_of(expect, value)) {
+                (Some(owner), Some(purpose)) if self.is_shared() => {
+                    Ok(Frame::Refused { owner: owner.clone(), purpose, why })
+                }
+                _ => Err(ConnectionError::Refused(why)),
+            },
+            Err(Refusal::Nonsense) => Err(ConnectionError::Garbage(self.pending.is_some())),
+        }
+    }
+
+    /// Reads what a reply says about the server itself.
+    fn check_server(&mut self, expect: Expect, value: &Value) -> Result<(), ConnectionError> {
+        if self.is_logged_in() {
+            return self.role.read(expect, value).map_err(ConnectionError::Demoted);
+        }
+        if let Expect::Hello | Expect::Role(RoleQuestion::Hello2) = expect {
+            self.product = Product::of(value);
+            warnings::warn_if_untested(value);
+        }
+        if let Expect::Hello | Expect::ClientId = expect {
+            self.client_id = hello::client_id(value);
+        }
+        self.role.read(expect, value).map_err(ConnectionError::Refused)
+    }
+
+    /// Notes that the next command is answered.
+    fn note_answer(&mut self, now: Instant) {
+        self.owed_since = (!self.expected.is_empty()).then_some(now);
+        self.stepped = now;
+        // With two transports, only an answer on the transport for channels shows that all earlier messages are read.
+        let in_stream = self.second.as_ref().is_none_or(|second| second.side() == Side::Channels);
+        if let Some(batch) = self.asked.front_mut() {
+            if in_stream {
+                self.confirmation.answered(batch.sent, self.timeline.time(now));
+            }
+            batch.left -= 1;
+            self.answered_from = batch.label.queued;
+            if batch.left == 0 {
+                self.send_queue.vacate(batch.window);
+                self.answered_to = self.asked.pop_front().and_then(|batch| batch.label.owner);
+            } else {
+                self.answered_to.clone_from(&batch.label.owner);
+            }
+        }
+    }
+
+    /// Notes that a message has come back that was queued at `sent`. It can come before the reply to its command.
+    pub(crate) fn note_returned(&mut self, sent: Instant, now: Instant) {
+        // After a suspend `sent` seems later than it was. The command's batch, if it is still there, has the true time.
+        let queued = self.asked.front().map(|batch| batch.label.queued);
+        if let Some(queued) = queued.filter(|queued| *queued <= self.timeline.time(sent)) {
+            self.confirmation.answered(queued, self.timeline.time(now));
+        }
+    }
+
+    /// Whether the confirmed time is less than `limit` ago.
+    pub(crate) fn is_confirmed_within(&self, limit: Duration, now: Instant) -> bool {
+        self.timeline.time(now).saturating_sub(self.confirmation.confirmed()) < limit
+    }
+
+    /// Who sent the command that was answered last.
+    pub(crate) fn answered_to(&self) -> Option<&Owner> {
+        self.answered_to.as_ref()
+    }
+
+    /// When that command was queued. The server has executed all that its lock had queued before.
+    pub(crate) fn answered_from(&self) -> Time {
+        self.answered_from
+    }
+
+    /// How many health checks were queued since the last call.
+    pub(crate) fn take_checks(&mut self) -> u64 {
+        std::mem::take(&mut self.checks)
+    }
+
+    /// The transports of this connection: one or two.
+    pub(crate) fn transports(&self) -> impl Iterator<Item = &T> {
+        let second = self.second.iter().map(|second| &second.framed.transport);
+        std::iter::once(&self.main.transport).chain(second)
+    }
+
+    /// Ends the connection at once.
+    pub(crate) fn close(&mut self) {
+        self.main.transport.close();
+        if let Some(second) = &mut self.second {
+            second.framed.transport.close();
+        }
+    }
+}
+
+/// What a refused command was for. `None` if the connection has to end: the server cannot hold locks now, or a subscription
+/// would remain for good.
+fn purpose_of(expect: Expect, refusal: &Value) -> Option<Purpose> {
+    match (expect, refusal) {
+        (_, Value::ServerError(error)) if error.code() == "READONLY" => None,
+        (Expect::Token | Expect::TimedToken, _) => Some(Purpose::Token),
+        (Expect::Members(Members::Now) | Expect::Writers(Members::Now), _) => Some(Purpose::Count),
+        _ if expect == Expect::Alive || expect.is_leave() => None,
+        (_, Value::ServerError(_)) => Some(Purpose::Membership),
+        _ => None,
+    }
+}

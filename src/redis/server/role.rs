@@ -1,0 +1,241 @@
+//! Makes sure that a server is the only master. After a failover, a host name or a load balancer may lead to another
+//! server, while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
+//!
+//! The question goes with each command from which a grant or a confirmation can follow, and is answered before it.
+//!
+//! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a write goes with these commands,
+//! which a replica refuses as `READONLY`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redis::Value;
+
+use super::cluster_node::NodeCheck;
+use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
+use super::server::Server;
+use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::FirstTime;
+use crate::protocol::Names;
+use crate::redis::resp::{
+    Commands, Expect, NodeQuestions, RoleQuestion, hello, refusal, reply, rule, text_of, writer,
+};
+
+/// Commands that follow a question within this time rely on its answer. A reply takes about as long to cross a network,
+/// so a new one would not be much fresher.
+const FRESH: Duration = Duration::from_micros(250);
+
+/// From this version on, every user may send `HELLO`.
+const FREE_HELLO: [u32; 3] = [6, 2, 2];
+
+/// The questions on one connection.
+pub(super) struct RoleWatch {
+    /// Whether the connection is for locks. Others may lead to any server.
+    is_on: bool,
+    pub(super) only_observes: bool,
+    /// The question that the server has answered at the login, if any.
+    question: Option<RoleQuestion>,
+    /// Whether the server may leave the next question unanswered.
+    may_refuse: bool,
+    /// The latest lock on this connection. The write needs a key that the user may use.
+    names: Option<Arc<Names>>,
+    asked: Instant,
+    answered: Instant,
+    /// The reply of the master to `HELLO 3`. It comes before the replies to a join, and the parser would take these too.
+    usual: Option<Vec<u8>>,
+    /// `None` if the URL may lead to a node of a cluster.
+    node: Option<NodeCheck>,
+    sentinels: Sentinels,
+}
+
+/// The question whether sentinels watch a server that the URL names itself.
+enum Sentinels {
+    Unasked,
+    Due(Arc<HiddenSentinels>),
+    Asked(Arc<HiddenSentinels>),
+}
+
+impl RoleWatch {
+    pub(super) fn new(server: &Server, now: Instant) -> Self {
+        Self {
+            is_on: server.has_to_be_master(),
+            only_observes: false,
+            question: None,
+            // The login of RESP3 fails without an answer to `HELLO`.
+            may_refuse: server.version().is_resp2(),
+            names: None,
+            asked: now,
+            answered: now,
+            usual: None,
+            node: server.node_check(),
+            sentinels: Sentinels::Unasked,
+        }
+    }
+
+    /// Refuses every server but a master from now on.
+    pub(super) fn turn_on(&mut self) {
+        self.is_on = true;
+    }
+
+    /// What the login has to ask a server that may be a node of a cluster.
+    pub(super) fn node_questions(&self, is_resp2: bool) -> NodeQuestions {
+        self.node.as_ref().map_or(NodeQuestions::None, |node| node.questions(is_resp2))
+    }
+
+    /// Lets the next questions count the sentinels, unless the lock's reservation outlasts their failover.
+    pub(super) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
+        let access = &server.access;
+        let outlasts = |time: Duration| {
+            server.extends_reservations()
+                || access.reservation_time >= time.saturating_add(DEMOTED_WITHIN)
+        };
+        if matches!(self.sentinels, Sentinels::Unasked)
+            && !access.hidden_sentinels.is_warning_decided()
+            && server.may_hide_sentinels()
+            && !reserved_for.is_some_and(outlasts)
+        {
+            self.sentinels = Sentinels::Due(access.hidden_sentinels.clone());
+        }
+    }
+
+    /// Whether the server has shown its role within this time, or need not show it.
+    pub(super) fn is_known_within(&self, span: Duration, now: Instant) -> bool {
+        !self.is_on || now.saturating_duration_since(self.answered) < span
+    }
+
+    pub(super) fn note_answer(&mut self, expect: Expect, now: Instant) {
+        if let Expect::Role(_) | Expect::Touched = expect {
+            self.answered = now;
+        }
+    }
+
+    /// Adds the questions that go with commands for a master, which can rely on one of this age.
+    pub(super) fn ask(
+        &mut self,
+        commands: &mut Commands,
+        names: Option<&Arc<Names>>,
+        age: Duration,
+        now: Instant,
+    ) {
+        if names.is_some() && (self.may_refuse || self.names.is_none()) {
+            self.names = names.cloned();
+        }
+        if let Some(question) = self.question
+            && now.saturating_duration_since(self.asked) >= FRESH.max(age)
+        {
+            self.asked = now;
+            commands.ask_role(question);
+            self.usual.iter().for_each(|hello| commands.usual.same_role(hello));
+        }
+        let may_be_node =
+            names.is_some() && self.node.as_ref().is_some_and(NodeCheck::is_suspected);
+        if (may_be_node || self.is_on && self.may_refuse)
+            && let Some(names) = names.or(self.names.as_ref())
+        {
+            commands.touch_key(names);
+        }
+        if let Sentinels::Due(hidden) = &self.sentinels {
+            self.sentinels = Sentinels::Asked(hidden.clone());
+            commands.count_sentinels(Expect::Sentinels);
+        }
+    }
+
+    /// Fails if a reply shows that the server must not grant locks.
+    pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> Result<()> {
+        match (expect, &mut self.node) {
+            (Expect::NodeId, Some(node)) => node.read_id(reply),
+            _ if !self.is_on => Ok(()),
+            (Expect::Hello, _) => {
+                let mut text = Vec::new();
+                self.usual = writer::reply(&mut text, reply).map(|()| text);
+                self.read_role(RoleQuestion::Hello3, reply)?;
+                // This `HELLO` came before the login, and the user's rules count for the next one.
+                self.may_refuse |= hello::version(reply).is_some_and(|its| its < FREE_HELLO);
+                Ok(())
+            }
+            (Expect::Role(question), _) => self.read_role(question, reply),
+            (Expect::ClusterInfo, Some(node)) => node.read_info(reply),
+            (Expect::Sentinels, _) => {
+                if let Sentinels::Asked(hidden) = &self.sentinels {
+                    hidden.warn(reply::members_of(reply).unwrap_or(0));
+                }
+                Ok(())
+            }
+            (Expect::Touched, _) if is_read_only(reply) => Err(not_the_master("replica", None)),
+            (Expect::Touched, Some(node)) => node.read_touch(reply, self.only_observes),
+            _ => Ok(()),
+        }
+    }
+
+    fn read_role(&mut self, question: RoleQuestion, reply: &Value) -> Result<()> {
+        let mode = hello::field(reply, "mode");
+        if let (Some(node), Some(mode)) = (&mut self.node, &mode) {
+            node.read_mode(mode)?;
+        }
+        let role = match question {
+            RoleQuestion::Role => reply.as_sequence().and_then(|items| text_of(items.first()?)),
+            RoleQuestion::Hello2 | RoleQuestion::Hello3 => hello::field(reply, "role"),
+        };
+        match role.as_deref() {
+            None => self.note_refusal(question, reply),
+            Some("master" | "primary") => {
+                self.question = self.question.or(Some(question));
+                self.may_refuse = false;
+            }
+            Some(role) => return Err(not_the_master(role, mode.as_deref())),
+        }
+        Ok(())
+    }
+
+    /// Handles a reply without a role. Warns once in a process.
+    fn note_refusal(&mut self, question: RoleQuestion, reply: &Value) {
+        static SAID: FirstTime = FirstTime::new();
+        // The login of RESP2 asks both ways, `ROLE` last, and one answer is enough.
+        let has_other_way =
+            self.question.map_or(question == RoleQuestion::Hello2, |its| its != question);
+        if has_other_way {
+            return;
+        }
+        self.may_refuse = true;
+        let answer = match reply {
+            // The login fails, with an error of its own. These words may repeat the password.
+            Value::ServerError(_)
+                if question == RoleQuestion::Hello3 && self.question.is_none() =>
+            {
+                return;
+            }
+            Value::ServerError(error) => {
+                match refusal::status_of(error.code(), refusal::details(error)) {
+                    Status::Denied | Status::Unsupported => refusal::shown(error),
+                    // A server that is busy refuses the commands behind the question, too.
+                    _ => return,
+                }
+            }
+            _ => "a reply without a role".to_owned(),
+        };
+        SAID.call_once(|| {
+            log::warn!(
+                target: "portalock::setup", answer = answer.as_str();
+                "the server does not report its role, so a replica may go unnoticed (missing rule: {}, or {} \
+                 without HELLO)",
+                rule::HELLO, rule::ROLE
+            );
+        });
+    }
+}
+
+fn is_read_only(reply: &Value) -> bool {
+    matches!(reply, Value::ServerError(error) if error.code() == "READONLY")
+}
+
+/// The status is one that a retry can mend: there will be another master, or the sentinels or the name service have not
+/// noticed the failover yet.
+fn not_the_master(role: &str, mode: Option<&str>) -> Error {
+    let what = match role {
+        "replica" | "slave" => "is a replica".to_owned(),
+        role => format!("has the role {}", refusal::clean(role)),
+    };
+    let hint =
+        if mode == Some("cluster") { "; it is a cluster node: use redis-cluster://" } else { "" };
+    Error::new(Status::Server, format!("the server {what}, and locks need the master{hint}"))
+}

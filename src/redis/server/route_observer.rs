@@ -1,0 +1,13 @@
+//! How connections tell the client's router what they learn about the way to a server.
+
+use crate::base::error::Error;
+use crate::redis::transport::{Address, Location};
+
+/// It is called with the mutex of a connection, and must not block.
+pub(crate) trait RouteObserver: Send + Sync {
+    /// A connection has ended before its login.
+    fn login_failed(&self, address: &Address, error: &Error);
+    fn logged_in(&self, address: &Address);
+    /// A node of a cluster has answered `MOVED`.
+    fn moved(&self, slot: u16, to: Location);
+}

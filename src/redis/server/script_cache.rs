@@ -1,0 +1,64 @@
+//! Decides whether a script travels by its hash or by its text.
+
+use redis::Value;
+
+use crate::base::lua::Script;
+use crate::redis::resp::{Commands, Expect, script};
+
+/// What a connection knows of its server's script cache.
+#[derive(Default)]
+pub(super) struct ScriptCache {
+    /// The hashes of the scripts whose text it has sent, and that the server has not missed since.
+    loaded: Vec<&'static str>,
+    /// Whether the server refuses `EVALSHA`, as with the ACL rules of early releases.
+    is_forbidden: bool,
+}
+
+/// An `EVALSHA` without a reply.
+pub(super) struct SentHash {
+    /// How many replies its batch lacks when the next one is to this command.
+    pub(super) left: usize,
+    script: &'static Script,
+    /// The command, to repeat it. `None` for a claim, which its hold repeats together with the questions for the master's term.
+    pub(super) copy: Option<Commands>,
+}
+
+impl SentHash {
+    pub(super) fn all_in(commands: &Commands) -> Vec<Self> {
+        let hashes = commands.asked.iter().enumerate().filter_map(|(index, asked)| {
+            let (script, is_claim) =
+                (asked.hashed?, matches!(asked.expect, Expect::Claimed { .. }));
+            let copy = (!is_claim).then(|| commands.only(index));
+            Some(Self { left: commands.asked.len() - index, script, copy })
+        });
+        hashes.collect()
+    }
+}
+
+impl ScriptCache {
+    /// Puts the text in place of each hash that the server is not expected to take.
+    pub(super) fn prepare(&mut self, commands: &mut Commands) {
+        for index in 0..commands.asked.len() {
+            let Some(script) = commands.asked[index].hashed else { continue };
+            let is_new = !self.loaded.contains(&script.hash());
+            if is_new {
+                self.loaded.push(script.hash());
+            }
+            if is_new || self.is_forbidden {
+                commands.send_text(index);
+            }
+        }
+    }
+
+    /// Learns from the reply. Returns whether the script has not run because the server needs its text.
+    pub(super) fn needs_text(&mut self, sent: &SentHash, reply: &Value) -> bool {
+        let Value::ServerError(error) = reply else { return false };
+        if error.code() == "NOSCRIPT" {
+            self.loaded.retain(|hash| *hash != sent.script.hash());
+            return true;
+        }
+        let is_forbidden = script::forbids_hashes(error);
+        self.is_forbidden |= is_forbidden;
+        is_forbidden
+    }
+}

@@ -1,0 +1,68 @@
+//! Warns of replies that weaken locks without making an acquire fail. Most warnings come once in a process, because every lock
+//! would repeat them.
+
+use redis::{ServerError, Value};
+
+use crate::base::error::Status;
+use crate::base::first_time::FirstTime;
+use crate::redis::resp::{Expect, hello, refusal, rule, script};
+
+/// Warns if the library goes on without the refused command, and the user should know.
+pub(super) fn warn_of_refusal(expect: Expect, error: &ServerError, in_cluster: bool) {
+    match expect {
+        Expect::LoginAgain => {
+            warn_of_refused_login(refusal::status_of(error.code(), refusal::details(error)));
+        }
+        Expect::Noted => warn_without_notes(error),
+        Expect::Period(_) => warn_without_period(error, in_cluster),
+        // An old server has no list by id, and the full list takes its place.
+        Expect::ClientsById if error.code() == "ERR" => {}
+        Expect::Clients | Expect::ClientsById => warn_without_reaping("CLIENT LIST", error),
+        Expect::Killed => warn_without_reaping("CLIENT KILL", error),
+        _ => {}
+    }
+}
+
+pub(super) fn warn_if_untested(hello: &Value) {
+    static SAID: FirstTime = FirstTime::new();
+    if let Some(name) = hello::untested_name(hello) {
+        SAID.call_once(|| {
+            log::warn!(target: "portalock::setup", server = name.as_str(); "locks are untested on this kind of server");
+        });
+    }
+}
+
+/// Leaves out the server's words, which may repeat the password.
+pub(super) fn warn_of_refused_login(status: Status) {
+    log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
+}
+
+fn warn_without_reaping(command: &str, error: &ServerError) {
+    static SAID: FirstTime = FirstTime::new();
+    SAID.call_once(|| {
+        let answer = refusal::shown(error);
+        log::warn!(command, answer = answer.as_str(); "the server refuses a command, so silent clients cannot be \
+                                                       disconnected");
+    });
+}
+
+fn warn_without_notes(error: &ServerError) {
+    static SAID: FirstTime = FirstTime::new();
+    SAID.call_once(|| {
+        let answer = refusal::shown(error);
+        log::warn!(
+            target: "portalock::setup", answer = answer.as_str();
+            "short acquires cannot get past a dead host without the rules {} {} {} {}",
+            rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
+        );
+    });
+}
+
+fn warn_without_period(error: &ServerError, in_cluster: bool) {
+    static SAID: FirstTime = FirstTime::new();
+    SAID.call_once(|| {
+        let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
+        let why = script::failure("the period", error, keys, in_cluster);
+        log::warn!(target: "portalock::setup", "the period ends with this process or its connection, because {why}");
+    });
+}

@@ -1,0 +1,260 @@
+//! The keep-alive thread. One thread per process serves all connections. It sleeps until a socket or a timer is ready,
+//! and then calls the task to which it belongs.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use polling::{Event, Events, PollMode, Poller};
+
+use super::timers::{CheckPhases, Timers};
+use super::waker::SparePairs;
+use crate::base::descriptors;
+use crate::base::error::{Error, Result, Status};
+use crate::base::fork::PerProcess;
+use crate::base::mutex::lock;
+pub(crate) use crate::base::threads::spawn;
+use crate::redis::transport::Sockets;
+
+fn no_thread(error: std::io::Error) -> Error {
+    descriptors::failure(&error, Status::Internal, "no keep-alive thread")
+}
+
+/// A task that the keep-alive thread serves.
+pub(crate) trait Task: Send + Sync {
+    /// Called when a socket of the task is ready, or when its timer is due.
+    fn attend(&self);
+    /// Called when the library itself has failed. The task is not served any more.
+    fn abandon(&self, why: &str);
+}
+
+/// The part of the keep-alive thread that other threads use.
+pub(crate) struct KeepAlive {
+    poller: Poller,
+    tasks: Mutex<BTreeMap<usize, Arc<dyn Task>>>,
+    timers: Mutex<Timers>,
+    /// Kept while there are tasks, so that a process without a client has no open sockets.
+    pub(crate) spare_pairs: Arc<SparePairs>,
+    pub(crate) check_phases: CheckPhases,
+    next_key: AtomicUsize,
+    begun: Mutex<bool>,
+    dead: AtomicBool,
+}
+
+static KEEP_ALIVE: PerProcess<Arc<KeepAlive>> = PerProcess::new();
+
+impl KeepAlive {
+    /// The keep-alive thread of this process. Starts it if necessary.
+    pub(crate) fn get() -> Result<Arc<Self>> {
+        let keep_alive = Self::get_unstarted()?;
+        keep_alive.start()?;
+        Ok(keep_alive)
+    }
+
+    /// The keep-alive thread of this process. The caller may still have to [start](Self::start) it.
+    pub(crate) fn get_unstarted() -> Result<Arc<Self>> {
+        let alive = |keep_alive: &Arc<Self>| !keep_alive.dead.load(Ordering::Acquire);
+        KEEP_ALIVE.get_or_make(alive, Self::new).map(|(keep_alive, _)| keep_alive.clone())
+    }
+
+    /// Starts the thread, unless it is running. A failure ends the present tasks, and the next call tries again.
+    pub(crate) fn start(self: &Arc<Self>) -> Result<()> {
+        let mut begun = lock(&self.begun);
+        if *begun {
+            return Ok(());
+        }
+        let own = self.clone();
+        let Err(error) = spawn("portalock-keep", move || own.run()).map_err(no_thread) else {
+            *begun = true;
+            return Ok(());
+        };
+        // It does not count as dead: each replacement would leave the descriptors of a poller open.
+        let tasks: Vec<_> = lock(&self.tasks).values().cloned().collect();
+        drop(begun);
+        for task in tasks {
+            task.abandon(error.message());
+        }
+        Err(error)
+    }
+
+    fn new() -> Result<Arc<Self>> {
+        let _streams = descriptors::take_standard_streams();
+        Ok(Arc::new(Self {
+            poller: Poller::new().map_err(no_thread)?,
+            tasks: Mutex::default(),
+            timers: Mutex::default(),
+            spare_pairs: Arc::default(),
+            check_phases: CheckPhases::new(),
+            next_key: AtomicUsize::new(0),
+            begun: Mutex::new(false),
+            dead: AtomicBool::new(false),
+        }))
+    }
+
+    /// A new key for a task.
+    pub(crate) fn new_key(&self) -> usize {
+        self.next_key.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Begins to serve a task. Fails if the thread has died.
+    pub(crate) fn register(&self, key: usize, task: Arc<dyn Task>) -> Result<()> {
+        let mut tasks = lock(&self.tasks);
+        // `die` sets this before it looks at the tasks. So it finds all that were added before.
+        if self.dead.load(Ordering::Acquire) {
+            return Err(Error::new(Status::Internal, "the keep-alive thread has just died"));
+        }
+        self.spare_pairs.open();
+        tasks.insert(key, task);
+        Ok(())
+    }
+
+    /// Stops serving a task. Its timer has to be unset first.
+    pub(crate) fn deregister(&self, key: usize) {
+        let mut tasks = lock(&self.tasks);
+        let task = tasks.remove(&key);
+        if tasks.is_empty() {
+            self.spare_pairs.close();
+        }
+        drop(tasks);
+        drop(task);
+    }
+
+    /// Adds the sockets of a task. Polling begins with the first call of [`arm`](Self::arm).
+    ///
+    /// # Safety
+    /// The task has to keep the sockets open until [`remove_sockets`](Self::remove_sockets).
+    pub(crate) unsafe fn add_sockets(&self, key: usize, sockets: &Sockets) -> std::io::Result<()> {
+        for (socket, ()) in sockets.with([(); 2]) {
+            // SAFETY: the caller keeps the sockets open.
+            unsafe { self.poller.add_with_mode(socket, Event::none(key), PollMode::Oneshot)? };
+        }
+        Ok(())
+    }
+
+    /// Removes the sockets of a task.
+    pub(crate) fn remove_sockets(&self, sockets: &Sockets) {
+        for (socket, ()) in sockets.with([(); 2]) {
+            let _ = self.poller.delete(socket);
+        }
+    }
+
+    /// Calls the task whenever one of its sockets can be read, or can be written where `write` is `true`.
+    pub(crate) fn arm(
+        &self,
+        key: usize,
+        sockets: &Sockets,
+        write: [bool; 2],
+    ) -> std::io::Result<()> {
+        self.watch(sockets, write.map(|write| Event::new(key, true, write)), PollMode::Level)
+    }
+
+    /// Cancels [`arm`](Self::arm).
+    pub(crate) fn disarm(&self, key: usize, sockets: &Sockets) -> std::io::Result<()> {
+        // The system reports the end of a connection even then, but in this mode only once.
+        self.watch(sockets, [Event::none(key); 2], PollMode::Oneshot)
+    }
+
+    /// Calls a task again after this time, and not for what is ready now. Only the keep-alive thread may ask for this.
+    pub(crate) fn put_off(&self, key: usize, sockets: &Sockets, span: Duration) {
+        // This fails if the task has just removed its sockets.
+        let _ = self.disarm(key, sockets);
+        lock(&self.timers).put_off(key, span);
+    }
+
+    fn watch(&self, sockets: &Sockets, events: [Event; 2], mode: PollMode) -> std::io::Result<()> {
+        let mut watched = sockets.with(events);
+        watched.try_for_each(|(socket, event)| self.poller.modify_with_mode(socket, event, mode))
+    }
+
+    fn reschedule(&self, key: usize, old: Option<Instant>, new: Option<Instant>) {
+        if old != new && lock(&self.timers).change(key, old, new) {
+            let _ = self.poller.notify();
+        }
+    }
+
+    fn run(&self) {
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.serve()));
+        let why = match outcome {
+            Ok(error) => format!("the keep-alive thread cannot poll: {error}"),
+            Err(_) => "the keep-alive thread panicked".to_owned(),
+        };
+        log::error!("{why}; every lock it kept is lost");
+        self.die(&why);
+    }
+
+    fn die(&self, why: &str) {
+        self.dead.store(true, Ordering::Release);
+        let tasks: Vec<_> = lock(&self.tasks).values().cloned().collect();
+        for task in tasks {
+            task.abandon(why);
+        }
+    }
+
+    fn serve(&self) -> std::io::Error {
+        let mut events = Events::new();
+        loop {
+            events.clear();
+            let timeout = lock(&self.timers).sleep_span();
+            match self.poller.wait(&mut events, timeout) {
+                Ok(_) => {}
+                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
+                Err(error) => return error,
+            }
+            for event in events.iter() {
+                self.attend(event.key);
+            }
+            let due = lock(&self.timers).due();
+            for key in due {
+                self.attend(key);
+            }
+        }
+    }
+
+    /// A panic ends only the task in which it happens.
+    fn attend(&self, key: usize) {
+        let task = lock(&self.tasks).get(&key).cloned();
+        let Some(task) = task else {
+            return;
+        };
+        if catch_unwind(AssertUnwindSafe(|| task.attend())).is_err() {
+            log::error!("an internal library error closed one connection");
+            task.abandon("an internal library error closed the connection");
+        }
+    }
+}
+
+/// The timer of one task.
+pub(crate) struct Timer {
+    keep_alive: Arc<KeepAlive>,
+    key: usize,
+    at: Option<Instant>,
+}
+
+impl Timer {
+    /// Creates a timer that is not set. It has to be unset before its task is deregistered.
+    pub(crate) fn new(keep_alive: &Arc<KeepAlive>, key: usize) -> Self {
+        Self { keep_alive: keep_alive.clone(), key, at: None }
+    }
+
+    /// Sets the timer. `None` unsets it.
+    pub(crate) fn set(&mut self, at: Option<Instant>) {
+        self.keep_alive.reschedule(self.key, self.at, at);
+        self.at = at;
+    }
+
+    /// Makes the timer fire by this time. It can fire earlier: if threads acquire and release locks all the time, a call
+    /// of the task that finds nothing to do costs less than a change of the timer for each of them.
+    pub(crate) fn bring_forward(&mut self, at: Option<Instant>) {
+        if at.is_some_and(|at| self.at.is_none_or(|set| at < set)) {
+            self.set(at);
+        }
+    }
+
+    /// Unsets the timer and stops serving the task.
+    pub(crate) fn end(&mut self) {
+        self.set(None);
+        self.keep_alive.deregister(self.key);
+    }
+}

@@ -1,0 +1,103 @@
+//! The timers of the keep-alive thread's tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+/// How many timers are served before the sockets get their turn. Thousands of started acquires can be due together.
+const DUE_AT_ONCE: usize = 256;
+
+/// The timers of all tasks. Each task has at most one.
+#[derive(Default)]
+pub(super) struct Timers {
+    due: BTreeSet<(Instant, usize)>,
+    /// The tasks that could not run, and when each is called again.
+    put_off: BTreeMap<usize, Instant>,
+    /// When the thread wakes up by itself. `None` means never.
+    sleeps_until: Option<Instant>,
+}
+
+impl Timers {
+    /// Changes the timer of a task. Returns `true` if the thread would wake up too late for it.
+    pub(super) fn change(
+        &mut self,
+        key: usize,
+        old: Option<Instant>,
+        new: Option<Instant>,
+    ) -> bool {
+        if let Some(old) = old {
+            self.due.remove(&(old, key));
+        }
+        let Some(new) = new else {
+            return false;
+        };
+        self.due.insert((new, key));
+        let oversleeps = self.sleeps_until.is_none_or(|until| new < until);
+        if oversleeps {
+            self.sleeps_until = Some(new);
+        }
+        oversleeps
+    }
+
+    /// Replaces the timer of a task, if that is due, by one call after this time.
+    pub(super) fn put_off(&mut self, key: usize, span: Duration) {
+        let now = Instant::now();
+        if let Some(&timer) = self.due.range(..=(now, key)).find(|(_, own)| *own == key) {
+            self.due.remove(&timer);
+        }
+        self.put_off.insert(key, now + span);
+    }
+
+    /// How long the thread can sleep now. `None` means without a limit.
+    pub(super) fn sleep_span(&mut self) -> Option<Duration> {
+        let now = Instant::now();
+        // A program that acquires and releases a lock in a loop sets and unsets a distant timer each time. One wake-up
+        // for a timer that is gone costs less than one for each new timer.
+        let stale = self.sleeps_until.filter(|until| *until > now);
+        let first = self.due.first().map(|(at, _)| *at);
+        self.sleeps_until =
+            [stale, first].into_iter().flatten().chain(self.put_off.values().copied()).min();
+        self.sleeps_until.map(|at| at.saturating_duration_since(now))
+    }
+
+    /// The first tasks whose timers are due.
+    pub(super) fn due(&mut self) -> Vec<usize> {
+        let now = Instant::now();
+        let timers = self.due.iter().take_while(|(at, _)| *at <= now).take(DUE_AT_ONCE);
+        let mut keys: Vec<_> = timers.map(|(_, key)| *key).collect();
+        keys.extend(self.put_off.iter().filter(|(_, at)| **at <= now).map(|(key, _)| *key));
+        self.put_off.retain(|_, at| now < *at);
+        keys
+    }
+}
+
+/// Gives each connection the phase of its health checks. Connections that were opened one after the other get the same
+/// one: they share a wake-up of the thread and of the server, and they lie side by side in memory.
+pub(crate) struct CheckPhases(AtomicU32);
+
+impl CheckPhases {
+    /// How many connections have the same phase. Their checks keep the thread busy for about 2 ms.
+    const GROUP: u32 = 256;
+    /// 2^16 divided by the golden ratio. Any number of its multiples is spread evenly (Knuth, TAOCP 6.4).
+    const STEP: u16 = 40_503;
+
+    /// Begins with a random group, so that processes do not check at the same time.
+    pub(super) fn new() -> Self {
+        let group = getrandom::u32().unwrap_or_else(|_| std::process::id());
+        Self(AtomicU32::new(group.wrapping_mul(Self::GROUP)))
+    }
+
+    pub(crate) fn next(&self) -> u16 {
+        let group = self.0.fetch_add(1, Ordering::Relaxed) / Self::GROUP;
+        (group as u16).wrapping_mul(Self::STEP)
+    }
+}
+
+#[test]
+fn many_connections_are_checked_in_groups_that_are_spread() {
+    let phases = CheckPhases::new();
+    let groups: BTreeSet<_> = (0..20 * CheckPhases::GROUP).map(|_| phases.next()).collect();
+    assert_eq!(groups.len(), 20);
+    let gaps = groups.iter().zip(groups.iter().skip(1)).map(|(one, next)| next - one);
+    assert!(gaps.min() > Some(u16::MAX / 40), "{groups:?}");
+}

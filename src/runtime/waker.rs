@@ -1,0 +1,137 @@
+//! Wakes a thread that sleeps on the sockets of its own connection.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::base::mutex::lock;
+use crate::redis::transport::{OwnSocket, Sockets, await_any};
+
+/// The most socket pairs that are kept. Each one has two descriptors.
+const KEPT: usize = 8;
+
+/// The waker of one thread for one wait.
+pub(crate) struct Waker {
+    pair: Arc<Pair>,
+    /// Whether the thread sleeps, or is about to. Waking it costs a system call.
+    sleeps: AtomicBool,
+    spare: Arc<SparePairs>,
+}
+
+struct Pair {
+    sender: OwnSocket,
+    receiver: OwnSocket,
+}
+
+/// The socket pairs of earlier wakers. A new pair costs eight system calls. `None`: nothing is kept.
+#[derive(Default)]
+pub(crate) struct SparePairs(Mutex<Option<Vec<Arc<Pair>>>>);
+
+impl SparePairs {
+    /// From now on, pairs are kept.
+    pub(crate) fn open(&self) {
+        lock(&self.0).get_or_insert_default();
+    }
+
+    /// Closes all pairs, and keeps none from now on.
+    pub(crate) fn close(&self) {
+        let pairs = lock(&self.0).take();
+        drop(pairs);
+    }
+
+    fn take(&self) -> Option<Arc<Pair>> {
+        lock(&self.0).as_mut()?.pop()
+    }
+}
+
+impl Drop for Waker {
+    fn drop(&mut self) {
+        let mut spare = lock(&self.spare.0);
+        if let Some(pairs) = spare.as_mut().filter(|pairs| pairs.len() < KEPT) {
+            pairs.push(self.pair.clone());
+        }
+    }
+}
+
+impl Pair {
+    fn new() -> io::Result<Arc<Self>> {
+        let (sender, receiver) = OwnSocket::pair()?;
+        sender.set_nonblocking(true)?;
+        receiver.set_nonblocking(true)?;
+        Ok(Arc::new(Self { sender, receiver }))
+    }
+}
+
+impl Waker {
+    pub(crate) fn new(spare: &Arc<SparePairs>) -> io::Result<Self> {
+        let pair = spare.take().map_or_else(Pair::new, Ok)?;
+        Ok(Self { pair, sleeps: AtomicBool::new(false), spare: spare.clone() })
+    }
+
+    /// Makes [`wake`](Self::wake) effective. After this call, the thread has to check once more whether it may sleep.
+    pub(crate) fn arm(&self) {
+        self.sleeps.store(true, Ordering::SeqCst);
+    }
+
+    /// Sleeps until another thread wakes it, until a socket is ready for reading, or for writing where `write` is
+    /// `true`, or until the time is over. Can return early.
+    pub(crate) fn sleep(&self, sockets: &Sockets, write: [bool; 2], until: Option<Instant>) {
+        let span = until.map(|until| until.saturating_duration_since(Instant::now()));
+        let is_woken = await_any(sockets, write, Some(&self.pair.receiver), span);
+        self.sleeps.store(false, Ordering::SeqCst);
+        if is_woken {
+            let _ = self.pair.receiver.recv(&mut [std::mem::MaybeUninit::uninit(); 64]);
+        }
+    }
+
+    /// Wakes the thread, if it sleeps.
+    pub(crate) fn wake(&self) {
+        if self.sleeps.swap(false, Ordering::SeqCst) {
+            // The socket has room, because it has at most one unread byte.
+            let _ = self.pair.sender.send_with_flags(&[1], libc::MSG_NOSIGNAL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_waker_wakes_only_a_sleeping_thread() {
+        let waker = Arc::new(Waker::new(&Arc::default()).unwrap());
+        let (_peer, socket) = OwnSocket::pair().unwrap();
+        let sockets = Sockets::one(socket);
+        let sleep = |span: u64| {
+            let begun = Instant::now();
+            waker.sleep(&sockets, [false; 2], Some(begun + Duration::from_millis(span)));
+            begun.elapsed()
+        };
+        waker.wake();
+        assert!(sleep(20) >= Duration::from_millis(20), "it was not armed");
+        waker.arm();
+        let other = waker.clone();
+        let thread = std::thread::spawn(move || other.wake());
+        assert!(sleep(20_000) < Duration::from_secs(10));
+        thread.join().unwrap();
+        waker.arm();
+        assert!(sleep(20) >= Duration::from_millis(20), "it was woken before");
+    }
+
+    #[test]
+    fn pairs_are_kept_only_while_that_is_on() {
+        let spare = Arc::new(SparePairs::default());
+        let kept = || spare.take().is_some();
+        drop(Waker::new(&spare).unwrap());
+        assert!(!kept());
+        spare.open();
+        drop(Waker::new(&spare).unwrap());
+        assert!(kept());
+        let late = Waker::new(&spare).unwrap();
+        spare.close();
+        drop(late);
+        assert!(!kept());
+    }
+}

@@ -1,0 +1,82 @@
+//! Threads are woken after the mutex of a connection is unlocked. A thread that is woken earlier can take the processor from
+//! the owner of the mutex, only to sleep again as soon as it needs the connection itself.
+
+use std::cell::RefCell;
+use std::sync::{Condvar, Weak};
+
+/// The place at which the threads of one lock sleep.
+type Sleepers = Weak<dyn AsRef<Condvar>>;
+
+thread_local! {
+    /// `None` while this thread wakes others at once.
+    static PUT_OFF: RefCell<Option<Vec<Sleepers>>> = const { RefCell::new(None) };
+}
+
+/// Wakes these threads: at once, or when the [`Wakeups`] of the calling thread are dropped.
+pub(crate) fn wake(sleepers: Sleepers) {
+    let mut due = Some(sleepers);
+    // A thread that is ending has no list any more.
+    let _ = PUT_OFF.try_with(|list| {
+        list.borrow_mut().iter_mut().for_each(|list| list.extend(due.take()));
+    });
+    due.into_iter().for_each(wake_now);
+}
+
+fn wake_now(sleepers: Sleepers) {
+    if let Some(sleepers) = sleepers.upgrade() {
+        (*sleepers).as_ref().notify_all();
+    }
+}
+
+/// Puts off the calls of [`wake`] on this thread, until it is dropped.
+pub(crate) struct Wakeups(());
+
+impl Wakeups {
+    pub(crate) fn put_off() -> Self {
+        let _ = PUT_OFF.try_with(|list| _ = list.borrow_mut().get_or_insert_default());
+        Self(())
+    }
+}
+
+impl Drop for Wakeups {
+    fn drop(&mut self) {
+        if let Ok(Some(list)) = PUT_OFF.try_with(RefCell::take) {
+            list.into_iter().for_each(wake_now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Counted(Condvar, AtomicUsize);
+
+    impl AsRef<Condvar> for Counted {
+        fn as_ref(&self) -> &Condvar {
+            self.1.fetch_add(1, Ordering::Relaxed);
+            &self.0
+        }
+    }
+
+    #[test]
+    fn a_wakeup_that_is_put_off_comes_late_and_once() {
+        let place = Arc::new(Counted::default());
+        let count = || place.1.load(Ordering::Relaxed);
+        let wake = || wake(Arc::<Counted>::downgrade(&place));
+        wake();
+        assert_eq!(count(), 1);
+        let outer = Wakeups::put_off();
+        wake();
+        let inner = Wakeups::put_off();
+        assert_eq!(count(), 1);
+        drop(inner);
+        wake();
+        drop(outer);
+        assert_eq!(count(), 3);
+    }
+}
