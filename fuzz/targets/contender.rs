@@ -61,7 +61,9 @@ fn id(u: &mut Unstructured) -> Result<HolderId> {
     Ok(HolderId(match u.arbitrary::<u8>()? {
         0 => u.arbitrary()?,
         1 => u128::MAX,
-        few @ 192.. => Terms::session(Time::from_secs((few % 3).into()), Time::ZERO).announce_in(0),
+        few @ 192.. => {
+            HoldTimeouts::session(Time::from_secs((few % 3).into()), Time::ZERO).announce_in(0)
+        }
         few => u128::from(few % 6),
     }))
 }

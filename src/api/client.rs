@@ -17,7 +17,7 @@ use crate::lock::driver::{
 use crate::lock::state::{pause_hint, worth_another};
 use crate::protocol::Names;
 use crate::redis::resp::Login;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 use crate::routing::Target;
 
 /// The settings for one Redis server, and the connections to it.
@@ -118,7 +118,7 @@ impl Client {
     /// # Errors
     /// The status says why the server cannot be used.
     pub fn ping(&self, timeout: Duration) -> Result<Duration> {
-        self.converse(None, timeout, |dialogue| dialogue.round_trip())
+        self.converse(None, timeout, |blocking| blocking.round_trip())
     }
 
     /// For the command and the C API: waits until the server has answered what this client has sent.
@@ -227,7 +227,7 @@ impl Client {
         &self,
         slot: Option<u16>,
         timeout: Duration,
-        talk: impl Fn(&mut Dialogue) -> Result<T>,
+        talk: impl Fn(&mut BlockingConnection) -> Result<T>,
     ) -> Result<T> {
         self.converse_via(|until| Via::New { until }, slot, timeout, talk)
     }
@@ -238,7 +238,7 @@ impl Client {
         via: fn(Instant) -> Via<'static>,
         slot: Option<u16>,
         timeout: Duration,
-        talk: impl Fn(&mut Dialogue) -> Result<T>,
+        talk: impl Fn(&mut BlockingConnection) -> Result<T>,
     ) -> Result<T> {
         self.check_process()?;
         let until = Instant::now() + timeout.min(MAX_SPAN);

@@ -59,7 +59,7 @@ impl Client {
         }
         by_slot.iter().try_for_each(|(slot, entries)| {
             let left = until.saturating_duration_since(Instant::now());
-            self.converse(*slot, left, |dialogue| dialogue.remove_entries(entries))
+            self.converse(*slot, left, |connection| connection.remove_entries(entries))
         })
     }
 }

@@ -43,8 +43,8 @@ impl Lock {
                  Windows line endings"
             );
         }
-        let terms = core.handle().options.terms();
-        if terms.believed_for().is_none_or(|believed| believed > terms.reap_after()) {
+        let timeouts = core.handle().options.timeouts();
+        if timeouts.believed_for().is_none_or(|believed| believed > timeouts.reap_after()) {
             static IS_SAID: AtomicBool = AtomicBool::new(false);
             if !IS_SAID.swap(true, Ordering::Relaxed) {
                 log::warn!(channel; "with these options a holder that is cut off may find out only after the next \

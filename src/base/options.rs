@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::error::{Error, Result, Status};
 use crate::protocol::shape::MAX_PERMITS;
-use crate::protocol::{Mode, Terms};
+use crate::protocol::{HoldTimeouts, Mode};
 
 /// The longest time that an option or a timeout can have: a year.
 pub const MAX_SPAN: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -323,20 +323,20 @@ impl LockOptions {
     }
 
     /// The times by which the lock is held.
-    pub(crate) fn terms(&self) -> Terms {
-        self.terms_with_default(Duration::ZERO)
+    pub(crate) fn timeouts(&self) -> HoldTimeouts {
+        self.timeouts_with_default(Duration::ZERO)
     }
 
     /// The same, if a session timeout that is not set is at least `default`.
-    pub(crate) fn terms_with_default(&self, default: Duration) -> Terms {
+    pub(crate) fn timeouts_with_default(&self, default: Duration) -> HoldTimeouts {
         let every = self.health_check_interval;
         let has_session = self.session_timeout.is_some() || self.grace.is_some() || self.reconnect;
         if self.has_older_times && !has_session {
-            return Terms::Checks { every, unavailable: self.unavailable_timeout };
+            return HoldTimeouts::Checks { every, unavailable: self.unavailable_timeout };
         }
         let timeout = self.session_timeout.unwrap_or(self.least_session_timeout.max(default));
         let every = if every.is_zero() { timeout / 4 } else { every.min(timeout / 4) };
-        Terms::Session { timeout, grace: self.grace.unwrap_or(GRACE), every }
+        HoldTimeouts::Session { timeout, grace: self.grace.unwrap_or(GRACE), every }
     }
 
     /// Whether the session timeout follows the time of a failover.
@@ -495,7 +495,7 @@ impl LockOptions {
 
     /// The time that the program has after a loss. Zero without a session timeout.
     pub(crate) fn grace_period(&self) -> Duration {
-        self.terms().reap_after().saturating_sub(self.terms().certain_for())
+        self.timeouts().reap_after().saturating_sub(self.timeouts().certain_for())
     }
 
     /// Sets the mode of acquires that do not name one. The default is exclusive.

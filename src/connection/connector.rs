@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::idle_connections::{IdleConnections, PooledDialogue};
+use super::idle_connections::{IdleConnections, PooledBlockingConnection};
 use crate::base::error::{Error, Result, Status};
 use crate::base::stats::Counters;
 use crate::connection::session::MasterCheck;
 use crate::redis::resp::Login;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::uptime;
@@ -52,7 +52,7 @@ pub(crate) struct Connector {
     pub(super) connect_timeout: Duration,
 }
 
-type Talk<'a, T> = &'a dyn Fn(&mut Dialogue) -> Result<T>;
+type Talk<'a, T> = &'a dyn Fn(&mut BlockingConnection) -> Result<T>;
 
 impl Connector {
     /// Runs `talk` with the master of the slot, at the first address that works. Blocks.
@@ -80,13 +80,13 @@ impl Connector {
             let is_reached = Cell::new(false);
             outcome = server.access.try_in(|| {
                 let login = self.target.login().revision();
-                let mut dialogue = Dialogue::open(&server, address, via.deadline())?;
+                let mut blocking = BlockingConnection::open(&server, address, via.deadline())?;
                 let begun = Instant::now();
-                dialogue.has_to_connect_by(begun + via.time_left() / shares as u32);
-                let outcome = talk(&mut dialogue);
-                is_reached.set(dialogue.is_logged_in());
+                blocking.has_to_connect_by(begun + via.time_left() / shares as u32);
+                let outcome = talk(&mut blocking);
+                is_reached.set(blocking.is_logged_in());
                 if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome) {
-                    self.give_back(dialogue, login, begun);
+                    self.give_back(blocking, login, begun);
                 }
                 outcome
             });
@@ -108,7 +108,7 @@ impl Connector {
 
     /// Closes the connections that wait for the next question.
     pub(crate) fn close_pooled(&self) {
-        self.idle.close_dialogues(|_| true);
+        self.idle.close_blocking(|_| true);
     }
 
     /// Returns `None` if a new connection has to do the work.
@@ -116,18 +116,18 @@ impl Connector {
         let Via::Pooled { until } = via else { return None };
         // The network may have dropped the connection in silence. A new one then needs time too.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
-        let pooled = self.idle.take_dialogue(slot).filter(|pooled| pooled.took < patience)?;
-        let address = pooled.dialogue.address().clone();
+        let pooled = self.idle.take_blocking(slot).filter(|pooled| pooled.took < patience)?;
+        let address = pooled.blocking.address().clone();
         let (server, begun) = (self.target.at(&address), Instant::now());
-        let mut dialogue = pooled.dialogue.resume(&server, until);
-        dialogue.has_to_connect_by(begun + patience);
-        let outcome = talk(&mut dialogue);
+        let mut blocking = pooled.blocking.resume(&server, until);
+        blocking.has_to_connect_by(begun + patience);
+        let outcome = talk(&mut blocking);
         match &outcome {
-            Ok(_) => self.give_back(dialogue, pooled.login, begun),
+            Ok(_) => self.give_back(blocking, pooled.login, begun),
             Err(error) if error.status() == Status::Unclear => {}
             // The server may have closed its connections, or may be a master no more.
             Err(error) => {
-                self.idle.close_dialogues(|other| *other.dialogue.address() == address);
+                self.idle.close_blocking(|other| *other.blocking.address() == address);
                 if is_of_connection(error) {
                     self.note_failure(&address, false);
                 }
@@ -139,10 +139,10 @@ impl Connector {
         Some(outcome)
     }
 
-    fn give_back(&self, dialogue: Dialogue, login: u32, begun: Instant) {
-        if let Some(dialogue) = dialogue.into_idle() {
+    fn give_back(&self, blocking: BlockingConnection, login: u32, begun: Instant) {
+        if let Some(blocking) = blocking.into_idle() {
             let (since, took) = (uptime(), begun.elapsed());
-            self.idle.put_dialogue(PooledDialogue { dialogue, login, since, took });
+            self.idle.put_blocking(PooledBlockingConnection { blocking, login, since, took });
         }
     }
 

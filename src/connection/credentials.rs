@@ -167,7 +167,7 @@ impl Credentials {
     fn read_login(&self, file: &mut LoginFile, connector: &Connector) -> Result<()> {
         let try_login = |login: &Login| {
             let via = Via::Background { patience: self.patience, login: Some(login) };
-            connector.run(None, via, &|dialogue| dialogue.round_trip().map(drop))
+            connector.run(None, via, &|blocking| blocking.round_trip().map(drop))
         };
         if let Some(login) = file.read_again(&self.target, try_login)? {
             self.set(login);

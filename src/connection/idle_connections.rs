@@ -8,7 +8,7 @@ use super::driver::Connection;
 use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
-use crate::redis::server::IdleDialogue;
+use crate::redis::server::IdleBlockingConnection;
 use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::{KeepAlive, Task, Timer, uptime};
@@ -19,18 +19,18 @@ pub(super) struct IdleConnections {
     idle_timeout: Duration,
     /// The last used one is last. Closing a lock's connection takes its mutex, so that happens outside of this one.
     all: Mutex<Vec<Idle>>,
-    /// Closes dialogues after `idle_timeout`. The connection of a lock has its own timer.
+    /// Closes blocking connections after `idle_timeout`. The connection of a lock has its own timer.
     timer: Mutex<Option<Timer>>,
     churn: Mutex<Churn>,
 }
 
 enum Idle {
     OfLock(Arc<Connection>),
-    OfObserver(Box<PooledDialogue>),
+    OfObserver(Box<PooledBlockingConnection>),
 }
 
-pub(super) struct PooledDialogue {
-    pub(super) dialogue: IdleDialogue,
+pub(super) struct PooledBlockingConnection {
+    pub(super) blocking: IdleBlockingConnection,
     /// The revision of the login that it has used.
     pub(super) login: u32,
     /// The uptime at the end of its latest question.
@@ -43,11 +43,11 @@ impl Idle {
     fn address(&self) -> &Address {
         match self {
             Self::OfLock(connection) => connection.address(),
-            Self::OfObserver(pooled) => pooled.dialogue.address(),
+            Self::OfObserver(pooled) => pooled.blocking.address(),
         }
     }
 
-    fn dialogue(&self) -> Option<&PooledDialogue> {
+    fn blocking(&self) -> Option<&PooledBlockingConnection> {
         if let Self::OfObserver(pooled) = self { Some(pooled) } else { None }
     }
 
@@ -71,14 +71,14 @@ impl IdleConnections {
     }
 
     pub(super) fn take_for_lock(&self, slot: Option<u16>) -> Option<Arc<Connection>> {
-        let idle = self.take(slot, |idle| idle.dialogue().is_none())?;
+        let idle = self.take(slot, |idle| idle.blocking().is_none())?;
         if let Idle::OfLock(connection) = idle { Some(connection) } else { None }
     }
 
-    pub(super) fn take_dialogue(&self, slot: Option<u16>) -> Option<Box<PooledDialogue>> {
+    pub(super) fn take_blocking(&self, slot: Option<u16>) -> Option<Box<PooledBlockingConnection>> {
         // The timer is late if the process was frozen.
-        self.close_outdated_dialogues();
-        let idle = self.take(slot, |idle| idle.dialogue().is_some())?;
+        self.close_outdated_blocking();
+        let idle = self.take(slot, |idle| idle.blocking().is_some())?;
         if let Idle::OfObserver(pooled) = idle { Some(pooled) } else { None }
     }
 
@@ -98,10 +98,10 @@ impl IdleConnections {
         self.put(Idle::OfLock(connection));
     }
 
-    pub(super) fn put_dialogue(self: &Arc<Self>, pooled: PooledDialogue) {
+    pub(super) fn put_blocking(self: &Arc<Self>, pooled: PooledBlockingConnection) {
         self.put(Idle::OfObserver(Box::new(pooled)));
         if self.pool_size > 0 && !self.idle_timeout.is_zero() && self.start_timer().is_err() {
-            self.close_dialogues(|_| true);
+            self.close_blocking(|_| true);
         }
     }
 
@@ -124,8 +124,8 @@ impl IdleConnections {
         }
     }
 
-    pub(super) fn close_dialogues(&self, closes: impl Fn(&PooledDialogue) -> bool) {
-        self.close_if(|idle| idle.dialogue().is_some_and(&closes));
+    pub(super) fn close_blocking(&self, closes: impl Fn(&PooledBlockingConnection) -> bool) {
+        self.close_if(|idle| idle.blocking().is_some_and(&closes));
     }
 
     pub(super) fn close_all(&self) {
@@ -140,10 +140,10 @@ impl IdleConnections {
         closed.into_iter().for_each(Idle::close);
     }
 
-    fn close_outdated_dialogues(&self) {
+    fn close_outdated_blocking(&self) {
         let (login, now) = (self.target.login().revision(), uptime());
         let has_expired = |since| !self.idle_timeout.is_zero() && since + self.idle_timeout <= now;
-        self.close_dialogues(|pooled| pooled.login != login || has_expired(pooled.since));
+        self.close_blocking(|pooled| pooled.login != login || has_expired(pooled.since));
     }
 
     fn start_timer(self: &Arc<Self>) -> Result<()> {
@@ -161,11 +161,11 @@ impl IdleConnections {
 }
 
 impl Task for IdleConnections {
-    fn attend(&self) {
-        self.close_outdated_dialogues();
+    fn poll(&self) {
+        self.close_outdated_blocking();
         let mut running = lock(&self.timer);
         let Some(mut timer) = running.take() else { return };
-        let oldest = lock(&self.all).iter().find_map(Idle::dialogue).map(|pooled| pooled.since);
+        let oldest = lock(&self.all).iter().find_map(Idle::blocking).map(|pooled| pooled.since);
         let Some(since) = oldest else { return timer.end() };
         timer.set(Some(Instant::now() + (since + self.idle_timeout).saturating_sub(uptime())));
         *running = Some(timer);

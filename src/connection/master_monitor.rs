@@ -65,7 +65,7 @@ impl MasterMonitor {
     }
 
     fn tell_followers(&self) {
-        let lowest = self.read(|routes| routes.ballot.lowest_down_after(Instant::now()));
+        let lowest = self.read(|routes| routes.votes.lowest_down_after(Instant::now()));
         let mut followers = lock(&self.followers);
         if lowest.is_some_and(|now| followers.down_after.replace(now).is_some_and(|was| now < was))
         {
@@ -140,7 +140,7 @@ impl SentinelListener for MasterMonitor {
 }
 
 impl Task for MasterMonitor {
-    fn attend(&self) {
+    fn poll(&self) {
         lock(&self.alarm).iter_mut().for_each(|alarm| alarm.set(None));
         let why = "no sentinel has confirmed the master for too long: there may be a new one";
         // A sentinel may have answered since the alarm was set.

@@ -3,14 +3,14 @@
 //! A [`session`] is the state of one connection, without I/O. A [`Connection`], in [`driver`], adds the socket and the mutex. The
 //! keep-alive thread of `runtime` serves it, or a thread that waits in an acquire on it.
 //!
-//! Start with `Connection::serve` in `driver/caller.rs` and `Connection::attend` in `driver/polling.rs`.
+//! Start with `Connection::serve` in `driver/caller.rs` and `Connection::poll` in `driver/polling.rs`.
 
 mod churn;
 mod connector;
 mod credentials;
-mod directories;
 mod driver;
 mod idle_connections;
+mod list_caches;
 mod master_check;
 mod master_monitor;
 mod network_path;

@@ -13,7 +13,7 @@ use crate::base::mutex::lock;
 use crate::connection::session::Orphan;
 use crate::protocol::Names;
 use crate::redis::resp::{Answer, Commands, Frame};
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn_when_possible;
 
 /// The time between two tries.
@@ -140,8 +140,8 @@ impl Orphans {
     fn remove(&self, batch: &[Removal], patience: Duration) -> Vec<Result<()>> {
         let Some(Removal { names, .. }) = batch.first() else { return Vec::new() };
         let outcomes = RefCell::new(Vec::new());
-        let talk = |dialogue: &mut Dialogue| {
-            dialogue.observe(names);
+        let talk = |blocking: &mut BlockingConnection| {
+            blocking.observe(names);
             let mut commands = Commands::of(names);
             for Removal { names, entry, .. } in batch {
                 match entry {
@@ -149,8 +149,8 @@ impl Orphans {
                     Orphan::Period { sender, .. } => commands.remove_period(names, *sender),
                 }
             }
-            dialogue.send(commands);
-            outcomes.replace(batch.iter().map(|_| await_removal(dialogue)).collect::<Result<_>>()?);
+            blocking.send(commands);
+            outcomes.replace(batch.iter().map(|_| await_removal(blocking)).collect::<Result<_>>()?);
             // A refusal can mean that the master is elsewhere.
             outcomes.borrow().iter().try_for_each(Result::clone)
         };
@@ -177,10 +177,10 @@ impl Removal {
 }
 
 /// The outer error is that of the connection, the inner one the refusal of this removal.
-fn await_removal(dialogue: &mut Dialogue) -> Result<Result<()>> {
+fn await_removal(blocking: &mut BlockingConnection) -> Result<Result<()>> {
     loop {
         if let Frame::Answer(Answer::Unreserved(_, outcome)) =
-            dialogue.next()?.ok_or_else(|| dialogue.silence())?
+            blocking.next()?.ok_or_else(|| blocking.silence())?
         {
             let is_denied = |words: &str| words.starts_with("NOPERM");
             return Ok(outcome.map_err(|words| {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use super::connector::Connector;
 use super::credentials::Credentials;
-use super::directories::Directories;
 use super::driver::Connection;
 use super::driver::caller::Reader;
 use super::idle_connections::IdleConnections;
+use super::list_caches::ListCaches;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
@@ -20,7 +20,7 @@ use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::connection::session::{BusyLocks, Membership, RequestObserver, Usage};
-use crate::protocol::Terms;
+use crate::protocol::HoldTimeouts;
 use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::KeepAlive;
@@ -42,7 +42,7 @@ pub(crate) struct Pool {
     /// The pool whose target, credentials and counters these are, if it is another one.
     origin: Option<Arc<Pool>>,
     orphans: Arc<Orphans>,
-    directories: Arc<Directories>,
+    list_caches: Arc<ListCaches>,
     pub(crate) busy_locks: BusyLocks,
     /// The end of the latest pause of a new master that an acquire has met.
     pause: Arc<Mutex<Option<Instant>>>,
@@ -73,7 +73,7 @@ impl Pool {
             monitor: target.sentinels().map(|_| MasterMonitor::new(target.clone())),
             credentials: Credentials::start(&connector, &options)?,
             orphans: Orphans::new(&connector),
-            directories: Arc::default(),
+            list_caches: Arc::default(),
             connector,
             target,
             shared: options.shared_connection.then(SharedConnections::default),
@@ -101,7 +101,7 @@ impl Pool {
             pause: self.pause.clone(),
             busy_locks: BusyLocks::default(),
             orphans: self.orphans.clone(),
-            directories: self.directories.clone(),
+            list_caches: self.list_caches.clone(),
             connector: self.connector.clone(),
         })
     }
@@ -215,12 +215,12 @@ impl Pool {
     pub(crate) fn join_open(
         &self,
         slot: Option<u16>,
-        terms: (Terms, Usage),
+        timeouts: (HoldTimeouts, Usage),
         membership: impl Fn(&Arc<Connection>) -> Box<Membership>,
     ) -> Option<Reader> {
         if let Some(shared) = &self.shared {
             let connection =
-                shared.find(terms, |other| self.leads_to(slot, other) == Some(true))?;
+                shared.find(timeouts, |other| self.leads_to(slot, other) == Some(true))?;
             return self.add(&connection, membership(&connection)).ok();
         }
         loop {
@@ -235,7 +235,7 @@ impl Pool {
     }
 
     /// Whether a suspended caller blocks a shared connection that a lock of this kind may use, or any without a kind.
-    pub(crate) fn is_blocked(&self, kind: Option<(Terms, Usage)>) -> bool {
+    pub(crate) fn is_blocked(&self, kind: Option<(HoldTimeouts, Usage)>) -> bool {
         self.shared.as_ref().is_some_and(|shared| shared.is_blocked(kind))
     }
 
@@ -257,7 +257,7 @@ impl Pool {
         address: &Address,
         limit: Duration,
         tries_again: bool,
-        terms: (Terms, Usage),
+        timeouts: (HoldTimeouts, Usage),
         membership: impl FnOnce(&Arc<Connection>) -> Box<Membership>,
     ) -> Result<Reader> {
         let keep_alive = KeepAlive::get_unstarted()?;
@@ -266,7 +266,7 @@ impl Pool {
                 self.target.admit(address)?;
             }
             let server = self.target.at(address);
-            let to = self.directories.destination(server, address, &self.options, self.counters());
+            let to = self.list_caches.destination(server, address, &self.options, self.counters());
             let (revision, counters) = (self.target.login().revision(), self.counters().clone());
             let connection =
                 Connection::open(&keep_alive, to, limit, &self.options, shared_as, counters)?;
@@ -285,7 +285,7 @@ impl Pool {
                     Some(_) => other.address().meets(address),
                     None => !is_astray(other),
                 };
-                shared.find_or_open(terms, is_wanted, is_astray, |id| open(Some(id)))?
+                shared.find_or_open(timeouts, is_wanted, is_astray, |id| open(Some(id)))?
             }
         };
         let reader = self.add(&connection, membership(&connection))?;

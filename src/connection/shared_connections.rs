@@ -1,5 +1,5 @@
 //! The shared connections of a client: one, or one per master of a cluster. A connection is reaped as a whole, and
-//! announces one time. So locks with other terms, or another usage, have other connections.
+//! announces one time. So locks with other timeouts, or another usage, have other connections.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,14 +8,14 @@ use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::random::unique_id;
 use crate::connection::session::Usage;
-use crate::protocol::{SharedConnectionId, Terms};
+use crate::protocol::{HoldTimeouts, SharedConnectionId};
 
-/// How many connections with other terms stay open to a server when no lock uses them. A program may compute new times
+/// How many connections with other timeouts stay open to a server when no lock uses them. A program may compute new times
 /// for each lock.
-const OTHER_TERMS: usize = 7;
+const OTHER_TIMEOUTS: usize = 7;
 
 /// What all locks of a shared connection have in common.
-pub(super) type Kind = (Terms, Usage);
+pub(super) type Kind = (HoldTimeouts, Usage);
 
 /// The shared connections of one client, the latest last.
 #[derive(Default)]
@@ -25,32 +25,32 @@ impl SharedConnections {
     /// The latest open connection that `is_wanted` accepts.
     pub(super) fn find(
         &self,
-        terms: Kind,
+        timeouts: Kind,
         is_wanted: impl Fn(&Connection) -> bool,
     ) -> Option<Arc<Connection>> {
-        pick(&lock(&self.0), terms, is_wanted)
+        pick(&lock(&self.0), timeouts, is_wanted)
     }
 
     /// Like [`find`](Self::find), but opens a new connection if there is none. Then the connections that lead to wrong
     /// servers close as soon as no lock uses them.
     pub(super) fn find_or_open(
         &self,
-        terms: Kind,
+        timeouts: Kind,
         is_wanted: impl Fn(&Connection) -> bool,
         is_astray: impl Fn(&Connection) -> bool,
         open: impl FnOnce(SharedConnectionId) -> Result<Arc<Connection>>,
     ) -> Result<Arc<Connection>> {
         let mut connections = lock(&self.0);
-        if let Some(connection) = pick(&connections, terms, &is_wanted) {
+        if let Some(connection) = pick(&connections, timeouts, &is_wanted) {
             return Ok(connection);
         }
-        let connection = open(SharedConnectionId(terms.1.announce(terms.0, unique_id())))?;
+        let connection = open(SharedConnectionId(timeouts.1.announce(timeouts.0, unique_id())))?;
         let ended: Vec<_> = connections.extract_if(.., |(_, other)| !other.takes_locks()).collect();
         let surplus =
-            connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TERMS);
+            connections.iter().rev().filter(|(_, other)| is_wanted(other)).skip(OTHER_TIMEOUTS);
         let astray = connections.iter().filter(|(_, other)| is_astray(other));
         let outdated: Vec<_> = astray.chain(surplus).cloned().collect();
-        connections.push((terms, connection.clone()));
+        connections.push((timeouts, connection.clone()));
         drop(connections);
         drop(ended);
         // The keep-alive thread must not wait for a suspended caller. `idle_timeout` closes that connection.
@@ -66,7 +66,7 @@ impl SharedConnections {
         let may_use = |other: &Kind| match kind {
             None => true,
             Some(own @ (_, Usage::Plain)) => own == *other,
-            // Its terms can follow the sentinels, and it returns with another usage.
+            // Its timeouts can follow the sentinels, and it returns with another usage.
             Some(_) => other.1 != Usage::Plain,
         };
         let connections = lock(&self.0).clone();
@@ -82,9 +82,9 @@ impl SharedConnections {
 
 fn pick(
     connections: &[(Kind, Arc<Connection>)],
-    terms: Kind,
+    timeouts: Kind,
     is_wanted: impl Fn(&Connection) -> bool,
 ) -> Option<Arc<Connection>> {
-    let alike = connections.iter().rev().filter(|(own, _)| *own == terms);
+    let alike = connections.iter().rev().filter(|(own, _)| *own == timeouts);
     alike.map(|(_, other)| other).find(|other| other.takes_locks() && is_wanted(other)).cloned()
 }

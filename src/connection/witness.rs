@@ -9,7 +9,7 @@ use crate::base::error::{Result, Status};
 use crate::connection::session::Eviction;
 use crate::protocol::{Names, eviction};
 use crate::redis::resp::Commands;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn;
 
 /// How long a witness stays open.
@@ -48,22 +48,22 @@ impl Pool {
         }
         // The next request may come as soon as the receipt has arrived.
         drop(is_open);
-        self.connector.run(names.slot(), via, &|dialogue| {
+        self.connector.run(names.slot(), via, &|blocking| {
             let channel = eviction::receipt_channel(names, eviction.connection);
             let mut commands = Commands::of(names);
             commands.publish_as_question(channel, eviction::RECEIPT);
-            dialogue.send(commands);
-            dialogue.answer().map(drop)
+            blocking.send(commands);
+            blocking.answer().map(drop)
         })
     }
 }
 
 /// Whether a witness with this name is ended, and the other connection stays. A restart, or a proxy that is reloaded,
 /// ends both.
-fn is_killed(bystander: &mut Dialogue, name: &str) -> Result<bool> {
+fn is_killed(bystander: &mut BlockingConnection, name: &str) -> Result<bool> {
     bystander.round_trip()?;
     let until = Instant::now() + PATIENCE;
-    if !is_ended(Dialogue::open(bystander.server(), bystander.address(), until)?, name)? {
+    if !is_ended(BlockingConnection::open(bystander.server(), bystander.address(), until)?, name)? {
         return Ok(false);
     }
     std::thread::sleep(AFTERMATH);
@@ -73,17 +73,17 @@ fn is_killed(bystander: &mut Dialogue, name: &str) -> Result<bool> {
 
 /// Whether the server closes the connection after it has got its name. It subscribes to nothing, so no publisher can
 /// end it by a flood. It is never idle, so the server's `timeout` does not end it.
-fn is_ended(mut dialogue: Dialogue, name: &str) -> Result<bool> {
+fn is_ended(mut blocking: BlockingConnection, name: &str) -> Result<bool> {
     // A full server, or one that refuses the login, closes the connection before this answer.
-    dialogue.round_trip()?;
+    blocking.round_trip()?;
     let mut commands = Commands::default();
     commands.set_name(name.into());
-    dialogue.send(commands);
-    while !dialogue.is_over() {
-        match dialogue.round_trip() {
+    blocking.send(commands);
+    while !blocking.is_over() {
+        match blocking.round_trip() {
             Ok(_) => std::thread::sleep(PATIENCE / 100),
             Err(error) if error.status() == Status::Disconnected => return Ok(true),
-            Err(_) if dialogue.is_over() => break,
+            Err(_) if blocking.is_over() => break,
             Err(error) => return Err(error),
         }
     }

@@ -7,8 +7,8 @@ use super::seen::{Map, Reading, ServerInfo, number};
 use crate::base::error::{Cause, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::redis::resp::{Commands, Said, rule};
-use crate::redis::server::Dialogue;
+use crate::redis::resp::{Commands, Reply, rule};
+use crate::redis::server::BlockingConnection;
 
 const ROUND_TRIPS: usize = 15;
 const SECTIONS: [&str; 4] = ["server", "replication", "clients", "stats"];
@@ -33,101 +33,106 @@ const NO_CLIENT: &str = "9223372036854775807";
 ///
 /// # Errors
 /// The connection is lost, or the server does not answer.
-pub(crate) fn ask(dialogue: &mut Dialogue, user: &str, names: &Names) -> Result<ServerInfo> {
-    let mut seen = ServerInfo::new(hello(dialogue)?, info(dialogue)?, config(dialogue)?);
-    seen.memory = memory(dialogue)?;
+pub(crate) fn ask(
+    connection: &mut BlockingConnection,
+    user: &str,
+    names: &Names,
+) -> Result<ServerInfo> {
+    let mut seen = ServerInfo::new(hello(connection)?, info(connection)?, config(connection)?);
+    seen.memory = memory(connection)?;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
         // A refusal is an answer too, and takes as long.
-        question(dialogue, &["PING"])?;
+        question(connection, &["PING"])?;
         seen.trips.push(asked.elapsed());
     }
-    if !dialogue.server().is_node() && seen.hello.get("mode").is_none_or(|mode| mode == "cluster") {
-        seen.is_only_node = is_only_node(dialogue)?;
+    if !connection.server().is_node() && seen.hello.get("mode").is_none_or(|mode| mode == "cluster")
+    {
+        seen.is_only_node = is_only_node(connection)?;
     }
-    seen.role_needs = role_needs(dialogue)?;
-    seen.no_writes = no_writes(dialogue, names)?;
-    seen.rights = rights(dialogue, user, names, has_users(&seen.info))?;
+    seen.role_needs = role_needs(connection)?;
+    seen.no_writes = no_writes(connection, names)?;
+    seen.rights = rights(connection, user, names, has_users(&seen.info))?;
     Ok(seen)
 }
 
-fn is_only_node(dialogue: &mut Dialogue) -> Result<bool> {
-    let info = info_fields(&question(dialogue, &["CLUSTER", "INFO"])?.text().unwrap_or_default());
+fn is_only_node(connection: &mut BlockingConnection) -> Result<bool> {
+    let info = info_fields(&question(connection, &["CLUSTER", "INFO"])?.text().unwrap_or_default());
     // Just after its start, a node says 1 before it has counted the masters.
     let is_up = info.get("cluster_state").is_some_and(|state| state == "ok");
-    Ok(dialogue.server().access.cluster_node.is_pinned()
+    Ok(connection.server().access.cluster_node.is_pinned()
         || is_up && number(&info, "cluster_size") == Some(1))
 }
 
 /// Asks for the role as a member does. Returns the rule that is missing for an answer.
-fn role_needs(dialogue: &mut Dialogue) -> Result<Option<&'static str>> {
-    let is_resp2 = dialogue.server().version().is_resp2();
-    let Said::Refused { code, .. } = say_hello(dialogue)? else { return Ok(None) };
-    if is_resp2 && matches!(question(dialogue, &["ROLE"])?, Said::Items(_)) {
+fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str>> {
+    let is_resp2 = connection.server().version().is_resp2();
+    let Reply::Refused { code, .. } = say_hello(connection)? else { return Ok(None) };
+    if is_resp2 && matches!(question(connection, &["ROLE"])?, Reply::Items(_)) {
         return Ok(None);
     }
     Ok(Some(if code == "NOPERM" { rule::HELLO } else { rule::ROLE }))
 }
 
 /// Lets the server check a write that is never executed. Returns the refusal, if it concerns all writes.
-fn no_writes(dialogue: &mut Dialogue, names: &Names) -> Result<Option<String>> {
+fn no_writes(connection: &mut BlockingConnection, names: &Names) -> Result<Option<String>> {
     // Without the transaction, the write would be executed.
-    if let Said::Refused { .. } = question(dialogue, &["MULTI"])? {
+    if let Reply::Refused { .. } = question(connection, &["MULTI"])? {
         return Ok(None);
     }
-    let answer = question(dialogue, &["INCR", &names.fence_key().to_string()])?;
-    question(dialogue, &["DISCARD"])?;
+    let answer = question(connection, &["INCR", &names.fence_key().to_string()])?;
+    question(connection, &["DISCARD"])?;
     Ok(match answer {
-        Said::Refused { code, words } if ["MISCONF", "OOM"].contains(&code.as_str()) => {
+        Reply::Refused { code, words } if ["MISCONF", "OOM"].contains(&code.as_str()) => {
             Some(format!("{code} {words}"))
         }
         _ => None,
     })
 }
 
-fn question(dialogue: &mut Dialogue, words: &[&str]) -> Result<Said> {
-    Ok(questions(dialogue, [words])?.remove(0))
+fn question(connection: &mut BlockingConnection, words: &[&str]) -> Result<Reply> {
+    Ok(questions(connection, [words])?.remove(0))
 }
 
 /// Sends several commands in one round trip, and returns their answers.
 pub(super) fn questions<'a>(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     all: impl IntoIterator<Item = &'a [&'a str]>,
-) -> Result<Vec<Said>> {
+) -> Result<Vec<Reply>> {
     let mut commands = Commands::default();
     let count = all.into_iter().map(|words| commands.question(words)).count();
-    dialogue.send(commands);
-    (0..count).map(|_| dialogue.answer()).collect()
+    connection.send(commands);
+    (0..count).map(|_| connection.answer()).collect()
 }
 
-fn protocol(dialogue: &Dialogue) -> &'static str {
-    if dialogue.server().version().is_resp2() { "2" } else { "3" }
+fn protocol(connection: &BlockingConnection) -> &'static str {
+    if connection.server().version().is_resp2() { "2" } else { "3" }
 }
 
 /// Sends `HELLO` again, because the login has read the first answer. The same protocol version changes nothing.
-fn say_hello(dialogue: &mut Dialogue) -> Result<Said> {
-    question(dialogue, &["HELLO", protocol(dialogue)])
+fn say_hello(connection: &mut BlockingConnection) -> Result<Reply> {
+    question(connection, &["HELLO", protocol(connection)])
 }
 
-fn hello(dialogue: &mut Dialogue) -> Result<Map> {
-    let mut hello = map(say_hello(dialogue)?);
+fn hello(connection: &mut BlockingConnection) -> Result<Map> {
+    let mut hello = map(say_hello(connection)?);
     // A server that does not know `HELLO` speaks RESP2.
-    hello.entry("proto".to_owned()).or_insert_with(|| protocol(dialogue).to_owned());
+    hello.entry("proto".to_owned()).or_insert_with(|| protocol(connection).to_owned());
     Ok(hello)
 }
 
-fn map(said: Said) -> Map {
-    let pair = |(key, value): (Said, Said)| Some((key.text()?, value.text()?));
-    said.pairs().into_iter().filter_map(pair).collect()
+fn map(reply: Reply) -> Map {
+    let pair = |(key, value): (Reply, Reply)| Some((key.text()?, value.text()?));
+    reply.pairs().into_iter().filter_map(pair).collect()
 }
 
-fn info(dialogue: &mut Dialogue) -> Result<Reading> {
+fn info(connection: &mut BlockingConnection) -> Result<Reading> {
     let sections = SECTIONS.map(|section| ["INFO", section]);
     let mut all = Map::new();
-    for said in questions(dialogue, sections.iter().map(|words| &words[..]))? {
-        match said {
-            Said::Text(text) => all.extend(info_fields(&text)),
-            Said::Refused { code, words } => return Ok(Err(format!("{code} {words}"))),
+    for reply in questions(connection, sections.iter().map(|words| &words[..]))? {
+        match reply {
+            Reply::Text(text) => all.extend(info_fields(&text)),
+            Reply::Refused { code, words } => return Ok(Err(format!("{code} {words}"))),
             _ => return Ok(Err("the answer has no text".to_owned())),
         }
     }
@@ -135,8 +140,8 @@ fn info(dialogue: &mut Dialogue) -> Result<Reading> {
 }
 
 /// Asks apart from the other sections, because a refusal of this one must not hide them.
-pub(super) fn memory(dialogue: &mut Dialogue) -> Result<Map> {
-    Ok(info_fields(&question(dialogue, &["INFO", "memory"])?.text().unwrap_or_default()))
+pub(super) fn memory(connection: &mut BlockingConnection) -> Result<Map> {
+    Ok(info_fields(&question(connection, &["INFO", "memory"])?.text().unwrap_or_default()))
 }
 
 pub(super) fn info_fields(text: &str) -> Map {
@@ -147,14 +152,14 @@ pub(super) fn info_fields(text: &str) -> Map {
     text.lines().filter_map(field).collect()
 }
 
-pub(super) fn config(dialogue: &mut Dialogue) -> Result<Reading> {
+pub(super) fn config(connection: &mut BlockingConnection) -> Result<Reading> {
     let settings = SETTINGS.map(|setting| ["CONFIG", "GET", setting]);
     let mut all = Map::new();
-    for said in questions(dialogue, settings.iter().map(|words| &words[..]))? {
-        match said {
+    for reply in questions(connection, settings.iter().map(|words| &words[..]))? {
+        match reply {
             // A server may not know some settings, and leaves them out. If it refuses one, it refuses all.
-            Said::Refused { code, words } => return Ok(Err(format!("{code} {words}"))),
-            said => all.extend(map(said)),
+            Reply::Refused { code, words } => return Ok(Err(format!("{code} {words}"))),
+            reply => all.extend(map(reply)),
         }
     }
     Ok(Ok(all))
@@ -225,7 +230,7 @@ impl Words<'_> {
 }
 
 fn rights(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     user: &str,
     names: &Names,
     has_users: bool,
@@ -237,33 +242,37 @@ fn rights(
     let besides = in_cluster.then_some(IN_CLUSTER).into_iter().flatten();
     let mut found = Vec::new();
     for right in RIGHTS.into_iter().chain(besides) {
-        found.push((right, dry_run(dialogue, user, &words.real(right))?));
+        found.push((right, dry_run(connection, user, &words.real(right))?));
     }
     // If the server refuses dry runs, the harmless commands are sent.
     for (right, standing) in &mut found {
         if let (Permission::Unknown, Some(harmless)) = (&*standing, words.harmless(*right)) {
-            *standing = Permission::of(&question(dialogue, &harmless)?);
+            *standing = Permission::of(&question(connection, &harmless)?);
         }
     }
-    // Most nodes of a cluster would refuse the subscription because of its slot, and that ends the dialogue.
+    // Most nodes of a cluster would refuse the subscription because of its slot, and that ends the connection.
     if !in_cluster && found.contains(&(Right::Subscribe, Permission::Unknown)) {
-        subscribe(dialogue, &words.response, &mut found)?;
+        subscribe(connection, &words.response, &mut found)?;
     }
     Ok(found)
 }
 
-fn dry_run(dialogue: &mut Dialogue, user: &str, command: &[&str]) -> Result<Permission> {
+fn dry_run(
+    connection: &mut BlockingConnection,
+    user: &str,
+    command: &[&str],
+) -> Result<Permission> {
     let words: Vec<_> = ["ACL", "DRYRUN", user].iter().chain(command).copied().collect();
-    Ok(match question(dialogue, &words)? {
+    Ok(match question(connection, &words)? {
         // A refusal of the dry run itself says nothing about the command in it.
-        Said::Refused { words, .. } if !words.contains("Command '") => Permission::Unknown,
-        said => Permission::of(&said),
+        Reply::Refused { words, .. } if !words.contains("Command '") => Permission::Unknown,
+        reply => Permission::of(&reply),
     })
 }
 
-/// Tries to subscribe and to unsubscribe. This has to come last, because a refusal ends the dialogue.
+/// Tries to subscribe and to unsubscribe. This has to come last, because a refusal ends the connection.
 fn subscribe(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     channel: &str,
     found: &mut [(Right, Permission)],
 ) -> Result<()> {
@@ -276,10 +285,10 @@ fn subscribe(
             true => commands.drop_response(channel.into()),
             false => commands.open_response(channel.into()),
         }
-        dialogue.send(commands);
-        match dialogue.next() {
+        connection.send(commands);
+        match connection.next() {
             Ok(Some(_)) => stand(right, Permission::Given),
-            Ok(None) => return Err(dialogue.silence()),
+            Ok(None) => return Err(connection.silence()),
             Err(error)
                 if matches!(
                     error.status(),

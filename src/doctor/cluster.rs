@@ -8,7 +8,7 @@ use super::seen::ServerInfo;
 use super::{ask, certificate, judge, rights};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 use crate::routing::{Dissent, Layout, Role, Target};
 
 /// The result for one node.
@@ -36,14 +36,14 @@ pub(crate) fn examine(
     for (at, member) in layout.members.iter().enumerate() {
         let left = until.saturating_duration_since(Instant::now());
         let patience = left / u32::try_from(count - at).unwrap_or(1);
-        let talk = |mut dialogue: Dialogue| {
-            let mut node = look_at(&mut dialogue, user, names, named)?;
-            let dissent = layout.dissent(&mut dialogue)?;
+        let talk = |mut connection: BlockingConnection| {
+            let mut node = look_at(&mut connection, user, names, named)?;
+            let dissent = layout.dissent(&mut connection)?;
             node.findings
                 .extend(dissent.map(|dissent| different_view(member.role, dissent, &layout)));
             Ok(node)
         };
-        match Dialogue::hold(&member.server, patience, talk) {
+        match BlockingConnection::connect_and_run(&member.server, patience, talk) {
             Ok(node) => {
                 findings.extend((member.role == Role::Spare).then(|| spare(&node.place)));
                 examined.push(node);
@@ -71,12 +71,17 @@ fn census(layout: &Layout, examined: usize) -> String {
     )
 }
 
-fn look_at(dialogue: &mut Dialogue, user: &str, names: &Names, named: bool) -> Result<Examined> {
-    let seen = ask::ask(dialogue, user, names)?;
-    let place = dialogue.server().to_string();
+fn look_at(
+    connection: &mut BlockingConnection,
+    user: &str,
+    names: &Names,
+    named: bool,
+) -> Result<Examined> {
+    let seen = ask::ask(connection, user, names)?;
+    let place = connection.server().to_string();
     let mut findings = judge::judge_node(&seen);
     findings.extend(rights::judge(&seen.rights, named, true));
-    findings.extend(certificate::judge(&place, dialogue.validity()));
+    findings.extend(certificate::judge(&place, connection.validity()));
     let facts = facts(&seen, &findings);
     Ok(Examined { place, findings, facts })
 }

@@ -13,7 +13,7 @@ use crate::base::options::MAX_SPAN;
 use crate::base::random::unique_id;
 use crate::observe::{Member, UnknownSubscribers};
 use crate::protocol::Names;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 
 impl Client {
     /// Checks the server, or each node of a cluster, for problems that endanger locks. Returns the findings, the worst
@@ -31,10 +31,10 @@ impl Client {
         self.check_process()?;
         let user = &self.target().user();
         let until = Instant::now() + timeout.min(MAX_SPAN);
-        let examine = |dialogue: &mut Dialogue| {
-            let sentinels = failover::hidden_sentinels(dialogue, self.target())?;
-            let objection = fixed_server::objection(dialogue, self.target(), sentinels)?;
-            let mut findings = examine_one(dialogue, user, &names, name.is_some())?;
+        let examine = |connection: &mut BlockingConnection| {
+            let sentinels = failover::hidden_sentinels(connection, self.target())?;
+            let objection = fixed_server::objection(connection, self.target(), sentinels)?;
+            let mut findings = examine_one(connection, user, &names, name.is_some())?;
             findings.extend(objection);
             findings.extend(failover::of_plain_url(sentinels, self.target()));
             Ok(findings)
@@ -55,8 +55,9 @@ impl Client {
         let patience =
             (until.saturating_duration_since(Instant::now()) / 2).min(Duration::from_secs(1));
         if names.slot().is_some() {
-            let looks =
-                |dialogue: &mut Dialogue| reservations::of_looks(dialogue, &names, name.is_some());
+            let looks = |connection: &mut BlockingConnection| {
+                reservations::of_looks(connection, &names, name.is_some())
+            };
             findings.extend(self.converse(names.slot(), patience, looks).ok().flatten());
         }
         let members = name.and_then(|name| self.members(name, patience).ok());
@@ -71,23 +72,23 @@ impl Client {
 /// Asks one server and judges its answers. `named` says whether the user has named the lock. Otherwise its name is made
 /// up.
 fn examine_one(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     user: &str,
     names: &Names,
     named: bool,
 ) -> Result<Vec<Finding>> {
-    let looks = reservations::of_looks(dialogue, names, named)?;
-    let seen = ask::ask(dialogue, user, names)?;
+    let looks = reservations::of_looks(connection, names, named)?;
+    let seen = ask::ask(connection, user, names)?;
     let mut findings = judge::judge(&seen);
     findings.extend(looks);
     findings.extend(rights::judge(&seen.rights, named, false));
-    let server = dialogue.server().to_string();
+    let server = connection.server().to_string();
     let name_server = |finding: Finding| match finding.severity {
         Severity::Fine => finding,
         _ => finding.at(&server),
     };
     let mut findings: Vec<_> = findings.into_iter().map(name_server).collect();
-    findings.extend(certificate::judge(&server, dialogue.validity()));
+    findings.extend(certificate::judge(&server, connection.validity()));
     Ok(findings)
 }
 

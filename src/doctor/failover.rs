@@ -8,8 +8,8 @@ use super::seen::span;
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
-use crate::redis::resp::{SENTINELS_CHANNEL, Said};
-use crate::redis::server::{DEMOTED_WITHIN, Dialogue};
+use crate::redis::resp::{Reply, SENTINELS_CHANNEL};
+use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
 /// The default session timeout and grace of the command, which are longer than those of the library.
@@ -21,23 +21,29 @@ pub(super) fn is_plain(target: &Target) -> bool {
 }
 
 /// Returns how many sentinels watch a server that the URL names by its address.
-pub(super) fn hidden_sentinels(dialogue: &mut Dialogue, target: &Target) -> Result<i64> {
+pub(super) fn hidden_sentinels(
+    connection: &mut BlockingConnection,
+    target: &Target,
+) -> Result<i64> {
     if !is_plain(target) {
         return Ok(0);
     }
-    let said = questions(dialogue, [&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL][..]])?.remove(0);
-    Ok(match said.pairs().pop() {
-        Some((_, Said::Number(count))) => count,
+    let reply = questions(connection, [&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL][..]])?.remove(0);
+    Ok(match reply.pairs().pop() {
+        Some((_, Reply::Number(count))) => count,
         _ => 0,
     })
 }
 
 /// Returns the session timeout plus grace of each holder that has a reservation.
-pub(super) fn times_of_holders(dialogue: &mut Dialogue, names: &Names) -> Result<Vec<Duration>> {
+pub(super) fn times_of_holders(
+    connection: &mut BlockingConnection,
+    names: &Names,
+) -> Result<Vec<Duration>> {
     let keys = [Mode::Exclusive, Mode::Shared].map(|mode| names.reservation_key(mode).to_string());
     let asked = keys.each_ref().map(|key| ["HGETALL", key]);
-    let answers = questions(dialogue, asked.iter().map(|words| &words[..]))?;
-    let ids = answers.into_iter().flat_map(Said::pairs).filter_map(|(id, _)| id.text());
+    let answers = questions(connection, asked.iter().map(|words| &words[..]))?;
+    let ids = answers.into_iter().flat_map(Reply::pairs).filter_map(|(id, _)| id.text());
     Ok(ids.filter_map(|id| announced_in(HolderId::parse(&id)?.0)).collect())
 }
 
@@ -68,7 +74,7 @@ pub(super) fn of_reservation_time(
     holders: &[Duration],
 ) -> Option<Finding> {
     const NAME: &str = "reservation_time";
-    let longest = holders.iter().copied().fold(options.terms().reap_after(), Duration::max);
+    let longest = holders.iter().copied().fold(options.timeouts().reap_after(), Duration::max);
     let set = target.least_reservation_time();
     (sentinels > 0).then(|| {
         if set >= longest + DEMOTED_WITHIN {

@@ -4,22 +4,22 @@ use super::ask::{info_fields, questions};
 use super::finding::Finding;
 use super::seen::number;
 use crate::base::error::Result;
-use crate::redis::resp::Said;
-use crate::redis::server::{Dialogue, has_replicas, was_replica};
+use crate::redis::resp::Reply;
+use crate::redis::server::{BlockingConnection, has_replicas, was_replica};
 use crate::routing::Target;
 
 const NAME: &str = "fixed_server";
 
 /// Objects to the parameter where the server shows that it is false. `sentinels` is how many watch the server.
 pub(super) fn objection(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     target: &Target,
     sentinels: i64,
 ) -> Result<Option<Finding>> {
     if !target.is_fixed() {
         return Ok(None);
     }
-    Ok(evidence(dialogue, sentinels)?.map(|evidence| {
+    Ok(evidence(connection, sentinels)?.map(|evidence| {
         Finding::danger(
             NAME,
             format!("the URL has fixed_server=yes, but {evidence}"),
@@ -32,20 +32,20 @@ pub(super) fn objection(
 
 /// Names the parameter where the URL lacks it, and the server shows nothing against it.
 pub(super) fn offer(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     target: &Target,
     sentinels: i64,
 ) -> Result<Option<Finding>> {
     let found = "the server has no replicas and no sentinels; if only this one ever answers at this address, add \
                  fixed_server=yes to the URL: then its uptime counts towards the pause";
-    let fits = target.may_be_fixed() && evidence(dialogue, sentinels)?.is_none();
+    let fits = target.may_be_fixed() && evidence(connection, sentinels)?.is_none();
     Ok(fits.then(|| Finding::fine(NAME, found)))
 }
 
 /// What shows that the server is not alone.
-fn evidence(dialogue: &mut Dialogue, sentinels: i64) -> Result<Option<&'static str>> {
-    let answers = questions(dialogue, [&["INFO", "all"][..]])?;
-    let text = String::from_iter(answers.into_iter().filter_map(Said::text));
+fn evidence(connection: &mut BlockingConnection, sentinels: i64) -> Result<Option<&'static str>> {
+    let answers = questions(connection, [&["INFO", "all"][..]])?;
+    let text = String::from_iter(answers.into_iter().filter_map(Reply::text));
     let info = info_fields(&text);
     let has = |name| number(&info, name).is_some_and(|count| count > 0);
     let signs = [

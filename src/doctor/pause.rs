@@ -8,7 +8,7 @@ use crate::base::error::Result;
 use crate::base::options::LockOptions;
 use crate::observe::Pause;
 use crate::protocol::Names;
-use crate::redis::server::{DEMOTED_WITHIN, Dialogue};
+use crate::redis::server::{BlockingConnection, DEMOTED_WITHIN};
 use crate::routing::Target;
 
 /// The default session timeout of the command, and also its grace.
@@ -37,7 +37,7 @@ impl Lengths {
         let is_extended = hidden_sentinels > 0 && least.is_zero();
         let length = |options: &mut LockOptions| {
             let options = options.reconnect(true);
-            let needed = target.needed_life(target.terms(options), options);
+            let needed = target.needed_life(target.timeouts(options), options);
             if is_extended { needed + DEMOTED_WITHIN } else { needed.max(least) }
         };
         let of_command =
@@ -79,16 +79,16 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
 
 /// The wait of the next acquire.
 pub(super) fn of_master(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     target: &Target,
     names: &Names,
     lengths: &Lengths,
 ) -> Result<Option<Finding>> {
     let quorum = target
         .router
-        .sentinels(|routes| routes.ballot.quorum(&routes.whereabouts(), Instant::now()))
+        .sentinels(|routes| routes.votes.quorum(&routes.whereabouts(), Instant::now()))
         .flatten();
-    let Some(age) = dialogue.age_of_master(names, quorum)? else { return Ok(None) };
+    let Some(age) = connection.age_of_master(names, quorum)? else { return Ok(None) };
     let [own, of_command] =
         [lengths.own, lengths.of_command].map(|length| length.saturating_sub(age));
     let says = |wait: Duration| match wait.is_zero() {

@@ -13,7 +13,7 @@ use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Mode, Names};
 use crate::redis::resp::rule;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 
 /// Stands for the key of the lock's writer, for the key of the master, and for the fencing counter.
 const HOLD: &str = "HOLD";
@@ -66,22 +66,22 @@ impl Client {
         let (named, name) = (name.is_some(), name.unwrap_or("portalock-doctor"));
         let (names, target) = (self.names_of(name)?, self.target());
         let (mut findings, has_rights, holders, sentinels) =
-            self.converse(names.slot(), timeout, |dialogue| {
+            self.converse(names.slot(), timeout, |connection| {
                 let missing =
-                    missing_rules(dialogue, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
-                let (config, memory) = (config(dialogue)?, memory(dialogue)?);
+                    missing_rules(connection, &names, named, &[&NEEDED[..], &TO_SEE].concat())?;
+                let (config, memory) = (config(connection)?, memory(connection)?);
                 let policy = Policy::of(&config, &memory);
                 let mut findings =
                     vec![of_rights(&missing), of_settings(&config, policy, names.slot().is_some())];
-                findings.extend(of_replicas(dialogue, &config)?);
-                let holders = failover::times_of_holders(dialogue, &names)?;
-                let sentinels = failover::hidden_sentinels(dialogue, target)?;
+                findings.extend(of_replicas(connection, &config)?);
+                let holders = failover::times_of_holders(connection, &names)?;
+                let sentinels = failover::hidden_sentinels(connection, target)?;
                 findings
                     .extend(failover::of_reservation_time(sentinels, target, options, &holders));
-                findings.extend(fixed_server::objection(dialogue, target, sentinels)?);
+                findings.extend(fixed_server::objection(connection, target, sentinels)?);
                 // A user without the rights cannot see what speaks against it.
                 if missing.is_empty() {
-                    findings.extend(fixed_server::offer(dialogue, target, sentinels)?);
+                    findings.extend(fixed_server::offer(connection, target, sentinels)?);
                 }
                 Ok((findings, missing.is_empty(), holders, sentinels))
             })?;
@@ -89,7 +89,7 @@ impl Client {
         if has_rights {
             let unused = self.names_of(&scripts::unused_name(name))?;
             let left = until.saturating_duration_since(Instant::now());
-            let run = |dialogue: &mut Dialogue| scripts::examine(dialogue, &unused);
+            let run = |connection: &mut BlockingConnection| scripts::examine(connection, &unused);
             findings.push(self.converse(unused.slot(), left, run)?);
         }
         if !failover::is_plain(target) {
@@ -102,8 +102,9 @@ impl Client {
         // An error needs no finding here. If the server cannot be used, another finding says so.
         let left = || until.saturating_duration_since(Instant::now());
         if has_rights {
-            let ask =
-                |dialogue: &mut Dialogue| pause::of_master(dialogue, target, &names, &lengths);
+            let ask = |connection: &mut BlockingConnection| {
+                pause::of_master(connection, target, &names, &lengths)
+            };
             findings.extend(self.converse(names.slot(), left(), ask).ok().flatten());
         }
         let found = named.then(|| self.pause(name, left()).ok()).flatten().flatten();
@@ -114,11 +115,11 @@ impl Client {
 
 /// A finding if the user cannot see reservations. That is no problem unless a lock has `reconnect`.
 pub(super) fn of_looks(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     names: &Names,
     named: bool,
 ) -> Result<Option<Finding>> {
-    let missing = missing_rules(dialogue, names, named, &TO_SEE)?;
+    let missing = missing_rules(connection, names, named, &TO_SEE)?;
     let found = format!(
         "this user cannot see reservations without {missing}: it may take the lock of a holder with reconnect that \
          is away"
@@ -128,7 +129,7 @@ pub(super) fn of_looks(
 
 /// The ACL rules that these commands lack. The patterns of keys count only if the user has `named` the lock.
 fn missing_rules(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     names: &Names,
     named: bool,
     all: &[&[&str]],
@@ -143,9 +144,9 @@ fn missing_rules(
     let sent: Vec<Vec<&str>> =
         all.iter().map(|words| words.iter().copied().map(real).collect()).collect();
     let mut missing = Vec::new();
-    for (words, said) in all.iter().zip(questions(dialogue, sent.iter().map(Vec::as_slice))?) {
+    for (words, reply) in all.iter().zip(questions(connection, sent.iter().map(Vec::as_slice))?) {
         let pattern = words.iter().find_map(|word| key_of(word)).map(|(.., pattern)| *pattern);
-        let rule = match (Permission::of(&said), pattern) {
+        let rule = match (Permission::of(&reply), pattern) {
             (Permission::NoCommand | Permission::Missing, _) => {
                 format!("+{}", words[0].to_lowercase())
             }
@@ -195,12 +196,12 @@ fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Fi
 }
 
 /// A finding if the master refuses writes as soon as one replica is away.
-fn of_replicas(dialogue: &mut Dialogue, config: &Reading) -> Result<Option<Finding>> {
+fn of_replicas(connection: &mut BlockingConnection, config: &Reading) -> Result<Option<Finding>> {
     const NAME: &str = "min-replicas-to-write";
     let Some(least @ 1..) = config.as_ref().ok().and_then(|config| number(config, NAME)) else {
         return Ok(None);
     };
-    let info = questions(dialogue, [&["INFO", "replication"][..]])?.remove(0).text();
+    let info = questions(connection, [&["INFO", "replication"][..]])?.remove(0).text();
     let replicas = number(&info_fields(&info.unwrap_or_default()), "connected_slaves");
     Ok(replicas.is_none_or(|replicas| replicas <= least).then(|| {
         Finding::warning(

@@ -1,7 +1,7 @@
 //! Judges whether the user has the rights that locks need. `docs/operations.md` has the rules.
 
 use super::finding::Finding;
-use crate::redis::resp::{Said, rule};
+use crate::redis::resp::{Reply, rule};
 
 /// A right that a member needs on the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,16 +59,16 @@ pub(crate) enum Permission {
 impl Permission {
     /// Reads the answer to the command itself, or to a dry run. A dry run reports a missing permission as a text, not
     /// as an error.
-    pub(super) fn of(said: &Said) -> Self {
-        let words = match said {
-            Said::Refused { code, words } if code == "NOPERM" => words.as_str(),
-            Said::Refused { words, .. } => {
+    pub(super) fn of(reply: &Reply) -> Self {
+        let words = match reply {
+            Reply::Refused { code, words } if code == "NOPERM" => words.as_str(),
+            Reply::Refused { words, .. } => {
                 let words = words.to_ascii_lowercase();
                 let missing = words.contains("unknown command") || words.contains("not found");
                 // Any other error comes after the check of permissions, so the command is allowed.
                 return if missing { Self::Missing } else { Self::Given };
             }
-            Said::Text(text) if text.contains("no permissions") => text.as_str(),
+            Reply::Text(text) if text.contains("no permissions") => text.as_str(),
             _ => return Self::Given,
         };
         match rule::is_about_names(words) {
@@ -195,12 +195,12 @@ mod tests {
     use super::super::finding::Severity;
     use super::*;
 
-    fn text(words: &str) -> Said {
-        Said::Text(words.to_owned())
+    fn text(words: &str) -> Reply {
+        Reply::Text(words.to_owned())
     }
 
-    fn refused(code: &str, words: &str) -> Said {
-        Said::Refused { code: code.to_owned(), words: words.to_owned() }
+    fn refused(code: &str, words: &str) -> Reply {
+        Reply::Refused { code: code.to_owned(), words: words.to_owned() }
     }
 
     /// The texts are those of Redis 7.0.15.
@@ -228,7 +228,7 @@ mod tests {
         assert_eq!(Permission::of(&unknown), Permission::Missing);
         // The server has allowed the command, and that is all the doctor asks.
         assert_eq!(Permission::of(&refused("ERR", "syntax error")), Permission::Given);
-        assert_eq!(Permission::of(&Said::Number(0)), Permission::Given);
+        assert_eq!(Permission::of(&Reply::Number(0)), Permission::Given);
     }
 
     fn severities(right: Right, standing: Permission, named: bool) -> Vec<Severity> {

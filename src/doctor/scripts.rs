@@ -5,8 +5,8 @@ use super::finding::Finding;
 use crate::base::error::Result;
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::redis::resp::{Commands, Said, refusal, rule};
-use crate::redis::server::Dialogue;
+use crate::redis::resp::{Commands, Reply, refusal, rule};
+use crate::redis::server::BlockingConnection;
 
 const NAME: &str = "scripts";
 
@@ -16,43 +16,49 @@ pub(super) fn unused_name(name: &str) -> String {
 }
 
 /// Runs the scripts for a lock that nobody uses. They leave no key if the user has the rights that reservations need.
-pub(super) fn examine(dialogue: &mut Dialogue, unused: &Names) -> Result<Finding> {
-    let mut answers = run(dialogue, unused, true)?;
+pub(super) fn examine(connection: &mut BlockingConnection, unused: &Names) -> Result<Finding> {
+    let mut answers = run(connection, unused, true)?;
     // The library does the same at a node of a cluster behind a plain URL.
-    if answers.iter().any(|said| matches!(said, Said::Refused { code, .. } if code == "CROSSSLOT"))
+    if answers
+        .iter()
+        .any(|reply| matches!(reply, Reply::Refused { code, .. } if code == "CROSSSLOT"))
     {
-        answers = run(dialogue, unused, false)?;
+        answers = run(connection, unused, false)?;
     }
     Ok(judge(&answers))
 }
 
-fn run(dialogue: &mut Dialogue, unused: &Names, declares_all: bool) -> Result<Vec<Said>> {
+fn run(
+    connection: &mut BlockingConnection,
+    unused: &Names,
+    declares_all: bool,
+) -> Result<Vec<Reply>> {
     let mut commands = Commands::default();
     let count = commands.try_scripts(unused, declares_all);
-    dialogue.send(commands);
-    (0..count).map(|_| dialogue.answer()).collect()
+    connection.send(commands);
+    (0..count).map(|_| connection.answer()).collect()
 }
 
-fn judge(answers: &[Said]) -> Finding {
+fn judge(answers: &[Reply]) -> Finding {
     let why = "acquires with reconnect or fencing_clock fail, and holds with reconnect may end";
-    for said in answers {
-        let Said::Refused { code, words } = said else { continue };
+    for reply in answers {
+        let Reply::Refused { code, words } = reply else { continue };
         if code == "NOPERM" && rule::is_about_names(words) {
             let found = "this user may not use the keys that the doctor's test scripts need";
             let fix = "name a lock with --lock, or run the doctor as a user with wider patterns";
             return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
-        let said = refusal::join(code, words);
-        let found = match said.rsplit_once(" @") {
-            Some((said, command)) => {
-                format!("the server refuses {} in a script: {said}", command.to_uppercase())
+        let reply = refusal::join(code, words);
+        let found = match reply.rsplit_once(" @") {
+            Some((reply, command)) => {
+                format!("the server refuses {} in a script: {reply}", command.to_uppercase())
             }
-            None => format!("the server refuses the scripts: {said}"),
+            None => format!("the server refuses the scripts: {reply}"),
         };
         let fix = "remove the cause that the server names, or use another server";
         return Finding::danger(NAME, found, why, fix);
     }
-    let tells = |back: usize, name: &str| matches!(answers.iter().nth_back(back), Some(Said::Text(info)) if info_fields(info).contains_key(name));
+    let tells = |back: usize, name: &str| matches!(answers.iter().nth_back(back), Some(Reply::Text(info)) if info_fields(info).contains_key(name));
     let runs = "the server runs the scripts for reconnect and fencing_clock";
     if tells(0, "master_replid") {
         Finding::fine(NAME, runs)

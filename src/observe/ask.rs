@@ -11,8 +11,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::random::unique_id;
 use crate::connection::Via;
 use crate::protocol::{Name, Names};
-use crate::redis::resp::{Answer, Commands, Frame, Said, refusal};
-use crate::redis::server::Dialogue;
+use crate::redis::resp::{Answer, Commands, Frame, Reply, refusal};
+use crate::redis::server::BlockingConnection;
 
 /// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The locks of
 /// one semaphore fit.
@@ -35,7 +35,9 @@ impl Client {
         timeout: Duration,
         ask: impl Fn(&mut Observer) -> Result<T>,
     ) -> Result<T> {
-        let talk = |dialogue: &mut Dialogue| ask(&mut Observer::of(dialogue, names, unique_id()));
+        let talk = |blocking: &mut BlockingConnection| {
+            ask(&mut Observer::of(blocking, names, unique_id()))
+        };
         self.converse_via(|until| Via::Pooled { until }, names.slot(), timeout, talk)
     }
 
@@ -46,7 +48,9 @@ impl Client {
         timeout: Duration,
         ask: impl Fn(&mut Observer) -> Result<T>,
     ) -> Result<T> {
-        let talk = |dialogue: &mut Dialogue| ask(&mut Observer::of(dialogue, names, unique_id()));
+        let talk = |blocking: &mut BlockingConnection| {
+            ask(&mut Observer::of(blocking, names, unique_id()))
+        };
         self.converse(names.slot(), timeout, talk)
     }
 }
@@ -84,7 +88,7 @@ impl<'a> Observer<'a> {
         self.server.send(commands);
     }
 
-    /// Sends a command. [`said`](Self::said) returns the reply.
+    /// Sends a command. [`reply`](Self::reply) returns the reply.
     pub(super) fn ask(&mut self, words: &[&str]) {
         let mut commands = Commands::default();
         commands.question(words);
@@ -93,7 +97,7 @@ impl<'a> Observer<'a> {
 
     /// Waits for the reply to `ask_existing`. `None` if the user may not ask.
     pub(super) fn existing(&mut self) -> Result<Option<usize>> {
-        Ok(if_allowed(self.said()?)?.and_then(|count| count.text()?.parse().ok()))
+        Ok(if_allowed(self.reply()?)?.and_then(|count| count.text()?.parse().ok()))
     }
 
     /// Asks which of these channels have subscribers. [`followed`](Self::followed) returns the reply. In a cluster they have
@@ -103,15 +107,15 @@ impl<'a> Observer<'a> {
     }
 
     pub(super) fn followed(&mut self) -> Result<Vec<bool>> {
-        self.reply(|answer| if let Answer::Followed(all) = answer { Some(all) } else { None })
+        self.answer(|answer| if let Answer::Followed(all) = answer { Some(all) } else { None })
     }
 
-    pub(super) fn said(&mut self) -> Result<Said> {
-        self.reply(|answer| if let Answer::Said(said) = answer { Some(said) } else { None })
+    pub(super) fn reply(&mut self) -> Result<Reply> {
+        self.answer(|answer| if let Answer::Reply(reply) = answer { Some(reply) } else { None })
     }
 
     /// Waits for the next reply that `pick` takes.
-    pub(super) fn reply<T>(&mut self, pick: impl Fn(Answer) -> Option<T>) -> Result<T> {
+    pub(super) fn answer<T>(&mut self, pick: impl Fn(Answer) -> Option<T>) -> Result<T> {
         loop {
             if let Heard::Other(Frame::Answer(answer)) = self.next()?
                 && let Some(reply) = pick(answer)
@@ -196,7 +200,7 @@ impl<'a> Observer<'a> {
             if closed % UNANSWERED == 0 {
                 self.allow(limit);
                 self.send(locks[at].0, Commands::alive);
-                self.reply(|answer| (answer == Answer::Alive).then_some(()))?;
+                self.answer(|answer| (answer == Answer::Alive).then_some(()))?;
             }
         }
         Ok(all)
@@ -204,18 +208,18 @@ impl<'a> Observer<'a> {
 }
 
 /// Fails if the reply is a refusal. `rule` is the ACL rule that allows the command.
-pub(super) fn accepted(said: Said, rule: &str) -> Result<Said> {
-    let Said::Refused { code, words } = said else { return Ok(said) };
-    let (status, said) = (refusal::status_of(&code, &words), refusal::join(&code, &words));
+pub(super) fn accepted(reply: Reply, rule: &str) -> Result<Reply> {
+    let Reply::Refused { code, words } = reply else { return Ok(reply) };
+    let (status, text) = (refusal::status_of(&code, &words), refusal::join(&code, &words));
     let hint =
         if status == Status::Denied { format!(" (missing rule: {rule})") } else { String::new() };
-    Err(Error::new(status, format!("the server says: {said}{hint}")))
+    Err(Error::new(status, format!("the server says: {text}{hint}")))
 }
 
 /// `None` if the user may not send the command. Fails for any other refusal.
-pub(super) fn if_allowed(said: Said) -> Result<Option<Said>> {
-    match accepted(said, "") {
+pub(super) fn if_allowed(reply: Reply) -> Result<Option<Reply>> {
+    match accepted(reply, "") {
         Err(error) if matches!(error.status(), Status::Denied | Status::Unsupported) => Ok(None),
-        said => said.map(Some),
+        reply => reply.map(Some),
     }
 }

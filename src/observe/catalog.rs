@@ -6,7 +6,7 @@ use super::ask::{Observer, accepted};
 use crate::base::error::Result;
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
-use crate::redis::resp::Said;
+use crate::redis::resp::Reply;
 
 /// The channels of the line, the readers and the writers of all locks.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
@@ -39,11 +39,11 @@ pub(super) fn lock_channels(
     if !in_cluster {
         observer.ask(&["CLIENT", "LIST"]);
     }
-    let beside = texts(accepted(observer.said()?, rule)?);
+    let beside = texts(accepted(observer.reply()?, rule)?);
     let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
     let own = own.filter_map(|channel| std::str::from_utf8(channel).ok());
     // Without the right to this list, the locks that only portalocker uses are left out.
-    let list = if in_cluster { None } else { observer.said()?.text() };
+    let list = if in_cluster { None } else { observer.reply()?.text() };
     let subscribed =
         list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
     let foreign = subscribed.filter_map(|one| channel_of_member(one.name));
@@ -73,11 +73,11 @@ fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Res
     }
     catalog.is_truncated = false;
     for (channel, _) in keys {
-        match observer.said()? {
-            Said::Number(0) => {}
-            Said::Number(_) => _ = catalog.channels.insert(channel.to_owned()),
+        match observer.reply()? {
+            Reply::Number(0) => {}
+            Reply::Number(_) => _ = catalog.channels.insert(channel.to_owned()),
             // Another master has the name, and is asked too.
-            Said::Refused { code, .. } if code == "MOVED" => {}
+            Reply::Refused { code, .. } if code == "MOVED" => {}
             _ => catalog.is_truncated = true,
         }
     }
@@ -101,7 +101,7 @@ fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
         let scan = |keys, kind| ["SCAN", &cursor, "MATCH", keys, "COUNT", "10000", "TYPE", kind];
         let scans = [scan("*lock-hold*", "hash"), scan("*lock-hold-pause", "string")];
         scans.iter().for_each(|scan| observer.ask(scan));
-        let (holds, records) = (observer.said()?, observer.said()?);
+        let (holds, records) = (observer.reply()?, observer.reply()?);
         let Some((next, holds)) = page(observer, &scans[0], holds)? else { break };
         let (_, records) = page(observer, &scans[1], records)?.unwrap_or_default();
         let paused = records.iter().filter_map(|key| key.strip_suffix("-pause"));
@@ -118,35 +118,35 @@ fn reserved_channels(observer: &mut Observer) -> Result<Catalog> {
 fn page(
     observer: &mut Observer,
     scan: &[&str; 8],
-    said: Said,
+    reply: Reply,
 ) -> Result<Option<(String, Vec<String>)>> {
-    if !matches!(&said, Said::Refused { words, .. } if words == "syntax error") {
-        return read_page(said);
+    if !matches!(&reply, Reply::Refused { words, .. } if words == "syntax error") {
+        return read_page(reply);
     }
     // Redis 5 cannot select keys by their type.
     let [untyped @ .., _, kind] = scan;
     observer.ask(untyped);
-    let Some((next, found)) = read_page(observer.said()?)? else { return Ok(None) };
+    let Some((next, found)) = read_page(observer.reply()?)? else { return Ok(None) };
     found.iter().for_each(|key| observer.ask(&["TYPE", key]));
     let mut keys = Vec::new();
     for key in found {
-        if observer.said()?.text().is_some_and(|its| its == *kind) {
+        if observer.reply()?.text().is_some_and(|its| its == *kind) {
             keys.push(key);
         }
     }
     Ok(Some((next, keys)))
 }
 
-fn read_page(said: Said) -> Result<Option<(String, Vec<String>)>> {
-    if matches!(&said, Said::Refused { code, .. } if code != "LOADING") {
+fn read_page(reply: Reply) -> Result<Option<(String, Vec<String>)>> {
+    if matches!(&reply, Reply::Refused { code, .. } if code != "LOADING") {
         return Ok(None);
     }
-    let page = accepted(said, "+scan")?.pairs().pop();
+    let page = accepted(reply, "+scan")?.pairs().pop();
     Ok(page.and_then(|(next, keys)| Some((next.text()?, texts(keys)))))
 }
 
 /// The texts in a reply that is a list.
-fn texts(said: Said) -> Vec<String> {
-    let Said::Items(items) = said else { return Vec::new() };
-    items.into_iter().filter_map(Said::text).collect()
+fn texts(reply: Reply) -> Vec<String> {
+    let Reply::Items(items) = reply else { return Vec::new() };
+    items.into_iter().filter_map(Reply::text).collect()
 }

@@ -6,9 +6,9 @@ use super::period::unix_time;
 use crate::base::error::{Error, Result};
 use crate::protocol::Names;
 use crate::redis::resp::{Commands, Frame};
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 
-/// A [`Dialogue`], or its counterpart in the simulator. The functions are those of `Dialogue`.
+/// A [`BlockingConnection`], or its counterpart in the simulator. The functions are those of `BlockingConnection`.
 pub(crate) trait Conversation {
     fn now(&self) -> Instant;
     /// The time of day.
@@ -22,7 +22,7 @@ pub(crate) trait Conversation {
     fn silence(&self) -> Error;
 }
 
-impl Conversation for Dialogue<'_> {
+impl Conversation for BlockingConnection<'_> {
     fn now(&self) -> Instant {
         Instant::now()
     }
@@ -36,26 +36,26 @@ impl Conversation for Dialogue<'_> {
     }
 
     fn set_deadline(&mut self, until: Instant) {
-        Dialogue::set_deadline(self, until);
+        BlockingConnection::set_deadline(self, until);
     }
 
     fn observe(&mut self, names: &Names) {
-        Dialogue::observe(self, names);
+        BlockingConnection::observe(self, names);
     }
 
     fn commands(&mut self, names: &Names) -> Result<Commands> {
-        Dialogue::commands(self, names)
+        BlockingConnection::commands(self, names)
     }
 
     fn send(&mut self, commands: Commands) {
-        Dialogue::send(self, commands);
+        BlockingConnection::send(self, commands);
     }
 
     fn next_until(&mut self, until: Instant) -> Result<Option<Frame>> {
-        Dialogue::next_until(self, until)
+        BlockingConnection::next_until(self, until)
     }
 
     fn silence(&self) -> Error {
-        Dialogue::silence(self)
+        BlockingConnection::silence(self)
     }
 }

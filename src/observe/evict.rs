@@ -41,7 +41,7 @@ impl Client {
         let evicted = self.observe_once(&names, timeout, |observer| {
             // No connection has this id. So a user without the right learns it before any holder is asked.
             observer.ask(&["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
-            accepted(observer.said()?, rule::KILL)?;
+            accepted(observer.reply()?, rule::KILL)?;
             let plan = self.plan_eviction(observer, &names)?;
             let mut evicted = Evicted::default();
             if plan.may_be_held {

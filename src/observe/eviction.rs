@@ -13,7 +13,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::protocol::client_list::{self, Line};
 use crate::protocol::shape::Shape;
 use crate::protocol::{HolderId, ListLimit, MemberId, Mode, Names, eviction};
-use crate::redis::resp::{Answer, Commands, Frame, Said, rule};
+use crate::redis::resp::{Answer, Commands, Frame, Reply, rule};
 
 /// How long members have to answer before the others are told.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -124,7 +124,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
             })?;
             // The key of a period may have kept reservations beyond their time.
             let key = self.names.reservation_key(mode).to_string();
-            let is_left = self.ask(&["EXISTS", &key], "+exists")? != Said::Number(0);
+            let is_left = self.ask(&["EXISTS", &key], "+exists")? != Reply::Number(0);
             self.observer.pings.retain_entries(self.first, |entry| {
                 entry.pong.holds != Some(mode) || is_left && !entry.is_period()
             });
@@ -293,7 +293,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
             ended.push(*id);
         }
         for id in ended {
-            if let (Said::Number(1), Some(pending)) =
+            if let (Reply::Number(1), Some(pending)) =
                 (self.answer(rule::KILL)?, self.pending.get_mut(&id))
             {
                 pending.is_witnessed = true;
@@ -355,7 +355,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         commands.subscribe(&[self.names.channel().into()]);
         self.observer.server.send(commands);
         for (client, id, _) in holders {
-            if let Said::Number(1) =
+            if let Reply::Number(1) =
                 self.ask(&["CLIENT", "KILL", "ID", &client.to_string()], rule::KILL)?
             {
                 self.evicted.holders.extend(self.pending.remove(&id).map(|one| one.holder));
@@ -374,15 +374,15 @@ impl<'a, 'b> Eviction<'a, 'b> {
     }
 
     /// Asks one question and waits for its reply. `rule` is the ACL rule that allows it.
-    fn ask(&mut self, words: &[&str], rule: &str) -> Result<Said> {
+    fn ask(&mut self, words: &[&str], rule: &str) -> Result<Reply> {
         self.observer.ask(words);
         self.answer(rule)
     }
 
-    fn answer(&mut self, rule: &str) -> Result<Said> {
+    fn answer(&mut self, rule: &str) -> Result<Reply> {
         loop {
-            if let Heard::Other(Frame::Answer(Answer::Said(said))) = self.next()? {
-                return accepted(said, rule);
+            if let Heard::Other(Frame::Answer(Answer::Reply(reply))) = self.next()? {
+                return accepted(reply, rule);
             }
         }
     }

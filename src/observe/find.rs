@@ -132,6 +132,6 @@ impl Observer<'_> {
 
     /// Reads a list of entries, and returns whether it has more than a stored pause. `None` if the user may not ask.
     fn has_holder(&mut self) -> Result<Option<bool>> {
-        Ok(if_allowed(self.said()?)?.map(|list| list.entries().any(|entry| !entry.is_pause())))
+        Ok(if_allowed(self.reply()?)?.map(|list| list.entries().any(|entry| !entry.is_pause())))
     }
 }

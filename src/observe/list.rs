@@ -19,8 +19,8 @@ use crate::base::options::{MAX_SPAN, check_length};
 use crate::base::random::unique_id;
 use crate::protocol::shape::{Role, Shape, slots_under};
 use crate::protocol::{Mode, Names, State};
-use crate::redis::resp::{Said, rule};
-use crate::redis::server::Dialogue;
+use crate::redis::resp::{Reply, rule};
+use crate::redis::server::BlockingConnection;
 use crate::routing;
 
 /// How long members have to answer the second and last ping.
@@ -189,8 +189,8 @@ impl Client {
         }
         check_length("the pattern", pattern)?;
         let timeout = timeout.min(MAX_SPAN);
-        let list = |dialogue: &mut Dialogue| {
-            self.list_at(&mut Observer::new(dialogue, unique_id()), pattern, timeout, with_pauses)
+        let list = |connection: &mut BlockingConnection| {
+            self.list_at(&mut Observer::new(connection, unique_id()), pattern, timeout, with_pauses)
         };
         if self.target().cluster().is_none() {
             return self.converse(None, timeout, list);
@@ -198,8 +198,11 @@ impl Client {
         let mut all = Listing::default();
         for node in &self.target().cluster_layout()?.members {
             if let routing::Role::Master(_) = node.role {
-                let of_node =
-                    Dialogue::hold(&node.server, timeout, |mut dialogue| list(&mut dialogue))?;
+                let of_node = BlockingConnection::connect_and_run(
+                    &node.server,
+                    timeout,
+                    |mut connection| list(&mut connection),
+                )?;
                 all.locks.extend(of_node.locks);
                 all.pauses.extend(of_node.pauses);
                 all.is_truncated |= of_node.is_truncated;
@@ -362,9 +365,9 @@ impl Observer<'_> {
         }
         let mut allowed = Vec::new();
         for names in locks {
-            let (published, line) = (self.said()?, self.said()?.pairs());
+            let (published, line) = (self.reply()?, self.reply()?.pairs());
             let pause = if with_pauses { Pause::of(self.pause_left()?) } else { None };
-            if matches!(&published, Said::Refused { words, .. } if rule::is_about_names(words)) {
+            if matches!(&published, Reply::Refused { words, .. } if rule::is_about_names(words)) {
                 continue;
             }
             let in_line =

@@ -111,7 +111,7 @@ impl Observer<'_> {
         let plain = (plain.clone(), self.pause_left()?);
         let mut count = |keys: Vec<String>| match keys[..] {
             [] => Ok(Some(0)),
-            _ => self.said().map(|count| count.text()?.parse().ok()),
+            _ => self.reply().map(|count| count.text()?.parse().ok()),
         };
         let [sizes, slots] = keys_of(&inner);
         Ok(PauseKeys { plain, of_sizes: count(sizes)?, of_slots: count(slots)?, inner })
@@ -147,7 +147,7 @@ impl Observer<'_> {
 
     /// Waits for the replies to `ask_pause`.
     pub(super) fn pause_left(&mut self) -> Result<PauseLeft> {
-        Ok(PauseLeft::read([self.said()?, self.said()?, self.said()?]))
+        Ok(PauseLeft::read([self.reply()?, self.reply()?, self.reply()?]))
     }
 
     /// Ends the stored pauses, and returns what they were together.
@@ -157,7 +157,7 @@ impl Observer<'_> {
             self.send(names, |commands| commands.end_stored_pause(names));
         }
         for _ in stored() {
-            accepted(self.said()?, rule::END_PERIOD).map_err(|error| {
+            accepted(self.reply()?, rule::END_PERIOD).map_err(|error| {
                 Error::new(error.status(), format!("no hold is left, but a pause remains: {error}"))
             })?;
         }

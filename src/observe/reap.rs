@@ -168,7 +168,7 @@ impl Observer<'_> {
         let mut killed = 0;
         for _ in clients {
             let reply =
-                self.reply(
+                self.answer(
                     |answer| if let Answer::Killed(reply) = answer { Some(reply) } else { None },
                 )?;
             killed += usize::from(

@@ -206,7 +206,7 @@ impl Observer<'_> {
 
     /// Waits for a list of connections.
     pub(super) fn client_list(&mut self) -> Result<String> {
-        let list = self.reply(|answer| match answer {
+        let list = self.answer(|answer| match answer {
             Answer::Clients(list) => Some(list),
             Answer::NoListById => Some(Ok(String::new())),
             _ => None,

@@ -4,7 +4,7 @@ use super::Time;
 use super::confirmation::Confirmation;
 use super::hold::Deadline;
 use super::mutant::Mutant;
-use super::terms::{Terms, drift_in};
+use super::timeouts::{HoldTimeouts, drift_in};
 
 /// The most that a member of a connection has to lose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Due {
 /// members, and [`poll`](Self::poll) at [`next_timer`](Self::next_timer).
 #[derive(Debug)]
 pub struct HealthChecks {
-    terms: Terms,
+    timeouts: HoldTimeouts,
     stake: Stake,
     /// In 1/65,536 of the interval. Connections with the same phase check together, and share a wake-up.
     phase: u16,
@@ -42,25 +42,25 @@ pub struct HealthChecks {
 
 impl HealthChecks {
     /// Returns the timers of a connection without members.
-    pub fn new(terms: Terms, phase: u16) -> Self {
-        Self { terms, stake: Stake::Nothing, phase, next_check: None, reprieve: Time::ZERO }
+    pub fn new(timeouts: HoldTimeouts, phase: u16) -> Self {
+        Self { timeouts, stake: Stake::Nothing, phase, next_check: None, reprieve: Time::ZERO }
     }
 
-    /// Returns the terms of the connection's members.
-    pub fn terms(&self) -> Terms {
-        self.terms
+    /// Returns the timeouts of the connection's members.
+    pub fn timeouts(&self) -> HoldTimeouts {
+        self.timeouts
     }
 
-    /// Sets the terms of a new member. Members that wait or hold must have the same.
-    pub fn set_terms(&mut self, terms: Terms) {
-        self.terms = terms;
+    /// Sets the timeouts of a new member. Members that wait or hold must have the same.
+    pub fn set_timeouts(&mut self, timeouts: HoldTimeouts) {
+        self.timeouts = timeouts;
     }
 
     /// Starts or stops the health checks. With a session timeout waiters check too: only a recent
     /// answer shows that a ping is recent.
     pub fn set_stake(&mut self, stake: Stake, confirmation: &mut Confirmation) {
         self.stake = stake;
-        let checks = stake == Stake::Hold || stake == Stake::Place && self.terms.is_session();
+        let checks = stake == Stake::Hold || stake == Stake::Place && self.timeouts.is_session();
         if !checks {
             (self.next_check, self.reprieve) = (None, Time::ZERO);
             confirmation.forget_checks();
@@ -70,7 +70,7 @@ impl HealthChecks {
     }
 
     fn check_after(&self, last: Time) -> Option<Time> {
-        let every = self.terms.check_every()?;
+        let every = self.timeouts.check_every()?;
         let shifted = last + every * u32::from(self.phase) / 65_536;
         let past = u64::try_from(shifted.as_nanos() % every.as_nanos()).ok()?;
         Some(last + (every - Time::from_nanos(past)).max(every / 2))
@@ -78,27 +78,29 @@ impl HealthChecks {
 
     /// Tells whether the deadline alone decides how long the server may take.
     pub fn guards_hold(&self) -> bool {
-        self.stake == Stake::Hold && self.terms.is_session()
+        self.stake == Stake::Hold && self.timeouts.is_session()
     }
 
     /// Returns how long the connection has to stay open after its locks are given up. Its end would
     /// reach the server if the network fails only in the other direction, and cut the grace short.
     pub fn linger(&self, confirmation: &Confirmation) -> Option<Time> {
-        let Terms::Session { grace, .. } = self.terms else { return None };
+        let HoldTimeouts::Session { grace, .. } = self.timeouts else { return None };
         let lingers = self.guards_hold() && !confirmation.mutation().is(Mutant::CloseAtLoss);
-        lingers.then(|| grace + drift_in(self.terms.reap_after()))
+        lingers.then(|| grace + drift_in(self.timeouts.reap_after()))
     }
 
     fn deadline(&self, confirmation: &Confirmation) -> Deadline {
-        Deadline::after(confirmation.confirmed(), self.terms)
+        Deadline::after(confirmation.confirmed(), self.timeouts)
     }
 
     fn loss_at(&self, confirmation: &Confirmation) -> Option<Time> {
-        match self.terms {
+        match self.timeouts {
             _ if self.stake != Stake::Hold => None,
-            Terms::Session { .. } if confirmation.mutation().is(Mutant::NoDeadline) => None,
-            Terms::Session { .. } => Some(self.deadline(confirmation).at().max(self.reprieve)),
-            Terms::Checks { every, unavailable } => {
+            HoldTimeouts::Session { .. } if confirmation.mutation().is(Mutant::NoDeadline) => None,
+            HoldTimeouts::Session { .. } => {
+                Some(self.deadline(confirmation).at().max(self.reprieve))
+            }
+            HoldTimeouts::Checks { every, unavailable } => {
                 confirmation.checks_late_since().map(|sent| sent + every.min(unavailable))
             }
         }
@@ -125,7 +127,7 @@ impl HealthChecks {
     /// A process that has stood still could not check. If no ping has come, nobody is reaping it,
     /// and one check can show that. The wait must not use up what is left of the grace.
     fn reprieve_from(&self, now: Time, confirmation: &Confirmation) -> Option<Time> {
-        let Terms::Session { timeout, .. } = self.terms else { return None };
+        let HoldTimeouts::Session { timeout, .. } = self.timeouts else { return None };
         let stood_still = self.next_check.is_some_and(|due| due + timeout / 4 <= now);
         let wait = match self.deadline(confirmation).end_of_grace().checked_sub(now) {
             Some(left) => (left / 2).min(timeout / 4),
@@ -144,14 +146,14 @@ mod tests {
         Time::from_millis(millis)
     }
 
-    fn holding(terms: Terms, phase: u16) -> (HealthChecks, Confirmation) {
-        let mut both = (HealthChecks::new(terms, phase), Confirmation::default());
+    fn holding(timeouts: HoldTimeouts, phase: u16) -> (HealthChecks, Confirmation) {
+        let mut both = (HealthChecks::new(timeouts, phase), Confirmation::default());
         both.0.set_stake(Stake::Hold, &mut both.1);
         both
     }
 
-    fn usual() -> Terms {
-        Terms::session(ms(4_000), ms(500))
+    fn usual() -> HoldTimeouts {
+        HoldTimeouts::session(ms(4_000), ms(500))
     }
 
     /// Returns the times of the checks and of the loss if the server is silent.
@@ -175,8 +177,8 @@ mod tests {
 
     #[test]
     fn without_a_session_timeout_a_late_check_is_a_loss() {
-        let terms = Terms::Checks { every: ms(10_000), unavailable: ms(1_000) };
-        assert_eq!(in_silence(holding(terms, 0)), [10_000, 11_000]);
+        let timeouts = HoldTimeouts::Checks { every: ms(10_000), unavailable: ms(1_000) };
+        assert_eq!(in_silence(holding(timeouts, 0)), [10_000, 11_000]);
     }
 
     #[test]

@@ -22,7 +22,7 @@ mod names;
 mod probe;
 mod roster;
 pub mod shape;
-mod terms;
+mod timeouts;
 mod tokens;
 pub mod wire;
 
@@ -39,8 +39,11 @@ pub use message::{
 pub use mutant::{Mutant, Mutation};
 pub use name::Name;
 pub use names::{MAX_NAME_BYTES, NameError, Names};
-pub use terms::{Terms, announced_by, announced_in, drift_in, reserved_in};
+pub use timeouts::{HoldTimeouts, announced_by, announced_in, drift_in, reserved_in};
 pub use tokens::Tokens;
 
 /// A point in time: the time since a fixed moment of the process's monotonic clock.
 pub type Time = std::time::Duration;
+
+/// The name under which earlier releases export this type.
+pub type Terms = HoldTimeouts;

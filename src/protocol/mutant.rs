@@ -156,7 +156,7 @@ pub enum Mutant {
     ListAtOnce,
     /// Does not remember the ids in pings and pongs, so that every reap needs a full list.
     ForgetClientIds,
-    /// Never looks in the directory for a counted member that is not on the list.
+    /// Never looks in the list cache for a counted member that is not on the list.
     NeverFindMembers,
     /// Fetches a full list whenever a waiter demands one.
     ListWithoutLimit,

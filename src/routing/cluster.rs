@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::router::{SLOTS, SlotRange};
 use crate::base::error::{Error, Result, Status};
-use crate::redis::resp::{Commands, Said, refusal};
-use crate::redis::server::{Dialogue, NodeTimeout, Server};
+use crate::redis::resp::{Commands, Reply, refusal};
+use crate::redis::server::{BlockingConnection, NodeTimeout, Server};
 use crate::redis::transport::Location;
 
 /// How long connecting to one node, and its answers, may take.
@@ -23,8 +23,8 @@ pub(super) struct ClusterReport {
 
 /// Fails unless the node answers that the cluster is up.
 pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
-    Dialogue::hold(node, PATIENCE, |mut dialogue| {
-        let told = hear(&mut dialogue)?;
+    BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
+        let told = hear(&mut connection)?;
         if !told.stands {
             let text = format!("{node} reports that the cluster is down, or a part of it");
             return Err(Error::new(Status::Unreachable, text));
@@ -34,13 +34,13 @@ pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
 }
 
 pub(super) fn ask_node_timeout(node: &Server) -> Result<Duration> {
-    let said = Dialogue::hold(node, PATIENCE, |mut dialogue| {
+    let reply = BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
         let mut commands = Commands::default();
         commands.question(&NodeTimeout::QUESTION);
-        dialogue.send(commands);
-        dialogue.answer()
+        connection.send(commands);
+        connection.answer()
     })?;
-    Ok(NodeTimeout::in_answer(said).unwrap_or_else(|| {
+    Ok(NodeTimeout::in_answer(reply).unwrap_or_else(|| {
         log::warn!(
             target: "portalock::setup",
             "the node does not report its cluster-node-timeout (+config|get): reconnect is safe only up to 15 s"
@@ -50,22 +50,22 @@ pub(super) fn ask_node_timeout(node: &Server) -> Result<Duration> {
 }
 
 /// Asks a node for its state and its view of the slots.
-pub(super) fn hear(dialogue: &mut Dialogue) -> Result<ClusterReport> {
-    let server = dialogue.server();
+pub(super) fn hear(connection: &mut BlockingConnection) -> Result<ClusterReport> {
+    let server = connection.server();
     let mut commands = Commands::default();
     commands.question(&["CLUSTER", "INFO"]);
     commands.question(&["CLUSTER", "SLOTS"]);
-    dialogue.send(commands);
-    let info = dialogue.answer()?;
-    let slots = dialogue.answer()?;
+    connection.send(commands);
+    let info = connection.answer()?;
+    let slots = connection.answer()?;
     let stands = match &info {
-        Said::Text(text) => text.contains("cluster_state:ok"),
-        Said::Refused { code, words } => return Err(refused(server, code, words)),
+        Reply::Text(text) => text.contains("cluster_state:ok"),
+        Reply::Refused { code, words } => return Err(refused(server, code, words)),
         _ => return Err(nonsense(server)),
     };
     let ranges = match &slots {
-        Said::Items(ranges) => ranges.iter().map(|range| read_range(range, server)).collect(),
-        Said::Refused { code, words } => return Err(refused(server, code, words)),
+        Reply::Items(ranges) => ranges.iter().map(|range| read_range(range, server)).collect(),
+        Reply::Refused { code, words } => return Err(refused(server, code, words)),
         _ => None,
     };
     let ranges = ranges.ok_or_else(|| nonsense(server))?;
@@ -74,9 +74,10 @@ pub(super) fn hear(dialogue: &mut Dialogue) -> Result<ClusterReport> {
 
 /// Reads `[first, last, [host, port, id, …], replicas…]`. A node that does not know its own host leaves it out. Then it
 /// is the host that was asked.
-fn read_range(range: &Said, asked: &Server) -> Option<(SlotRange, Vec<(String, Location)>)> {
-    let Said::Items(parts) = range else { return None };
-    let [Said::Number(first), Said::Number(last), master, replicas @ ..] = parts.as_slice() else {
+fn read_range(range: &Reply, asked: &Server) -> Option<(SlotRange, Vec<(String, Location)>)> {
+    let Reply::Items(parts) = range else { return None };
+    let [Reply::Number(first), Reply::Number(last), master, replicas @ ..] = parts.as_slice()
+    else {
         return None;
     };
     let slot = |number: i64| u16::try_from(number).ok().filter(|slot| *slot < SLOTS);
@@ -86,11 +87,11 @@ fn read_range(range: &Said, asked: &Server) -> Option<(SlotRange, Vec<(String, L
     (range.first <= range.last).then(|| (range, replicas.collect()))
 }
 
-fn read_server(node: &Said, asked: &Server) -> Option<(String, Location)> {
-    let Said::Items(node) = node else { return None };
-    let [host, Said::Number(port), Said::Text(id), ..] = node.as_slice() else { return None };
+fn read_server(node: &Reply, asked: &Server) -> Option<(String, Location)> {
+    let Reply::Items(node) = node else { return None };
+    let [host, Reply::Number(port), Reply::Text(id), ..] = node.as_slice() else { return None };
     let host = match host {
-        Said::Text(host) if is_host(host) => host.clone(),
+        Reply::Text(host) if is_host(host) => host.clone(),
         _ => asked.location.host()?.to_owned(),
     };
     Some((id.clone(), Location::Tcp(host, u16::try_from(*port).ok()?)))
@@ -102,17 +103,17 @@ pub(super) fn is_host(host: &str) -> bool {
 }
 
 fn refused(server: &Server, code: &str, words: &str) -> Error {
-    let said = refusal::join(code, words);
+    let reply = refusal::join(code, words);
     match refusal::status_of(code, words) {
         Status::Denied => {
             let rules = "(missing rules: +cluster|slots +cluster|info)";
-            Error::new(Status::Denied, format!("{server} says: {said} {rules}"))
+            Error::new(Status::Denied, format!("{server} says: {reply} {rules}"))
         }
         _ if words.contains("cluster support disabled") => {
-            let text = format!("{server} is not a cluster node: {said}");
+            let text = format!("{server} is not a cluster node: {reply}");
             Error::new(Status::Unsupported, text)
         }
-        status => Error::new(status, format!("{server} says: {said}")),
+        status => Error::new(status, format!("{server} says: {reply}")),
     }
 }
 
@@ -128,10 +129,13 @@ mod tests {
     #[test]
     fn ranges_with_wrong_slots_are_refused() {
         let asked = Server::named(Location::Tcp("h".to_owned(), 7), Access::default());
-        let text = |text: &str| Said::Text(text.to_owned());
+        let text = |text: &str| Reply::Text(text.to_owned());
         let read = |first, last| {
-            let master = Said::Items(vec![text(""), Said::Number(8), text("a1")]);
-            read_range(&Said::Items(vec![Said::Number(first), Said::Number(last), master]), &asked)
+            let master = Reply::Items(vec![text(""), Reply::Number(8), text("a1")]);
+            read_range(
+                &Reply::Items(vec![Reply::Number(first), Reply::Number(last), master]),
+                &asked,
+            )
         };
         let (range, _) = read(5, 5).unwrap();
         assert_eq!((range.id.as_str(), range.master.to_string().as_str()), ("a1", "h:8"));

@@ -4,8 +4,8 @@ use super::cluster::{ClusterReport, PATIENCE, hear, is_host};
 use super::router::{SLOTS, SlotRange};
 use super::target::Target;
 use crate::base::error::{Error, Result, Status};
-use crate::redis::resp::{Commands, Said, refusal};
-use crate::redis::server::{Dialogue, Server};
+use crate::redis::resp::{Commands, Reply, refusal};
+use crate::redis::server::{BlockingConnection, Server};
 use crate::redis::transport::Location;
 
 /// All nodes of a cluster, as one of them sees it.
@@ -57,8 +57,10 @@ impl Target {
         let (mut doubtful, mut failure) = (None, None);
         let nodes = self.router.lock().cluster().map(|cluster| cluster.candidates());
         for server in nodes.iter().flatten().map(|node| self.node(node)) {
-            let ask = |mut dialogue: Dialogue| Ok((hear(&mut dialogue)?, list(&mut dialogue)?));
-            match Dialogue::hold(&server, PATIENCE, ask) {
+            let ask = |mut connection: BlockingConnection| {
+                Ok((hear(&mut connection)?, list(&mut connection)?))
+            };
+            match BlockingConnection::connect_and_run(&server, PATIENCE, ask) {
                 Ok((told, listed)) => {
                     let layout = self.lay_out(told, listed, &server);
                     if layout.stands {
@@ -119,8 +121,8 @@ impl Target {
 
 impl Layout {
     /// Asks another node for its view. `None` if it is the same, or if the node refuses to tell.
-    pub(crate) fn dissent(&self, dialogue: &mut Dialogue) -> Result<Option<Dissent>> {
-        let told = match hear(dialogue) {
+    pub(crate) fn dissent(&self, connection: &mut BlockingConnection) -> Result<Option<Dissent>> {
+        let told = match hear(connection) {
             Ok(told) => told,
             Err(error) if matches!(error.status(), Status::Denied | Status::Unsupported) => {
                 return Ok(None);
@@ -173,13 +175,13 @@ struct One {
 }
 
 /// Lists all nodes, including those without slots and failed ones.
-fn list(dialogue: &mut Dialogue) -> Result<Listed> {
+fn list(connection: &mut BlockingConnection) -> Result<Listed> {
     let mut commands = Commands::default();
     commands.question(&["CLUSTER", "NODES"]);
-    dialogue.send(commands);
-    Ok(match dialogue.answer()? {
-        Said::Text(text) => Ok(text.lines().filter_map(read_node).collect()),
-        Said::Refused { code, words } => Err(refusal::join(&code, &words)),
+    connection.send(commands);
+    Ok(match connection.answer()? {
+        Reply::Text(text) => Ok(text.lines().filter_map(read_node).collect()),
+        Reply::Refused { code, words } => Err(refusal::join(&code, &words)),
         _ => Err("it does not answer".to_owned()),
     })
 }

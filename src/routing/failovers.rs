@@ -7,7 +7,7 @@ use super::cluster::NODE_TIMEOUT;
 use super::router::SentinelRoutes;
 use super::target::{Target, Topology};
 use crate::base::options::{LockOptions, MAX_SPAN};
-use crate::protocol::{Terms, reservation_life};
+use crate::protocol::{HoldTimeouts, reservation_life};
 use crate::redis::reservations::VOUCHES_FOR;
 
 /// How late the timers of a node may run.
@@ -27,13 +27,13 @@ const ALERT: Duration = Duration::from_secs(3);
 
 impl Target {
     /// The times by which a lock is held. With `reconnect` they need [`knows_overlap`](Self::knows_overlap).
-    pub(crate) fn terms(&self, options: &LockOptions) -> Terms {
+    pub(crate) fn timeouts(&self, options: &LockOptions) -> HoldTimeouts {
         let outage = if options.reconnect { self.failover_time() } else { Duration::ZERO };
         if outage.is_zero() {
-            return options.terms();
+            return options.timeouts();
         }
-        let (terms, enough) = (terms_for(options, outage), session_for(outage));
-        let timeout = terms.certain_for();
+        let (timeouts, enough) = (timeouts_for(options, outage), session_for(outage));
+        let timeout = timeouts.certain_for();
         let is_new = || !self.has_warned.load(Ordering::Relaxed) && self.knows_overlap();
         if timeout < enough && is_new() && !self.has_warned.swap(true, Ordering::Relaxed) {
             log::warn!(
@@ -42,29 +42,29 @@ impl Target {
                 outage.as_millis().div_ceil(1_000), enough.as_secs()
             );
         }
-        terms
+        timeouts
     }
 
     /// The times by the lowest setting that the servers tell now, if the session follows one. A new client may pause only for those.
-    pub(crate) fn shortest_terms(&self, options: &LockOptions) -> Option<Terms> {
+    pub(crate) fn shortest_timeouts(&self, options: &LockOptions) -> Option<HoldTimeouts> {
         let silence = match &self.topology {
             _ if !options.follows_failovers() => None,
             Topology::Single(_) => None,
             Topology::Sentinel(_) => {
-                self.router.sentinels(|routes| routes.ballot.lowest_down_after(Instant::now()))?
+                self.router.sentinels(|routes| routes.votes.lowest_down_after(Instant::now()))?
             }
             Topology::Cluster(_) => self.access.node_timeout.latest().map(silence_of_node),
         };
-        Some(terms_for(options, silence?.min(MAX_SPAN) + ELECTION))
+        Some(timeouts_for(options, silence?.min(MAX_SPAN) + ELECTION))
     }
 
     /// How long a reservation has to live, and a new master has to make none. The URL may ask for more.
-    pub(crate) fn needed_life(&self, terms: Terms, options: &LockOptions) -> Duration {
+    pub(crate) fn needed_life(&self, timeouts: HoldTimeouts, options: &LockOptions) -> Duration {
         let by_majority = self.counts_majority();
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
         // Members of earlier versions believe one sentinel, and their session does not follow the topology.
-        let earlier = reservation_life(options.terms(), self.overlap());
-        reservation_life(terms, overlap).max(earlier)
+        let earlier = reservation_life(options.timeouts(), self.overlap());
+        reservation_life(timeouts, overlap).max(earlier)
     }
 
     /// The parameter `reservation_time` of the URL, or zero.
@@ -129,13 +129,13 @@ fn session_for(outage: Duration) -> Duration {
     Duration::from_secs((outage * 4 / 3).as_millis().div_ceil(1_000) as u64).min(MAX_SPAN)
 }
 
-fn terms_for(options: &LockOptions, outage: Duration) -> Terms {
-    let terms = options.terms_with_default(session_for(outage));
-    let Terms::Session { timeout, grace, mut every } = terms else { return terms };
+fn timeouts_for(options: &LockOptions, outage: Duration) -> HoldTimeouts {
+    let timeouts = options.timeouts_with_default(session_for(outage));
+    let HoldTimeouts::Session { timeout, grace, mut every } = timeouts else { return timeouts };
     if options.follows_failovers() {
         every = every.min(ALERT);
     }
     // An outage can begin just before a renewal, and then has only the rest of the session.
     let every = every.min(BRISK.max(timeout.saturating_sub(outage) / 2));
-    Terms::Session { timeout, grace, every }
+    HoldTimeouts::Session { timeout, grace, every }
 }

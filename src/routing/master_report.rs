@@ -4,28 +4,28 @@ use std::time::{Duration, Instant};
 
 use super::router::MasterReport;
 use crate::base::error::{Error, Result, Status};
-use crate::redis::resp::{Commands, Frame, Said, refusal};
-use crate::redis::server::Dialogue;
+use crate::redis::resp::{Commands, Frame, Reply, refusal};
+use crate::redis::server::BlockingConnection;
 use crate::redis::transport::{Address, Location};
 
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
 
 /// Asks for the id of the sentinel. If it does not tell, its lowest address stands in.
-pub(super) fn ask_id(dialogue: &mut Dialogue) -> Result<String> {
+pub(super) fn ask_id(connection: &mut BlockingConnection) -> Result<String> {
     let mut question = Commands::default();
     question.question(&["SENTINEL", "MYID"]);
-    dialogue.send(question);
-    if let Some(id) = dialogue.answer()?.text() {
+    connection.send(question);
+    if let Some(id) = connection.answer()?.text() {
         return Ok(id);
     }
-    let addresses = dialogue.server().location.addresses()?;
+    let addresses = connection.server().location.addresses()?;
     Ok(addresses.iter().filter_map(Address::numeric).min().unwrap_or_default())
 }
 
 /// Asks for the master with this name. `None` if the sentinel does not know it.
 pub(super) fn ask(
-    dialogue: &mut Dialogue,
+    connection: &mut BlockingConnection,
     name: &str,
     sentinel_id: &str,
 ) -> Result<Option<MasterReport>> {
@@ -36,16 +36,16 @@ pub(super) fn ask(
     for what in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
         commands.question(&["SENTINEL", what, name]);
     }
-    dialogue.send(commands);
-    let about = dialogue.answer()?.pairs();
-    let place = dialogue.answer()?;
-    let quorum = dialogue.answer()?;
+    connection.send(commands);
+    let about = connection.answer()?.pairs();
+    let place = connection.answer()?;
+    let quorum = connection.answer()?;
     let (host, port) = match place {
-        Said::Items(words) => match place_of(words) {
+        Reply::Items(words) => match place_of(words) {
             Some(place) => place,
-            None => return Err(nonsense(dialogue)),
+            None => return Err(nonsense(connection)),
         },
-        Said::Refused { code, words } => return Err(refused(dialogue, &code, &words)),
+        Reply::Refused { code, words } => return Err(refused(connection, &code, &words)),
         _ => return Ok(None),
     };
     let number = |field: &str| field_of(&about, field)?.parse::<u64>().ok();
@@ -69,15 +69,19 @@ pub(super) fn ask(
 }
 
 /// Subscribes to the sentinel's announcements of new masters.
-pub(super) fn follow(dialogue: &mut Dialogue) {
+pub(super) fn follow(connection: &mut BlockingConnection) {
     let mut commands = Commands::default();
     commands.subscribe(&[SWITCHED.into()]);
-    dialogue.send(commands);
+    connection.send(commands);
 }
 
 /// Waits for an announcement about this master until the given time.
-pub(super) fn listen(dialogue: &mut Dialogue, name: &str, until: Instant) -> Result<()> {
-    while let Some(frame) = dialogue.next_until(until)? {
+pub(super) fn listen(
+    connection: &mut BlockingConnection,
+    name: &str,
+    until: Instant,
+) -> Result<()> {
+    while let Some(frame) = connection.next_until(until)? {
         let Frame::Message { channel, payload } = frame else {
             continue;
         };
@@ -89,54 +93,54 @@ pub(super) fn listen(dialogue: &mut Dialogue, name: &str, until: Instant) -> Res
     Ok(())
 }
 
-fn place_of(words: Vec<Said>) -> Option<(String, u16)> {
+fn place_of(words: Vec<Reply>) -> Option<(String, u16)> {
     let mut words = words.into_iter();
     let (host, port) = (words.next()?.text()?, words.next()?.text()?);
     Some((host, port.parse().ok()?))
 }
 
-fn field_of<'a>(pairs: &'a [(Said, Said)], field: &str) -> Option<&'a str> {
-    let is_field = |key: &Said| matches!(key, Said::Text(key) if key == field);
+fn field_of<'a>(pairs: &'a [(Reply, Reply)], field: &str) -> Option<&'a str> {
+    let is_field = |key: &Reply| matches!(key, Reply::Text(key) if key == field);
     match pairs.iter().find(|(key, _)| is_field(key))? {
-        (_, Said::Text(text)) => Some(text),
+        (_, Reply::Text(text)) => Some(text),
         _ => None,
     }
 }
 
 /// "NOQUORUM" without the word majority only means that no failover can begin. If the user may not ask, the sentinel is
 /// believed.
-fn is_backed(said: &Said) -> bool {
-    match said {
-        Said::Refused { code, words } => code != "NOQUORUM" || !words.contains("majority"),
+fn is_backed(reply: &Reply) -> bool {
+    match reply {
+        Reply::Refused { code, words } => code != "NOQUORUM" || !words.contains("majority"),
         _ => true,
     }
 }
 
-fn refused(dialogue: &Dialogue, code: &str, words: &str) -> Error {
-    let of = dialogue.server();
-    let said = refusal::join(code, words);
+fn refused(connection: &BlockingConnection, code: &str, words: &str) -> Error {
+    let of = connection.server();
+    let reply = refusal::join(code, words);
     match refusal::status_of(code, words) {
         Status::Unsupported => {
-            Error::new(Status::NotRedis, format!("{of} is not a sentinel: {said}"))
+            Error::new(Status::NotRedis, format!("{of} is not a sentinel: {reply}"))
         }
-        status => Error::new(status, format!("a sentinel, {of}, says: {said}")),
+        status => Error::new(status, format!("a sentinel, {of}, says: {reply}")),
     }
 }
 
-fn nonsense(dialogue: &Dialogue) -> Error {
-    Error::new(Status::NotRedis, format!("{} is not a sentinel", dialogue.server()))
+fn nonsense(connection: &BlockingConnection) -> Error {
+    Error::new(Status::NotRedis, format!("{} is not a sentinel", connection.server()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refusal(code: &str, words: &str) -> Said {
-        Said::Refused { code: code.to_owned(), words: words.to_owned() }
+    fn refusal(code: &str, words: &str) -> Reply {
+        Reply::Refused { code: code.to_owned(), words: words.to_owned() }
     }
 
-    fn text(text: &str) -> Said {
-        Said::Text(text.to_owned())
+    fn text(text: &str) -> Reply {
+        Reply::Text(text.to_owned())
     }
 
     #[test]
@@ -153,8 +157,8 @@ mod tests {
     fn fields_are_found_in_resp2_and_resp3() {
         let pairs = vec![(text("ip"), text("h")), (text("config-epoch"), text("7"))];
         let flat = pairs.iter().flat_map(|(key, value)| [key.clone(), value.clone()]).collect();
-        for said in [Said::Pairs(pairs), Said::Items(flat)] {
-            let pairs = said.pairs();
+        for reply in [Reply::Pairs(pairs), Reply::Items(flat)] {
+            let pairs = reply.pairs();
             assert_eq!(field_of(&pairs, "config-epoch"), Some("7"));
             assert_eq!(field_of(&pairs, "h"), None);
         }

@@ -9,7 +9,7 @@ use super::router::{MasterReport, Poller, SPACING, SentinelReply};
 use super::sentinels::{PATIENCE, Sentinels};
 use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 
 /// A connection is unused for so long only if the process has stood still. The network may have forgotten it by then.
 const STALE: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ pub(super) struct SentinelPoller<'a> {
 
 struct SentinelConnection<'a> {
     index: usize,
-    dialogue: Dialogue<'a>,
+    blocking: BlockingConnection<'a>,
     sentinel_id: String,
     is_subscribed: bool,
 }
@@ -35,16 +35,16 @@ impl<'a> SentinelPoller<'a> {
     /// Waits until this time, or until the sentinel announces a new master or closes the connection.
     pub(super) fn listen(&mut self, index: usize, until: Instant) {
         self.connection.take_if(|connection| connection.index != index);
-        let Some(SentinelConnection { dialogue, is_subscribed, .. }) = &mut self.connection else {
+        let Some(SentinelConnection { blocking, is_subscribed, .. }) = &mut self.connection else {
             return std::thread::sleep(until.saturating_duration_since(Instant::now()));
         };
         if self.sentinels.subscribes.load(Ordering::Relaxed)
             && !std::mem::replace(is_subscribed, true)
         {
-            master_report::follow(dialogue);
+            master_report::follow(blocking);
         }
-        dialogue.set_deadline(until);
-        if let Err(error) = master_report::listen(dialogue, self.sentinels.name(), until) {
+        blocking.set_deadline(until);
+        if let Err(error) = master_report::listen(blocking, self.sentinels.name(), until) {
             // A sentinel that refuses the subscription can still answer questions.
             let is_denied =
                 matches!(error.status(), Status::Denied | Status::Server | Status::Unsupported);
@@ -56,11 +56,11 @@ impl<'a> SentinelPoller<'a> {
 
     pub(super) fn ask(&mut self, index: usize) -> SentinelReply {
         let is_usable = |open: &SentinelConnection| {
-            open.index == index && open.dialogue.ends_at().elapsed() < STALE
+            open.index == index && open.blocking.ends_at().elapsed() < STALE
         };
         let outcome = match self.connection.take().filter(is_usable) {
             Some(mut open) => {
-                open.dialogue.set_deadline(Instant::now() + PATIENCE);
+                open.blocking.set_deadline(Instant::now() + PATIENCE);
                 self.ask_on(open).map_err(|_| SentinelReply::Interrupted)
             }
             None => self.connect_and_ask(index).map_err(SentinelReply::Failed),
@@ -78,22 +78,25 @@ impl<'a> SentinelPoller<'a> {
         &self,
         index: usize,
     ) -> Result<(SentinelConnection<'a>, Option<MasterReport>)> {
-        let outcome =
-            Dialogue::hold(&self.sentinels.sentinels()[index], PATIENCE, |mut dialogue| {
+        let outcome = BlockingConnection::connect_and_run(
+            &self.sentinels.sentinels()[index],
+            PATIENCE,
+            |mut blocking| {
                 lock(&self.sentinels.sockets)
-                    .insert(self.poller, Arc::downgrade(&dialogue.socket()));
+                    .insert(self.poller, Arc::downgrade(&blocking.socket()));
                 let mut sentinel_id = String::new();
                 if let Poller::Of(_) = self.poller {
-                    sentinel_id = master_report::ask_id(&mut dialogue)?;
-                    dialogue.set_deadline(Instant::now() + PATIENCE);
+                    sentinel_id = master_report::ask_id(&mut blocking)?;
+                    blocking.set_deadline(Instant::now() + PATIENCE);
                 }
                 self.ask_on(SentinelConnection {
                     index,
-                    dialogue,
+                    blocking,
                     sentinel_id,
                     is_subscribed: false,
                 })
-            });
+            },
+        );
         outcome.inspect_err(|error| log::debug!("a sentinel cannot be asked: {error}"))
     }
 
@@ -102,7 +105,7 @@ impl<'a> SentinelPoller<'a> {
         mut open: SentinelConnection<'a>,
     ) -> Result<(SentinelConnection<'a>, Option<MasterReport>)> {
         let report =
-            master_report::ask(&mut open.dialogue, self.sentinels.name(), &open.sentinel_id)?;
+            master_report::ask(&mut open.blocking, self.sentinels.name(), &open.sentinel_id)?;
         Ok((open, report))
     }
 }

@@ -14,7 +14,7 @@ use super::router::{MasterReport, Poller, SentinelRoutes};
 use crate::base::error::{Error, Status};
 use crate::base::mutex::lock;
 use crate::protocol::Mutation;
-use crate::redis::server::{Dialogue, Server};
+use crate::redis::server::{BlockingConnection, Server};
 use crate::redis::transport::{OwnSocket, Validity};
 
 /// How long connecting to one sentinel, and its answers, may take.
@@ -83,16 +83,16 @@ impl Sentinels {
 
     /// Asks each sentinel for its state until the given time, for `portalock doctor`.
     pub(crate) fn examine(&self, until: Instant) -> Vec<SentinelReport> {
-        let ask = |mut dialogue: Dialogue| {
-            let report = master_report::ask(&mut dialogue, &self.name, "")?;
-            Ok(report.map(|report| (report, dialogue.validity())))
+        let ask = |mut connection: BlockingConnection| {
+            let report = master_report::ask(&mut connection, &self.name, "")?;
+            Ok(report.map(|report| (report, connection.validity())))
         };
         let look_at = |server: &Server| {
             if until <= Instant::now() {
                 let text = "there was no time left to ask it";
                 return (SentinelState::Away(Error::new(Status::Unresponsive, text)), None);
             }
-            match Dialogue::hold(server, PATIENCE, ask) {
+            match BlockingConnection::connect_and_run(server, PATIENCE, ask) {
                 Ok(Some((MasterReport { backed, sentinels, .. }, validity))) => {
                     let state = match backed {
                         true => SentinelState::Backed { sentinels },

@@ -33,7 +33,7 @@ impl SharedRouter {
             if let Some((instant, time)) = lock(&self.used).replace(now)
                 && now.1.duration_since(time).is_ok_and(|span| span > now.0 - instant + SUSPENDED)
             {
-                sentinels.ballot.outdate();
+                sentinels.votes.outdate();
             }
         }
         router

@@ -51,7 +51,7 @@ impl LateThread {
 }
 
 impl Task for LateThread {
-    fn attend(&self) {
+    fn poll(&self) {
         match try_start(self.name, self.work.clone()) {
             Ok(()) => lock(&self.timer).end(),
             Err(_) => lock(&self.timer).set(Some(Instant::now() + PAUSE)),
@@ -59,6 +59,6 @@ impl Task for LateThread {
     }
 
     fn abandon(&self, _why: &str) {
-        self.attend();
+        self.poll();
     }
 }

@@ -25,7 +25,7 @@ fn no_thread(error: std::io::Error) -> Error {
 /// A task that the keep-alive thread serves.
 pub(crate) trait Task: Send + Sync {
     /// Called when a socket of the task is ready, or when its timer is due.
-    fn attend(&self);
+    fn poll(&self);
     /// Called when the library itself has failed. The task is not served any more.
     fn abandon(&self, why: &str);
 }
@@ -203,22 +203,22 @@ impl KeepAlive {
                 Err(error) => return error,
             }
             for event in events.iter() {
-                self.attend(event.key);
+                self.poll(event.key);
             }
             let due = lock(&self.timers).due();
             for key in due {
-                self.attend(key);
+                self.poll(key);
             }
         }
     }
 
     /// A panic ends only the task in which it happens.
-    fn attend(&self, key: usize) {
+    fn poll(&self, key: usize) {
         let task = lock(&self.tasks).get(&key).cloned();
         let Some(task) = task else {
             return;
         };
-        if catch_unwind(AssertUnwindSafe(|| task.attend())).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| task.poll())).is_err() {
             log::error!("an internal library error closed one connection");
             task.abandon("an internal library error closed the connection");
         }

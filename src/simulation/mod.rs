@@ -13,7 +13,7 @@ use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::{ClientOptions, LockOptions};
 use crate::connection::session::{
-    self, Ask, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedDirectory,
+    self, Ask, Inquirer, Question, RefusingMaster, RequestObserver, Response, SharedListCache,
 };
 pub use crate::connection::session::{
     AttemptId, BusyLocks, Inquiry, MasterCheck, Obstacle, Orphan, RequestEvent, Stopped, Usage,
@@ -36,7 +36,7 @@ pub use crate::redis::memory::call::{ScriptHost, run_call, run_call_strays};
 pub use crate::redis::memory::pings::run_ping;
 pub use crate::redis::memory::{Hash, MemoryConnection, Reply, Reservations};
 pub use crate::redis::reservations::{
-    Ballot, OwnTime, ReservationTimes, VOUCHES_FOR, Vote, clock_key,
+    OwnTime, ReservationTimes, SentinelVotes, VOUCHES_FOR, Vote, clock_key,
 };
 pub use crate::redis::resp::catalog::{SCRIPTS, script_of};
 use crate::redis::server::{Kind, RespVersion};
@@ -125,28 +125,28 @@ pub fn mode_of(options: &LockOptions) -> Mode {
     options.mode
 }
 
-/// A client's directory for one server.
+/// A client's list cache for one server.
 #[derive(Default)]
-pub struct Directory {
-    inner: Mutex<session::Directory>,
+pub struct ClientListCache {
+    inner: Mutex<session::ClientListCache>,
     /// Whether a separate connection has to be opened. `None` for a client that cannot open any.
     is_wanted: Option<Mutex<bool>>,
 }
 
-impl Directory {
+impl ClientListCache {
     /// Makes one that is fetched on separate connections.
     pub fn with_connections() -> Arc<Self> {
         Arc::new(Self { is_wanted: Some(Mutex::default()), ..Self::default() })
     }
 
-    /// Returns `true` once if the simulator has to open a connection and call [`Session::fetch_directory`].
+    /// Returns `true` once if the simulator has to open a connection and call [`Session::fetch_full_list`].
     pub fn wants_connection(&self) -> bool {
         self.is_wanted.as_ref().is_some_and(|is_wanted| std::mem::take(&mut lock(is_wanted)))
     }
 }
 
-impl SharedDirectory for Directory {
-    fn access(&self, access: &mut dyn FnMut(&mut session::Directory)) {
+impl SharedListCache for ClientListCache {
+    fn access(&self, access: &mut dyn FnMut(&mut session::ClientListCache)) {
         access(&mut lock(&self.inner));
     }
 
@@ -175,14 +175,14 @@ impl<P: Transport> Session<P> {
     pub fn new(
         pipes: (P, Option<P>),
         url: &str,
-        directory: Arc<Directory>,
+        list_cache: Arc<ClientListCache>,
         answer_timeout: Duration,
         now: Instant,
     ) -> Result<Self> {
         Self::of_client(
             pipes,
             url,
-            directory,
+            list_cache,
             &Arc::default(),
             Topology::Single,
             answer_timeout,
@@ -197,7 +197,7 @@ impl<P: Transport> Session<P> {
     pub fn of_client(
         pipes: (P, Option<P>),
         url: &str,
-        directory: Arc<Directory>,
+        list_cache: Arc<ClientListCache>,
         times: &Arc<ReservationTimes>,
         topology: Topology,
         answer_timeout: Duration,
@@ -214,7 +214,7 @@ impl<P: Transport> Session<P> {
         };
         let (login, version) = (server.access.login.get(), server.version().clone());
         let inner =
-            session::Session::new(pipes, &Arc::new(server), directory, login, answer_timeout, now);
+            session::Session::new(pipes, &Arc::new(server), list_cache, login, answer_timeout, now);
         Ok(Self {
             inner,
             events: Arc::default(),
@@ -255,8 +255,8 @@ impl<P: Transport> Session<P> {
     }
 
     /// Tells it what the sentinels say of its server, which they know as `master`.
-    pub fn count_votes(&mut self, ballot: &Ballot, master: &str, now: Instant) {
-        self.inner.note_quorum(ballot.quorum(master, now));
+    pub fn count_votes(&mut self, votes: &SentinelVotes, master: &str, now: Instant) {
+        self.inner.note_quorum(votes.quorum(master, now));
     }
 
     /// Ends the connection, as the client does when the sentinels do not vouch for its server.
@@ -348,7 +348,9 @@ impl<P: Transport> Session<P> {
             (Call::RemovePeriod(sender), Some(session)) => {
                 session.remove_period(names, attempt, sender, now)
             }
-            (Call::Shorten(terms), Some(session)) => session.shorten(names, attempt, terms, now),
+            (Call::Shorten(timeouts), Some(session)) => {
+                session.shorten(names, attempt, timeouts, now)
+            }
             (Call::Desert, Some(session)) => session.desert(names, attempt, now),
             (Call::StopLingering, Some(session)) => session.stop_lingering(),
             (_, None) => {}
@@ -362,9 +364,9 @@ impl<P: Transport> Session<P> {
         drop(self.inner.take_ended());
     }
 
-    /// Asks the server for the full list of the directory.
-    pub fn fetch_directory(&mut self, now: Instant) {
-        self.inner.fetch_directory(now);
+    /// Asks the server for a full list, for the cache.
+    pub fn fetch_full_list(&mut self, now: Instant) {
+        self.inner.fetch_full_list(now);
     }
 
     /// Closes a connection that no lock uses.

@@ -142,7 +142,7 @@ fn a_semaphore_has_no_clock_and_no_random_numbers_of_its_own() {
 
 #[test]
 fn a_session_has_no_clock_and_no_mutex() {
-    let shared_state = [" lock(", "login.get(", "Ballot", "ReservationTimes"];
+    let shared_state = [" lock(", "login.get(", "SentinelVotes", "ReservationTimes"];
     has_none(Path::new("connection/session"), &[&CLOCKS_AND_MUTEXES[..], &shared_state].concat());
 }
 

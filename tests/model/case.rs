@@ -66,7 +66,7 @@ pub struct Case {
     pub live: bool,
     /// Whether the node does not notice a crash. Then the members have to reap the silent one.
     pub reaped: bool,
-    /// Whether a list has only the members that the waiter has found in the directory.
+    /// Whether a list has only the members that the waiter has found in the list cache.
     pub unlisted: bool,
     /// Whether each member has a shared connection. The name of such a connection does not say on
     /// which locks it is.

@@ -128,7 +128,7 @@ fn a_pattern_subscriber_is_safe_without_exact_counts() {
 
 /// The node notices no crash. So the waiters have to find the silent members.
 #[test]
-fn waiters_reap_members_that_only_the_directory_has() {
+fn waiters_reap_members_that_only_the_list_cache_has() {
     holds(Case::new(&["W", "W"]).crashes(1).unlisted(), 700);
     holds(Case::new(&["W", "R"]).linked().crashes(1).premature(1).unlisted(), 700);
     holds(Case::new(&["W", "W", "W"]).crashes(1).one_pipeline().unlisted(), 10_000);

@@ -1,6 +1,6 @@
 //! Reservations and periods on the node, and the property that they keep.
 
-use portalock::protocol::hold::Look;
+use portalock::protocol::hold::KeyCheck;
 use portalock::protocol::{Claim, Verdict};
 
 use crate::hold::{self, CLAIMS};
@@ -29,7 +29,7 @@ impl Rules<'_> {
         let is_taken = self.rivals(reservations | periods, who) != 0;
         match command.kind {
             Kind::Look => {
-                let look = if is_taken { Look::Taken } else { Look::Clear };
+                let look = if is_taken { KeyCheck::Taken } else { KeyCheck::Clear };
                 self.deliver(world, who, hold::looked(who, look));
             }
             Kind::Claim => {

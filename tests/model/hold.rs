@@ -1,7 +1,7 @@
 //! The [`Hold`] beside a contender. It gets its inputs in the order in which the session gives them.
 
-use portalock::protocol::hold::{Evidence, Input, Look, Output, Rules, Timer};
-use portalock::protocol::{Claim, Hold, Terms, Time, Timing, Verdict};
+use portalock::protocol::hold::{Evidence, Input, KeyCheck, Output, Rules, Timer};
+use portalock::protocol::{Claim, Hold, HoldTimeouts, Time, Timing, Verdict};
 
 use crate::book::Effect;
 use crate::case::{Case, Guard};
@@ -10,7 +10,7 @@ use crate::message::{Kind, Message};
 /// In the order of their codes in messages.
 pub const CLAIMS: [Claim; 3] = [Claim::Early, Claim::New, Claim::Renewal];
 const VERDICTS: [Verdict; 4] = [Verdict::Kept, Verdict::Taken, Verdict::Gone, Verdict::Skipped];
-const LOOKS: [Look; 4] = [Look::Clear, Look::Taken, Look::Unknown, Look::Void];
+const LOOKS: [KeyCheck; 4] = [KeyCheck::Clear, KeyCheck::Taken, KeyCheck::Unknown, KeyCheck::Void];
 
 /// The model has no time. So each confirmation is recent, and a deadline comes only as a step.
 const EVIDENCE: Evidence = Evidence { confirmed: Time::ZERO, is_reapable: false, is_master: true };
@@ -20,7 +20,7 @@ pub fn of(case: &Case, who: u8, timing: Timing) -> Option<Hold> {
     let guard = case.guard(who)?;
     let rules = Rules {
         mode: case.plan(who).wants,
-        terms: Terms::session(Time::from_secs(10), Time::from_secs(1)),
+        timeouts: HoldTimeouts::session(Time::from_secs(10), Time::from_secs(1)),
         unavailable: timing.unavailable,
         check_interval: timing.check_interval,
         reserves: guard.reserves(),
@@ -41,7 +41,7 @@ impl Guard {
     }
 }
 
-pub fn looked(who: u8, look: Look) -> Message {
+pub fn looked(who: u8, look: KeyCheck) -> Message {
     Message::new(Kind::Looked, who).count(code(&LOOKS, &look))
 }
 
@@ -73,7 +73,7 @@ pub fn tell(hold: &mut Hold, input: Input, who: u8, effects: &mut Vec<Effect>) {
     let command = |kind, n| Effect::Command(Message::new(kind, who).count(n));
     while let Some(output) = hold.next_output() {
         effects.extend(match output {
-            Output::Look => Some(command(Kind::Look, 0)),
+            Output::CheckKeys => Some(command(Kind::Look, 0)),
             Output::Claim(claim) => Some(command(Kind::Claim, code(&CLAIMS, &claim))),
             Output::Unreserve => Some(command(Kind::Unreserve, 0)),
             Output::StorePeriod(_) => Some(command(Kind::StorePeriod, 0)),

@@ -42,7 +42,7 @@ pub enum Kind {
     PublishLeft,
     /// Lists the members by the names of their connections.
     ListMembers,
-    /// Stands for the whole search in the directory.
+    /// Stands for the whole search in the list cache.
     FindMembers,
     /// Ends the connection of `who`.
     Kill,
@@ -87,7 +87,7 @@ pub enum Kind {
     TurnSeen,
     /// The set of members on the list.
     Rolled,
-    /// The directory has members that the lists so far have lacked.
+    /// The list cache has members that the lists so far have lacked.
     Found,
     /// `who` has left.
     Left,

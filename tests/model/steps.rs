@@ -385,9 +385,9 @@ impl<'a> Rules<'a> {
             }
             Step::RefuseLook(who) | Step::VoidLook(who) => {
                 let look = if step == Step::VoidLook(who) {
-                    hold::Look::Void
+                    hold::KeyCheck::Void
                 } else {
-                    hold::Look::Unknown
+                    hold::KeyCheck::Unknown
                 };
                 world.noise -= 1;
                 world.at_mut(who).commands.pop();

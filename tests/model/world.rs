@@ -27,7 +27,7 @@ pub struct Acquire {
     pub reply_stale: bool,
     /// Whether the response channels of older pings are subscribed, too.
     pub keeps_reply: bool,
-    /// The members that it has found in the directory.
+    /// The members that it has found in the list cache.
     pub found: Set,
     /// The own ticket, or 0.
     pub ticket: u8,

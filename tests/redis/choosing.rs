@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use portalock::protocol::{Terms, drift_in};
+use portalock::protocol::{HoldTimeouts, drift_in};
 use portalock::{Client, ClientOptions, Lock, LockOptions, Status};
 
 use crate::proxy::{Delay, Proxy};
@@ -35,7 +35,7 @@ fn the_example_settings_are_valid_and_add_up() {
             panic!("{line}");
         };
         LockOptions::new().session_timeout(ms(session)).unwrap().grace(ms(grace)).unwrap();
-        let terms = Terms::session(ms(session), ms(grace));
+        let terms = HoldTimeouts::session(ms(session), ms(grace));
         assert_eq!(ms(survives), ms(session) - terms.check_every().unwrap(), "{line}");
         let silence = terms.reap_after() + drift_in(terms.reap_after());
         assert_eq!(u128::from(passed), silence.as_millis() + 50, "{line}");

@@ -216,7 +216,7 @@ impl World {
         victim.lines.clear();
         victim.pool.clear();
         victim.shared.clear();
-        victim.directory = portalock::simulation::Directory::with_connections();
+        victim.list_cache = portalock::simulation::ClientListCache::with_connections();
         victim.full_lists.clear();
         for actor in victim.actors.clone() {
             self.judge.crashed(actor, self.now);

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-use portalock::protocol::Terms;
-use portalock::simulation::{AttemptId, Directory, HoldStatus, Job, Machine, Session};
+use portalock::protocol::HoldTimeouts;
+use portalock::simulation::{AttemptId, ClientListCache, HoldStatus, Job, Machine, Session};
 
 use crate::agenda::{Event, Moment};
 use crate::clock::Clock;
@@ -35,9 +35,9 @@ pub struct Host {
     pub link_free_at: [Moment; 2],
     pub lines: Vec<Option<Line>>,
     pub pool: Vec<usize>,
-    /// The shared connections, if the process uses them. The latest one for some terms counts.
-    pub shared: Vec<(Terms, usize)>,
-    pub directory: Arc<Directory>,
+    /// The shared connections, if the process uses them. The latest one for some timeouts counts.
+    pub shared: Vec<(HoldTimeouts, usize)>,
+    pub list_cache: Arc<ClientListCache>,
     /// When the server made a full list for this process.
     pub full_lists: Vec<Moment>,
     pub clock: Clock,

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use portalock::protocol::Terms;
+use portalock::protocol::HoldTimeouts;
 
 use crate::agenda::Moment;
 use crate::judge::Hold;
@@ -36,7 +36,7 @@ impl Belief {
 
 impl World {
     pub fn begin_belief(&mut self, actor: usize, hold: Hold) {
-        let Terms::Session { grace, .. } = self.setup.terms(actor) else { return };
+        let HoldTimeouts::Session { grace, .. } = self.setup.timeouts(actor) else { return };
         let host = &self.hosts[self.conns[hold.conn].host];
         let line = host.lines[self.conns[hold.conn].line].as_ref().expect("a holder has a line");
         let (conns, grace) = (line.conns.clone(), host.clock.true_span(grace));

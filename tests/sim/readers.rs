@@ -13,15 +13,15 @@ use crate::world::{Outcome, World};
 
 /// The writer's host vanishes at `at`, and has to be passed `more` after its time. Each reader is a process.
 fn crowd(dice: &mut Dice, readers: u64, wait: Wait, at: Moment, more: Moment) -> Setup {
-    let terms = session(4 * SECOND, 500 * MS);
-    let mut setup = silent_holder(dice, terms, readers, at, more);
+    let timeouts = session(4 * SECOND, 500 * MS);
+    let mut setup = silent_holder(dice, timeouts, readers, at, more);
     setup.planned[0].1 = Fault::Vanish;
     setup.actors[0].reads = 0;
     for role in &mut setup.actors[1..] {
         role.reads = 8;
         role.waits = [wait; 2];
         role.think = (MS, 20 * MS);
-        role.session = Some(terms);
+        role.session = Some(timeouts);
     }
     // The pings for a stalled writer would exceed the small output limit of other runs.
     Setup { step: 250 * MS, buffers: Buffers::REAL, ..setup }

@@ -2,7 +2,7 @@
 //! scenarios aim at one of them.
 
 use portalock::Wait;
-use portalock::protocol::Terms;
+use portalock::protocol::HoldTimeouts;
 
 use crate::agenda::{MS, Moment, SECOND, micros, span};
 use crate::dice::Dice;
@@ -33,8 +33,8 @@ pub fn of(seed: u64) -> fn(&mut Dice) -> Setup {
     }
 }
 
-pub fn session(timeout: Moment, grace: Moment) -> Terms {
-    Terms::session(span(timeout), span(grace))
+pub fn session(timeout: Moment, grace: Moment) -> HoldTimeouts {
+    HoldTimeouts::session(span(timeout), span(grace))
 }
 
 /// Any failure, and most locks have one of two session timeouts.
@@ -45,10 +45,10 @@ fn mixed_terms(dice: &mut Dice) -> Setup {
     setup.shares.fill_with(|| dice.one_in(2));
     // A healthy network must be able to meet every deadline.
     let least = 8 * setup.slowest_step() + 100 * MS;
-    let terms = [(); 2]
+    let timeouts = [(); 2]
         .map(|()| session(least + dice.skewed(0, SECOND), dice.pick(&[0, 50 * MS, 500 * MS])));
     for role in &mut setup.actors {
-        role.session = (setup.is_resp2 || !dice.one_in(6)).then(|| dice.pick(&terms));
+        role.session = (setup.is_resp2 || !dice.one_in(6)).then(|| dice.pick(&timeouts));
     }
     setup
 }
@@ -72,7 +72,7 @@ pub fn bad_network(dice: &mut Dice) -> Setup {
 }
 
 /// The first actor holds until the end. The waiters have their own hosts, and shorter times.
-fn one_holder(dice: &mut Dice, terms: Terms, waiters: u64, end: Moment) -> Setup {
+fn one_holder(dice: &mut Dice, timeouts: HoldTimeouts, waiters: u64, end: Moment) -> Setup {
     let holder = Role {
         host: 0,
         lock: 0,
@@ -81,7 +81,7 @@ fn one_holder(dice: &mut Dice, terms: Terms, waiters: u64, end: Moment) -> Setup
         section: (end, end),
         think: (MS, MS),
         starts: 0,
-        session: Some(terms),
+        session: Some(timeouts),
         health_every: 0,
         fencing: dice.one_in(3),
         cancels: 0,
@@ -94,7 +94,7 @@ fn one_holder(dice: &mut Dice, terms: Terms, waiters: u64, end: Moment) -> Setup
         section: (MS, 10 * MS),
         think: (MS, 1_500 * MS),
         starts: HELD,
-        session: Some(dice.pick(&[terms, session(300 * MS, 0)])),
+        session: Some(dice.pick(&[timeouts, session(300 * MS, 0)])),
         ..holder
     };
     Setup {
@@ -130,13 +130,13 @@ fn hasty_waiters(dice: &mut Dice) -> Setup {
 /// Answers and pings are still on their way when the silence begins. Drift shows with long times.
 fn slow_then_silent(dice: &mut Dice) -> Setup {
     let timeout = dice.pick(&[SECOND, 2 * SECOND, 2 * SECOND, 20 * SECOND]);
-    let (terms, at) = (session(timeout, 200 * MS), dice.between(SECOND, 3 * SECOND));
+    let (timeouts, at) = (session(timeout, 200 * MS), dice.between(SECOND, 3 * SECOND));
     let slow = (at - dice.below(at - HELD), Crawl, 3 * SECOND);
     Setup {
         unavailable: vec![300 * MS],
         slowest_crawl: dice.pick(&[5 * MS, SECOND, SECOND]),
         planned: vec![slow, (at, Block, timeout + SECOND)],
-        ..one_holder(dice, terms, 1, at + timeout + SECOND)
+        ..one_holder(dice, timeouts, 1, at + timeout + SECOND)
     }
 }
 
@@ -164,14 +164,14 @@ fn long_pause_alone(dice: &mut Dice) -> Setup {
 /// The holder falls silent at `at`, and is passed at most `more` after the time that it announces.
 pub fn silent_holder(
     dice: &mut Dice,
-    terms: Terms,
+    timeouts: HoldTimeouts,
     waiters: u64,
     at: Moment,
     more: Moment,
 ) -> Setup {
-    let by = at + micros(terms.reap_after()) + more;
+    let by = at + micros(timeouts.reap_after()) + more;
     let fault = dice.pick(&[Vanish, Partition, Block]);
-    let setup = one_holder(dice, terms, waiters, by);
+    let setup = one_holder(dice, timeouts, waiters, by);
     // If only one of its two sockets is silent, the holder may answer one more ping.
     let by = if setup.is_resp2 && fault == Block { by + setup.unavailable[0] } else { by };
     Setup {

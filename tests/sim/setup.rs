@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portalock::protocol::{Mutant, Names, Terms, drift_in};
+use portalock::protocol::{HoldTimeouts, Mutant, Names, drift_in};
 use portalock::simulation::{Machine, Settings};
 use portalock::{LockOptions, Status, Wait};
 
@@ -92,8 +92,8 @@ pub struct Role {
     pub think: (Moment, Moment),
     /// It begins no acquire before this time.
     pub starts: Moment,
-    /// The terms with a session timeout. Without them, `health_every` counts.
-    pub session: Option<Terms>,
+    /// The timeouts with a session timeout. Without them, `health_every` counts.
+    pub session: Option<HoldTimeouts>,
     pub health_every: Moment,
     pub fencing: bool,
     /// One of so many acquires is cancelled. With 0 none is.
@@ -201,10 +201,10 @@ impl Setup {
         self.faults.is_empty() && self.planned.is_empty() && self.echoes == Echoes::Intact
     }
 
-    pub fn terms(&self, actor: usize) -> Terms {
+    pub fn timeouts(&self, actor: usize) -> HoldTimeouts {
         let role = &self.actors[actor];
         let (every, unavailable) = (span(role.health_every), span(self.unavailable[role.lock]));
-        role.session.unwrap_or(Terms::Checks { every, unavailable })
+        role.session.unwrap_or(HoldTimeouts::Checks { every, unavailable })
     }
 
     /// Makes the lock object of an actor.
@@ -216,8 +216,8 @@ impl Setup {
             .unwrap();
         let mut settings =
             Settings::new(names[role.lock].clone(), &options, span(self.answer_timeout));
-        (settings.terms, settings.step, settings.mutant) =
-            (self.terms(actor), span(self.step), self.mutant);
+        (settings.timeouts, settings.step, settings.mutant) =
+            (self.timeouts(actor), span(self.step), self.mutant);
         settings.timing.channel_waiters = self.channel_waiters;
         Machine::new(settings)
     }
@@ -225,7 +225,8 @@ impl Setup {
     /// Returns the longest time for which the waiters of a lock let a member be silent.
     pub fn allowed_silence(&self, lock: usize) -> Moment {
         let actors = (0..self.actors.len()).filter(|actor| self.actors[*actor].lock == lock);
-        let longest = actors.map(|actor| self.terms(actor).reap_after()).max().unwrap_or_default();
+        let longest =
+            actors.map(|actor| self.timeouts(actor).reap_after()).max().unwrap_or_default();
         micros(longest + drift_in(longest)).max(self.unavailable[lock])
     }
 
@@ -250,7 +251,7 @@ impl Setup {
             let Role { host, lock, reads, waits, fencing, .. } = role;
             format!(
                 "host {host}, lock {lock}: reads {reads}/8, {waits:?}, {:?}{}{}",
-                self.terms(actor),
+                self.timeouts(actor),
                 if *fencing { ", fencing" } else { "" },
                 if self.shares[*host] { ", shares its connection" } else { "" }
             )

@@ -3,7 +3,7 @@
 use std::mem::take;
 use std::rc::Rc;
 
-use portalock::protocol::{SharedConnectionId, Terms};
+use portalock::protocol::{HoldTimeouts, SharedConnectionId};
 use portalock::simulation::Session;
 
 use crate::agenda::{Event, MS, Moment, SECOND, span};
@@ -38,8 +38,8 @@ impl World {
         (1..self.conns.len()).filter(own).collect()
     }
 
-    /// Starts a new connection of a process, for locks with these terms or for none.
-    pub fn dial(&mut self, host: usize, terms: Option<Terms>) -> usize {
+    /// Starts a new connection of a process, for locks with these timeouts or for none.
+    pub fn dial(&mut self, host: usize, timeouts: Option<HoldTimeouts>) -> usize {
         let (conn, line) = (self.conns.len(), self.hosts[host].lines.len());
         let is_resp2 = match self.setup.echoes {
             Echoes::Garbled => self.hosts[host].knows_of_garbling,
@@ -50,18 +50,18 @@ impl World {
         let session = Session::new(
             plugs,
             URL,
-            self.hosts[host].directory.clone(),
+            self.hosts[host].list_cache.clone(),
             span(self.setup.answer_timeout),
             opened,
         );
         let mut session = session.expect("the URL is valid").checked_at(self.dice.word() as u16);
         session.note_uptime(opened, self.hosts[host].clock.elapsed(self.now));
-        if let Some(terms) = terms
+        if let Some(timeouts) = timeouts
             && self.setup.shares[host]
         {
-            let id = terms.announce_in(7 << 76 | u128::from(self.dice.word()));
+            let id = timeouts.announce_in(7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), opened);
-            self.hosts[host].shared.push((terms, line));
+            self.hosts[host].shared.push((timeouts, line));
         }
         let new = Line { session, conn, conns, retired: false, visit_due: false, ring_due: None };
         self.hosts[host].lines.push(Some(new));
@@ -69,10 +69,10 @@ impl World {
     }
 
     /// Opens the separate connection for a full list.
-    fn fetch_directory(&mut self, host: usize) {
+    fn fetch_full_list(&mut self, host: usize) {
         let (line, now) = (self.dial(host, None), self.instant(host));
         let place = self.line(host, line).expect("the connection is new");
-        place.session.fetch_directory(now);
+        place.session.fetch_full_list(now);
         place.retired = true;
         let conns = place.conns.clone();
         self.node.separate.extend(conns);
@@ -339,8 +339,8 @@ impl World {
         }
         self.renew_beliefs(host, line);
         self.set_timer(host, line);
-        if self.hosts[host].directory.wants_connection() {
-            self.fetch_directory(host);
+        if self.hosts[host].list_cache.wants_connection() {
+            self.fetch_full_list(host);
         }
     }
 

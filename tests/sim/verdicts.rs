@@ -148,7 +148,7 @@ impl World {
         let Some(&Hold { conn, lock, .. }) = self.judge.holds.get(&actor) else { return };
         let host = self.conns[conn].host;
         // A deadline passes some time after the failure that has caused it.
-        let believed_for = self.setup.terms(actor).believed_for().map_or(0, micros);
+        let believed_for = self.setup.timeouts(actor).believed_for().map_or(0, micros);
         let aftermath =
             believed_for + BEYOND_DOUBT + 2 * (self.setup.slowest_crawl + self.setup.slowest());
         // A `CLIENT KILL` can be held up for any time. `was_killed` has judged it.
@@ -226,10 +226,10 @@ impl World {
     /// may be silent. Without health checks, the end of the connection has to reach the host.
     fn put_loss_known(&mut self, actor: usize, since: Moment, from: Moment) {
         let role = &self.setup.actors[actor];
-        let terms = self.setup.terms(actor);
-        let bound = terms.believed_for().map_or(2 * self.setup.slowest(), micros);
+        let timeouts = self.setup.timeouts(actor);
+        let bound = timeouts.believed_for().map_or(2 * self.setup.slowest(), micros);
         // A process that has stood still gets one more check.
-        let bound = if terms.is_session() { bound + bound / 4 } else { bound };
+        let bound = if timeouts.is_session() { bound + bound / 4 } else { bound };
         let bound = self.hosts[role.host].clock.true_span(span(bound));
         let (at, serial) = (from + bound + MARGIN + 4 * WAKE, self.actors[actor].serial);
         let paused = self.paused_for(role.host);
@@ -259,7 +259,7 @@ impl World {
         let cut = host.is_cut() && host.cut_since <= since;
         let stalled = self.stalled.is_some() && self.stalled_since <= since;
         let dropped = !self.node.knows(hold.conn);
-        let can_know = match self.setup.terms(actor).check_every() {
+        let can_know = match self.setup.timeouts(actor).check_every() {
             None => dropped && host.is_well() && host.well_since <= since,
             Some(_) => cut || stalled || dropped,
         };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use portalock::protocol::Names;
-use portalock::simulation::Directory;
+use portalock::simulation::ClientListCache;
 
 use crate::agenda::{Agenda, Event, MS, Moment, SECOND};
 use crate::clock::Clock;
@@ -88,7 +88,7 @@ impl World {
         };
         let host = |n: usize| Host {
             alive: true,
-            directory: Directory::with_connections(),
+            list_cache: ClientListCache::with_connections(),
             clock: Clock::draw(&mut dice, setup.drifts),
             skew: dice.below(setup.skew + 1),
             actors: (0..setup.actors.len()).filter(|a| setup.actors[*a].host == n).collect(),

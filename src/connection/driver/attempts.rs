@@ -8,7 +8,7 @@ use super::caller::Reader;
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
 use crate::connection::session::{Ask, AttemptId, Inquiry, Membership, Session, Stopped};
-use crate::protocol::{Entry, HolderId, Names, Stop, Terms};
+use crate::protocol::{Entry, HoldTimeouts, HolderId, Names, Stop};
 use crate::redis::transport::Stream;
 
 /// How long the answers to a release can stay unread. A ping that has come just before may wait for its answer.
@@ -121,9 +121,9 @@ impl Connection {
         self.send(|session, now| session.verify(names, now));
     }
 
-    /// Asks the server for the full list of the directory.
-    pub(in crate::connection) fn fetch_directory(&self) {
-        self.send(Session::fetch_directory);
+    /// Asks the server for a full list, for the cache.
+    pub(in crate::connection) fn fetch_full_list(&self) {
+        self.send(Session::fetch_full_list);
     }
 
     /// Sends the question of a semaphore.
@@ -132,8 +132,8 @@ impl Connection {
     }
 
     /// Lets the hold of this attempt go by shorter times.
-    pub(crate) fn shorten(&self, names: &Names, attempt: AttemptId, terms: Terms) {
-        self.send(|session, now| session.shorten(names, attempt, terms, now));
+    pub(crate) fn shorten(&self, names: &Names, attempt: AttemptId, timeouts: HoldTimeouts) {
+        self.send(|session, now| session.shorten(names, attempt, timeouts, now));
     }
 
     /// Sends a period for the hold of this attempt, unless it has one.

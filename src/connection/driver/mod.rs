@@ -22,7 +22,7 @@ use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
-use crate::connection::session::{AttemptId, Ended, Session, SharedDirectory};
+use crate::connection::session::{AttemptId, Ended, Session, SharedListCache};
 use crate::protocol::SharedConnectionId;
 use crate::redis::server::{Server, dial};
 use crate::redis::transport::{Address, Sockets, Stream};
@@ -61,8 +61,8 @@ pub(crate) struct Connection {
 pub(super) struct Destination {
     pub(super) server: Arc<Server>,
     pub(super) address: Address,
-    /// The client's directory for that server.
-    pub(super) directory: Arc<dyn SharedDirectory>,
+    /// The client's list cache for that server.
+    pub(super) list_cache: Arc<dyn SharedListCache>,
     pub(super) peer: Arc<dyn Peer>,
 }
 
@@ -102,7 +102,7 @@ struct Core {
     idle_since: Option<Instant>,
     server: Arc<Server>,
     /// The answers of the sentinels, from the first lock with a reservation on, and the name by which they know the server.
-    ballot: Option<(Arc<SharedRouter>, String)>,
+    votes: Option<(Arc<SharedRouter>, String)>,
 }
 
 impl Core {
@@ -117,10 +117,9 @@ impl Core {
         // In this order, the session's clock is never ahead.
         let (uptime, now) = (uptime(), Instant::now());
         self.session.note_uptime(now, uptime);
-        if let Some((router, master)) = &self.ballot {
-            self.session.note_quorum(
-                router.sentinels(|routes| routes.ballot.quorum(master, now)).flatten(),
-            );
+        if let Some((router, master)) = &self.votes {
+            self.session
+                .note_quorum(router.sentinels(|routes| routes.votes.quorum(master, now)).flatten());
         }
         now
     }
@@ -195,7 +194,7 @@ impl Connection {
     /// the id of a shared connection.
     pub(super) fn open(
         keep_alive: &Arc<KeepAlive>,
-        Destination { server, address, directory, peer }: Destination,
+        Destination { server, address, list_cache, peer }: Destination,
         limit: Duration,
         options: &ClientOptions,
         shared_as: Option<SharedConnectionId>,
@@ -208,7 +207,7 @@ impl Connection {
         let mut session = Session::new(
             transports,
             &server,
-            directory,
+            list_cache,
             server.access.login.get(),
             options.connect_timeout,
             now,
@@ -234,7 +233,7 @@ impl Connection {
             put_off: 0,
             idle_since: None,
             server,
-            ballot: None,
+            votes: None,
         };
         let connection = Arc::new(Self {
             key,
@@ -259,7 +258,7 @@ impl Connection {
     /// Lets claims on this connection count only while the sentinels name its server.
     pub(super) fn go_by(&self, router: &Arc<SharedRouter>) {
         let core = &mut *self.lock();
-        core.ballot.get_or_insert_with(|| (router.clone(), core.server.location.to_string()));
+        core.votes.get_or_insert_with(|| (router.clone(), core.server.location.to_string()));
     }
 
     /// The address of the server.

@@ -106,7 +106,7 @@ impl Connection {
 }
 
 impl Task for Connection {
-    fn attend(&self) {
+    fn poll(&self) {
         let Some(mut core) = self.lock_or_put_off() else { return };
         core.rest = Rest::No;
         if let ServedBy::Caller(_) = core.served_by {

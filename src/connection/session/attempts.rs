@@ -9,7 +9,7 @@ use super::session::Session;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Names, Phase, Stop, Terms, hold};
+use crate::protocol::{HoldTimeouts, Names, Phase, Stop, hold};
 use crate::redis::server::RespStream;
 use crate::redis::transport::Transport;
 
@@ -56,7 +56,7 @@ impl<T: Transport> Session<T> {
             self.end_if_superseded();
             return Err(why);
         }
-        self.checks.set_terms(membership.terms());
+        self.checks.set_timeouts(membership.timeouts());
         self.usage = membership.usage();
         if self.is_quiet() {
             self.release_waits_until = None;
@@ -64,10 +64,10 @@ impl<T: Transport> Session<T> {
         if let Ok(stream) = &mut self.stream {
             stream.confirmation.mutate(membership.mutation());
             let reserved_for =
-                (self.usage != Usage::Plain).then(|| membership.terms().reap_after());
+                (self.usage != Usage::Plain).then(|| membership.timeouts().reap_after());
             stream.beware_of_sentinels(&self.server, reserved_for);
         }
-        membership.set_directory(self.directory.clone());
+        membership.set_list_cache(self.list_cache.clone());
         self.channels.prepare(&mut membership);
         if let Some(id) = self.shared_id() {
             membership.move_to_shared_connection(id);
@@ -107,12 +107,12 @@ impl<T: Transport> Session<T> {
         &mut self,
         names: &Names,
         attempt: AttemptId,
-        terms: Terms,
+        timeouts: HoldTimeouts,
         now: Instant,
     ) {
-        self.shortened = self.shortened.min(terms.certain_for());
+        self.shortened = self.shortened.min(timeouts.certain_for());
         self.change(names, now, |channel, stream, _| {
-            channel.tell_hold(attempt, hold::Input::Shorten(terms), now, stream);
+            channel.tell_hold(attempt, hold::Input::Shorten(timeouts), now, stream);
         });
         self.write(now);
     }
@@ -133,7 +133,7 @@ impl<T: Transport> Session<T> {
             Ask::Always => true,
         };
         if asks && self.checks.guards_hold() {
-            self.release_waits_until = Some(now + self.checks.terms().certain_for());
+            self.release_waits_until = Some(now + self.checks.timeouts().certain_for());
         }
         self.is_unreserving = self.usage != Usage::Plain;
         self.leave(names, attempt, (Stop::Release, asks), now, clock)

@@ -9,9 +9,9 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::directory::Demand;
 use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
+use super::list_cache::Demand;
 use super::membership::Membership;
 use super::request::{Ended, Request};
 use super::usage::Usage;
@@ -123,16 +123,16 @@ impl ChannelState {
     }
 
     /// Runs the timers of the holds, and lets go of those that have failed while their connection goes on.
-    pub(super) fn tend<T: Transport>(
+    pub(super) fn run_timers<T: Transport>(
         &mut self,
         now: Instant,
         stream: &mut RespStream<T>,
         ended: &mut Ended,
     ) {
         let Some(last) = self.memberships.back_mut() else { return };
-        last.tend(None, now, stream);
+        last.run_timers(None, now, stream);
         if last.usage() != Usage::Plain {
-            self.readers.iter_mut().for_each(|reader| last.tend(Some(reader), now, stream));
+            self.readers.iter_mut().for_each(|reader| last.run_timers(Some(reader), now, stream));
         }
         if last.usage() == Usage::Reserving || last.phase() != Phase::Held {
             return;
@@ -515,7 +515,7 @@ impl ChannelState {
         while let Some((_, timer)) = membership.next_timer().filter(|(at, _)| *at <= now) {
             membership.handle(now, Input::Timer(timer), stream);
         }
-        membership.look_for_edition(now, stream);
+        membership.look_for_cached_list(now, stream);
         // The holder may have forgotten a member that has gone.
         self.admit_readers(now, stream);
     }
@@ -571,7 +571,7 @@ impl ChannelState {
         self.memberships.iter().find_map(|membership| membership.fault())
     }
 
-    /// The demand of its waiter for a new edition of the directory, if there is one.
+    /// The demand of its waiter for a new full list, if there is one.
     pub(super) fn take_demand(&mut self) -> Option<Demand> {
         self.memberships.back_mut()?.take_demand()
     }

@@ -1,30 +1,33 @@
-//! A session fetches the directory, for the waiters of all connections of its client.
+//! A session fetches the full list, for the waiters of all connections of its client.
 
 use std::time::Instant;
 
-use super::directory::{Demand, Via};
+use super::list_cache::{Demand, Via};
 use super::session::{Fetching, Session};
 use crate::protocol::Stake;
 use crate::protocol::client_list::ClientList;
 use crate::redis::transport::Transport;
 
 impl<T: Transport> Session<T> {
-    /// Has a new list fetched for one of its waiters, if the directory allows one now.
+    /// Has a new list fetched for one of its waiters, if the list cache allows one now.
     pub(super) fn demand_list(&mut self, demand: Demand, now: Instant) {
         let Ok(stream) = &self.stream else { return };
         let (holds, mutation) =
             (self.channels.stake() == Stake::Hold, stream.confirmation.mutation());
-        match self.directory.with(|directory| directory.begin_fetch(demand, holds, mutation, now)) {
-            Some(Via::Waiter) => self.fetch_directory(now),
-            Some(Via::Separate) if !self.directory.clone().fetch_separately() => {
-                self.directory.with(|directory| directory.abandon_fetch(false));
+        match self
+            .list_cache
+            .with(|list_cache| list_cache.begin_fetch(demand, holds, mutation, now))
+        {
+            Some(Via::Waiter) => self.fetch_full_list(now),
+            Some(Via::Separate) if !self.list_cache.clone().fetch_separately() => {
+                self.list_cache.with(|list_cache| list_cache.abandon_fetch(false));
             }
             _ => {}
         }
     }
 
     /// Asks the server for the full list.
-    pub(crate) fn fetch_directory(&mut self, now: Instant) {
+    pub(crate) fn fetch_full_list(&mut self, now: Instant) {
         self.fetching = Fetching::AfterLogin;
         if self.is_open() { self.continue_fetch(now) } else { self.abandon_fetch(false) }
     }
@@ -35,7 +38,7 @@ impl<T: Transport> Session<T> {
             && stream.is_logged_in()
         {
             self.fetching = Fetching::Sent;
-            self.directory.with(|directory| directory.note_sent(now));
+            self.list_cache.with(|list_cache| list_cache.note_sent(now));
             let mut commands = stream.commands_of(None);
             commands.list_clients();
             stream.queue(&mut commands, now, None);
@@ -45,12 +48,12 @@ impl<T: Transport> Session<T> {
     pub(super) fn fetched(&mut self, reply: Result<String, String>, now: Instant) {
         self.fetching = Fetching::No;
         let list = reply.map(|text| ClientList::read(&text));
-        self.directory.with(|directory| directory.store(list, now));
+        self.list_cache.with(|list_cache| list_cache.store(list, now));
     }
 
     pub(super) fn abandon_fetch(&mut self, was_logged_in: bool) {
         if std::mem::replace(&mut self.fetching, Fetching::No) != Fetching::No {
-            self.directory.with(|directory| directory.abandon_fetch(was_logged_in));
+            self.list_cache.with(|list_cache| list_cache.abandon_fetch(was_logged_in));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::session::Session;
 use crate::base::error::{Error, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{Due, Names, Terms, wire};
+use crate::protocol::{Due, HoldTimeouts, Names, wire};
 use crate::redis::resp::Commands;
 use crate::redis::server::{Lane, Priority};
 use crate::redis::transport::Transport;
@@ -26,14 +26,14 @@ impl<T: Transport> Session<T> {
     pub(super) fn end_if_reapable(&mut self, now: Instant) {
         let Ok(stream) = &mut self.stream else { return };
         stream.confirmation.judge(stream.timeline.time(now));
-        if stream.confirmation.is_reapable() && self.checks.terms().is_session() {
+        if stream.confirmation.is_reapable() && self.checks.timeouts().is_session() {
             self.abort_unconfirmed();
         }
     }
 
     fn abort_unconfirmed(&mut self) {
         let server = &self.server;
-        let text = match self.checks.terms() {
+        let text = match self.checks.timeouts() {
             _ if self
                 .stream
                 .as_ref()
@@ -43,11 +43,11 @@ impl<T: Transport> Session<T> {
                     "{server} has refused the reply to a waiter, which may now disconnect this client"
                 )
             }
-            Terms::Session { timeout, .. } => {
+            HoldTimeouts::Session { timeout, .. } => {
                 let ms = timeout.as_millis();
                 format!("{server} has not confirmed the lock within the session timeout of {ms} ms")
             }
-            Terms::Checks { .. } => {
+            HoldTimeouts::Checks { .. } => {
                 format!("{server} does not deliver messages: a health check failed")
             }
         };

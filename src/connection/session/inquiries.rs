@@ -9,7 +9,7 @@ use std::time::Instant;
 use crate::base::error::{Error, Result};
 use crate::protocol::{Name, Names};
 use crate::redis::resp::{
-    Answer, Commands, Holders, OfferNews, OfferStep, Owner, Said, offer_channel,
+    Answer, Commands, Holders, OfferNews, OfferStep, Owner, Reply, offer_channel,
 };
 use crate::redis::server::{Lane, Priority, RespStream};
 use crate::redis::transport::Transport;
@@ -105,7 +105,7 @@ struct Open {
     inquirer: Option<Weak<dyn Inquirer>>,
     owed: usize,
     answers: Vec<Result<Answer>>,
-    read: fn(Vec<bool>, Vec<Said>) -> Response,
+    read: fn(Vec<bool>, Vec<Reply>) -> Response,
 }
 
 /// The inquiries of one connection.
@@ -156,7 +156,7 @@ impl Inquiries {
         let (serial, priority) = (SERIALS + self.latest, question.priority());
         let lane = Lane::Inquiry(question.ticket().unwrap_or(serial));
         let mut commands = Commands::of(&gate);
-        let read: fn(Vec<bool>, Vec<Said>) -> Response = match question {
+        let read: fn(Vec<bool>, Vec<Reply>) -> Response = match question {
             Question::Count { channels, keys, .. } => {
                 if !channels.is_empty() {
                     commands.which(&Vec::from_iter(channels.iter().map(Name::from)));
@@ -164,18 +164,18 @@ impl Inquiries {
                 for group in &keys {
                     commands.ask_existing(group);
                 }
-                |followed, said| {
+                |followed, reply| {
                     let number =
-                        |said: Said| said.text().and_then(|text| text.parse().ok()).unwrap_or(0);
+                        |reply: Reply| reply.text().and_then(|text| text.parse().ok()).unwrap_or(0);
                     Response::Counts(Counts {
                         followed,
-                        existing: said.into_iter().map(number).collect(),
+                        existing: reply.into_iter().map(number).collect(),
                     })
                 }
             }
             Question::Holders(slots) => {
                 commands.ask_holders(&gate, &slots);
-                |_, said| Response::Holders(Holders::read(said))
+                |_, reply| Response::Holders(Holders::read(reply))
             }
             Question::Offers { lobby, permits, step } => {
                 commands.offer_step(&gate, &lobby, permits, step);
@@ -187,8 +187,8 @@ impl Inquiries {
                     (OfferStep::Leave(ticket), _) => self.listeners.remove(&channel(ticket)),
                     _ => None,
                 };
-                |_, said| {
-                    Response::Offers(said.first().map_or(OfferNews::Unknown, OfferNews::of_reply))
+                |_, reply| {
+                    Response::Offers(reply.first().map_or(OfferNews::Unknown, OfferNews::of_reply))
                 }
             }
         };
@@ -238,14 +238,14 @@ impl Open {
     }
 
     fn response(self) -> Result<Response> {
-        let (mut followed, mut said) = (Vec::new(), Vec::new());
+        let (mut followed, mut reply) = (Vec::new(), Vec::new());
         for answer in self.answers {
             match answer? {
                 Answer::Followed(all) => followed = all,
-                Answer::Said(one) => said.push(one),
+                Answer::Reply(one) => reply.push(one),
                 _ => {}
             }
         }
-        Ok((self.read)(followed, said))
+        Ok((self.read)(followed, reply))
     }
 }

@@ -10,7 +10,7 @@ use super::fault::Fault;
 use super::usage::Comeback;
 use crate::base::error::{Error, Status};
 use crate::base::loss::{Loss, LossReason};
-use crate::protocol::hold::{self, End, Ending, Failure, Look, Output};
+use crate::protocol::hold::{self, End, Ending, Failure, KeyCheck, Output};
 use crate::protocol::wire::{self, HolderInfo};
 use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, Phase, State, Tokens};
 use crate::redis::resp::{ClaimArguments, Commands, ListedEntry};
@@ -287,12 +287,14 @@ impl Request {
         let (names, id, mode) = (member.names, member.contender.id(), member.contender.wants());
         while let Some(output) = self.hold.next_output() {
             match output {
-                Output::Look if stream.reservations.looking.is_allowed(now) => {
-                    stream.reservations.looking.ask(commands, names, mode)
+                Output::CheckKeys if stream.reservations.key_check_support.is_allowed(now) => {
+                    stream.reservations.key_check_support.ask(commands, names, mode)
                 }
-                Output::Look => {
-                    self.hold
-                        .handle(stream.timeline.time(now), hold::Input::Looked(Look::Forbidden));
+                Output::CheckKeys => {
+                    self.hold.handle(
+                        stream.timeline.time(now),
+                        hold::Input::Looked(KeyCheck::Forbidden),
+                    );
                 }
                 Output::Claim(claim) => self.claim(claim, member, commands, now, stream),
                 Output::Unreserve => self.unreserve(member, commands),

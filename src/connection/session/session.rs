@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 
 use super::channel::ChannelState;
 use super::channels::Channels;
-use super::directory::SharedDirectory;
 use super::inquiries::Inquiries;
 use super::leftovers::Leftovers;
 use super::linger::Lingering;
+use super::list_cache::SharedListCache;
 use super::request::Ended;
 use super::usage::Usage;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
-use crate::protocol::{HealthChecks, Names, SharedConnectionId, Stake, Terms, Time};
+use crate::protocol::{HealthChecks, HoldTimeouts, Names, SharedConnectionId, Stake, Time};
 use crate::redis::reservations::Quorum;
 use crate::redis::resp::{Commands, Login};
 use crate::redis::server::{ConnectionError, RespStream, Server};
@@ -63,7 +63,7 @@ pub(crate) struct Session<T> {
     pub(super) inquiries: Option<Box<Inquiries>>,
     /// The shortest session that one of its holds has gone over to.
     pub(super) shortened: Duration,
-    pub(super) directory: Arc<dyn SharedDirectory>,
+    pub(super) list_cache: Arc<dyn SharedListCache>,
     pub(super) fetching: Fetching,
 }
 
@@ -72,7 +72,7 @@ impl<T: Transport> Session<T> {
     pub(crate) fn new(
         transports: (T, Option<T>),
         server: &Arc<Server>,
-        directory: Arc<dyn SharedDirectory>,
+        list_cache: Arc<dyn SharedListCache>,
         login: Login,
         answer_timeout: Duration,
         now: Instant,
@@ -85,9 +85,9 @@ impl<T: Transport> Session<T> {
             connect_limit: answer_timeout,
             stream: Ok(stream),
             lingering: None,
-            // Each membership brings its terms.
+            // Each membership brings its timeouts.
             checks: HealthChecks::new(
-                Terms::Checks { every: Time::ZERO, unavailable: Time::ZERO },
+                HoldTimeouts::Checks { every: Time::ZERO, unavailable: Time::ZERO },
                 0,
             ),
             usage: Usage::Plain,
@@ -103,7 +103,7 @@ impl<T: Transport> Session<T> {
             is_corked: false,
             inquiries: None,
             shortened: Duration::MAX,
-            directory,
+            list_cache,
             fetching: Fetching::No,
         }
     }
@@ -115,7 +115,7 @@ impl<T: Transport> Session<T> {
 
     /// Sets the phase of the health checks, in 1/65,536 of their interval.
     pub(crate) fn checked_at(self, phase: u16) -> Self {
-        Self { checks: HealthChecks::new(self.checks.terms(), phase), ..self }
+        Self { checks: HealthChecks::new(self.checks.timeouts(), phase), ..self }
     }
 
     /// Notes the present time by a clock that goes on while the machine is suspended.
@@ -130,7 +130,7 @@ impl<T: Transport> Session<T> {
         }
     }
 
-    /// Makes it a shared connection. All its memberships must have the terms that `id` announces.
+    /// Makes it a shared connection. All its memberships must have the timeouts that `id` announces.
     /// Without `own_channel` its user needs no rights beyond the channels of its locks.
     pub(crate) fn shared(
         mut self,
@@ -316,8 +316,11 @@ impl<T: Transport> Session<T> {
         self.inquiries = None;
         self.abandon_fetch(stream.is_logged_in());
         // A holder that is away still keeps out members that do not see its reservation.
-        let away =
-            if self.usage == Usage::Plain { Time::ZERO } else { self.checks.terms().certain_for() };
+        let away = if self.usage == Usage::Plain {
+            Time::ZERO
+        } else {
+            self.checks.timeouts().certain_for()
+        };
         match self.checks.linger(&stream.confirmation).filter(|_| lingers).map(|span| span + away) {
             Some(span) => self.lingering = Some(Box::new(Lingering::new(stream, span))),
             None => stream.close(),
@@ -334,7 +337,7 @@ impl<T: Transport> Session<T> {
         let stream = self.stream.as_mut().ok()?;
         let change = |channel: &mut ChannelState, ended: &mut _| {
             let result = change(channel, stream, ended);
-            channel.tend(now, stream, ended);
+            channel.run_timers(now, stream, ended);
             (result, channel.take_demand())
         };
         let ((result, demand), fault) = self.channels.change(names, now, change)?;

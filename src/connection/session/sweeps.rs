@@ -1,5 +1,5 @@
 //! The name of a shared connection does not say which locks it has. So a waiter finds one by a *sweep*: it counts the
-//! presence channels of all shared connections in the directory. A thousand waiters must not all do that, and mostly
+//! presence channels of all shared connections in the list cache. A thousand waiters must not all do that, and mostly
 //! they look for the same connection.
 
 use std::collections::VecDeque;

@@ -37,7 +37,7 @@ impl<T: Transport> Session<T> {
             let is_trying_node =
                 self.usage == Usage::Returning && self.server.is_node() && !stream.is_logged_in();
             let limit = if is_trying_node { limit.min(NODE_LOGIN) } else { limit };
-            let session = self.checks.terms().certain_for().min(self.shortened);
+            let session = self.checks.timeouts().certain_for().min(self.shortened);
             return Some(since.max(stream.stepped()) + limit.min(session / 4));
         }
         if self.checks.guards_hold() {
@@ -62,7 +62,7 @@ impl<T: Transport> Session<T> {
         if let Some(mut lingering) = self.lingering.take_if(|lingering| lingering.poll(now)) {
             lingering.close();
         }
-        if is_all_read || self.checks.terms().is_session() {
+        if is_all_read || self.checks.timeouts().is_session() {
             self.watch_deadline(now);
         }
         let (Ok(stream), true) = (&self.stream, is_all_read) else {

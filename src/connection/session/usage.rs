@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::protocol::{Terms, Time, Tokens};
+use crate::protocol::{HoldTimeouts, Time, Tokens};
 
 /// How the locks of a connection are held. All locks of a shared connection have the same usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,8 +18,12 @@ pub enum Usage {
 
 impl Usage {
     /// Writes the times into the id of a member or a connection, and whether it can have a reservation.
-    pub fn announce(self, terms: Terms, id: u128) -> u128 {
-        if self == Self::Plain { terms.announce_unreserved_in(id) } else { terms.announce_in(id) }
+    pub fn announce(self, timeouts: HoldTimeouts, id: u128) -> u128 {
+        if self == Self::Plain {
+            timeouts.announce_unreserved_in(id)
+        } else {
+            timeouts.announce_in(id)
+        }
     }
 }
 

@@ -132,7 +132,7 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
         }
         Call::BeginPeriod(span) => connection.begin_period(names, attempt, span),
         Call::RemovePeriod(sender) => connection.remove_period(names, attempt, sender),
-        Call::Shorten(terms) => connection.shorten(names, attempt, terms),
+        Call::Shorten(timeouts) => connection.shorten(names, attempt, timeouts),
         Call::Desert => connection.desert(names, attempt),
         Call::StopLingering => connection.stop_lingering(),
     }
@@ -211,11 +211,11 @@ fn tries_again(core: &LockCore, plan: &Join) -> bool {
 }
 
 fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -> Box<Membership> {
-    let (target, (terms, _)) = (core.pool.target(), plan.kind);
+    let (target, (timeouts, _)) = (core.pool.target(), plan.kind);
     core.status.joins_on(plan, connection.confirmed());
     let entry = |id, mode| {
         let master_key = Names::master_key(core.names.slot());
-        let needed = target.needed_life(terms, &core.handle.options);
+        let needed = target.needed_life(timeouts, &core.handle.options);
         let life = needed.max(target.least_reservation_time());
         let mut own_time = lock(&core.own_time);
         if own_time.as_ref().is_none_or(|time| **time != life) {
@@ -280,14 +280,14 @@ impl LockCore {
     pub(super) fn is_blocked(&self) -> bool {
         // The kind comes from the options, because a suspended caller may own the mutex of the machine too.
         let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
-        let kind = Some((self.handle.options.terms(), usage));
+        let kind = Some((self.handle.options.timeouts(), usage));
         self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())
     }
 }
 
 /// The keep-alive thread drives the started acquire and the upkeep.
 impl Task for LockCore {
-    fn attend(&self) {
+    fn poll(&self) {
         if self.is_blocked() {
             return self.alarm.put_off();
         }

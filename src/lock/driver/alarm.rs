@@ -8,7 +8,7 @@ use crate::base::mutex::lock;
 use crate::connection::SUSPENDED_AFTER;
 use crate::runtime::{KeepAlive, Task, Timer};
 
-/// Makes the keep-alive thread attend to a task, between [`start`](Self::start) and [`end`](Self::end).
+/// Makes the keep-alive thread poll a task, between [`start`](Self::start) and [`end`](Self::end).
 #[derive(Default)]
 pub(super) struct Alarm(Mutex<Option<Timer>>);
 

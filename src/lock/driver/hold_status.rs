@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::connection::session::Usage;
 use crate::lock::state::{Join, Notice};
-use crate::protocol::Terms;
+use crate::protocol::HoldTimeouts;
 use crate::protocol::hold::{Certainty, Deadline};
 use crate::runtime::AtomicUptime;
 
@@ -16,8 +16,8 @@ pub struct HoldStatus {
     is_held: AtomicBool,
     /// When the lock was last granted.
     granted: AtomicUptime,
-    /// The confirmed time of the hold, and its terms. They are replaced only while the lock is not held.
-    confirmed: RwLock<Option<(Arc<AtomicUptime>, Terms)>>,
+    /// The confirmed time of the hold, and its timeouts. They are replaced only while the lock is not held.
+    confirmed: RwLock<Option<(Arc<AtomicUptime>, HoldTimeouts)>>,
     /// By how much its session has become shorter since then.
     shortened_by: AtomicUptime,
     /// When the hold reaches its time limit. Zero if it has none.
@@ -27,7 +27,7 @@ pub struct HoldStatus {
 impl HoldStatus {
     /// Notes a join on a connection that has this confirmed time.
     pub fn joins_on(&self, join: &Join, of_connection: &Arc<AtomicUptime>) {
-        let (terms, usage) = join.kind;
+        let (timeouts, usage) = join.kind;
         let confirmed = match usage {
             Usage::Plain => of_connection.clone(),
             // Only its reservation confirms such a hold, on whichever connection.
@@ -36,7 +36,8 @@ impl HoldStatus {
         };
         self.shortened_by.reset();
         self.ends.reset();
-        *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) = Some((confirmed, terms));
+        *self.confirmed.write().unwrap_or_else(PoisonError::into_inner) =
+            Some((confirmed, timeouts));
     }
 
     /// Follows a notice of the machine.
@@ -48,9 +49,9 @@ impl HoldStatus {
             }
             Notice::Renewed(at) => self.confirm(*at),
             Notice::Shortened(shorter) => {
-                if let Ok(Some((_, terms))) = self.confirmed.try_read().as_deref() {
+                if let Ok(Some((_, timeouts))) = self.confirmed.try_read().as_deref() {
                     self.shortened_by
-                        .advance(terms.certain_for().saturating_sub(shorter.certain_for()));
+                        .advance(timeouts.certain_for().saturating_sub(shorter.certain_for()));
                 }
             }
             Notice::Limited(ends) => self.ends.advance(*ends),
@@ -68,11 +69,11 @@ impl HoldStatus {
     /// Returns how certain the hold is. `None` if the lock is not held.
     pub fn certainty(&self, now: impl FnOnce() -> Duration) -> Option<Certainty> {
         let confirmed = self.confirmed.try_read().ok()?;
-        let (confirmed, terms) =
+        let (confirmed, timeouts) =
             confirmed.as_ref().filter(|_| self.is_held.load(Ordering::Acquire))?;
-        let terms = terms.shorter_by(self.shortened_by.get());
+        let timeouts = timeouts.shorter_by(self.shortened_by.get());
         // The clock comes last: a thread that stands still in between must not go by an old time.
-        let (deadline, granted) = (Deadline::after(confirmed.get(), terms), self.granted.get());
+        let (deadline, granted) = (Deadline::after(confirmed.get(), timeouts), self.granted.get());
         let (ends, now) = (self.ends.get(), now());
         let certainty = deadline.certainty(granted, now);
         Some(if ends.is_zero() { certainty } else { certainty.within(ends.saturating_sub(now)) })

@@ -24,7 +24,7 @@ use crate::connection::{Connection, LoginRetry, Pool};
 use crate::lock::state::{Action, HoldId, Input, Job, Machine, Notice, Now, Settings, pause_hint};
 use crate::protocol::hold::Storage;
 use crate::protocol::wire::HolderInfo;
-use crate::protocol::{Entry, HolderId, Names, Terms};
+use crate::protocol::{Entry, HoldTimeouts, HolderId, Names};
 use crate::redis::transport::Address;
 use crate::runtime::{uptime, wake};
 
@@ -167,7 +167,7 @@ impl LockCore {
         job: Job,
         input: Input,
     ) -> Action<Arc<Connection>> {
-        inner.machine.renew_terms(|| self.terms());
+        inner.machine.renew_timeouts(|| self.timeouts());
         let action = inner.machine.step(job, input, now());
         if job != Job::Upkeep {
             self.schedule_upkeep(inner);
@@ -176,8 +176,8 @@ impl LockCore {
         action
     }
 
-    fn terms(&self) -> Terms {
-        self.pool.target().terms(&self.handle.options)
+    fn timeouts(&self) -> HoldTimeouts {
+        self.pool.target().timeouts(&self.handle.options)
     }
 
     fn schedule_upkeep(&self, inner: &mut Inner) {
@@ -255,8 +255,8 @@ impl LockCore {
     }
 
     fn shorten(&self, inner: &mut Inner) {
-        if let Some(terms) = self.pool.target().shortest_terms(&self.handle.options) {
-            self.tell(inner, |machine, _| machine.shorten(terms));
+        if let Some(timeouts) = self.pool.target().shortest_timeouts(&self.handle.options) {
+            self.tell(inner, |machine, _| machine.shorten(timeouts));
         }
     }
 
@@ -476,8 +476,8 @@ fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {
             let waited_ms = waited.map_or(0, |wait| wait.as_millis());
             log::info!(channel, holder:%, state = "held", waited_ms; "acquired");
         }
-        Notice::Shortened(terms) => log::warn!(
-            channel, holder:%, state = "held", session_timeout_ms = terms.certain_for().as_millis();
+        Notice::Shortened(timeouts) => log::warn!(
+            channel, holder:%, state = "held", session_timeout_ms = timeouts.certain_for().as_millis();
             "a sentinel or the node has a lower timeout now, so this hold has a shorter session"
         ),
         Notice::Verified => log::debug!(channel, holder:%, state = "held"; "a check has come back"),

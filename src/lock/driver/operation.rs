@@ -169,7 +169,7 @@ impl Started {
 }
 
 impl Task for Started {
-    fn attend(&self) {
+    fn poll(&self) {
         // Unset first: every later change sets the timer again.
         self.alarm.set(None);
         let mut state = lock(&self.state);

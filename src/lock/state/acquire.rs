@@ -366,7 +366,7 @@ impl<C: Clone> Acquire<C> {
         cx.member.id = Some(id);
         Action::Join(Join {
             attempt: cx.member.attempt,
-            kind: (cx.settings.terms, cx.settings.usage),
+            kind: (cx.settings.timeouts, cx.settings.usage),
             connect_within,
             answer_by: self.policy.limit(),
             deadline: self.policy.deadline(),

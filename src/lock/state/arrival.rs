@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Builder;
 
 use crate::connection::session::Usage;
-use crate::protocol::{HolderId, Terms};
+use crate::protocol::{HoldTimeouts, HolderId};
 
 /// The number of bits for fractions of a millisecond, as in RFC 9562, section 6.2, method 3.
 const FRACTION: u32 = 12;
@@ -28,9 +28,9 @@ impl Arrival {
         Self(whole | part)
     }
 
-    /// The id of a member with these terms and this usage: a UUIDv7 for this time, which announces them.
-    pub(crate) fn id(self, random: u64, (terms, usage): (Terms, Usage)) -> HolderId {
-        HolderId(usage.announce(terms, self.uuid(random)))
+    /// The id of a member with these timeouts and this usage: a UUIDv7 for this time, which announces them.
+    pub(crate) fn id(self, random: u64, (timeouts, usage): (HoldTimeouts, Usage)) -> HolderId {
+        HolderId(usage.announce(timeouts, self.uuid(random)))
     }
 
     fn uuid(self, random: u64) -> u128 {

@@ -9,7 +9,7 @@ use super::time_limit::TimeLimit;
 use crate::base::loss::{Loss, LossReason};
 use crate::base::options::GRACE;
 use crate::connection::session::AttemptId;
-use crate::protocol::{Mutant, Terms};
+use crate::protocol::{HoldTimeouts, Mutant};
 
 impl<C: Clone> Machine<C> {
     /// Ends the hold of this attempt as lost, and leaves the lock channel after the grace. `false` if it has left.
@@ -39,11 +39,11 @@ impl<C: Clone> Machine<C> {
     /// Ends the hold if it has reached its limit. Its period goes on as after a release.
     pub fn expire(&mut self, now: Now) {
         let Some(limit) = self.limit.filter(|limit| limit.left(now).is_zero()) else { return };
-        let grace_ends = match self.settings.terms {
+        let grace_ends = match self.settings.timeouts {
             _ if self.settings.mutant == Some(Mutant::ExpireWithoutGrace) => now.instant,
-            Terms::Session { .. } => self.end_of_grace(now.instant),
+            HoldTimeouts::Session { .. } => self.end_of_grace(now.instant),
             // Such a lock has no grace after other losses, because nobody could ensure it.
-            Terms::Checks { .. } => now.instant + GRACE,
+            HoldTimeouts::Checks { .. } => now.instant + GRACE,
         };
         self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
     }
@@ -56,8 +56,8 @@ impl<C: Clone> Machine<C> {
     }
 
     fn end_of_grace(&self, now: Instant) -> Instant {
-        let terms = self.settings.terms;
-        now + terms.reap_after().saturating_sub(terms.certain_for())
+        let timeouts = self.settings.timeouts;
+        now + timeouts.reap_after().saturating_sub(timeouts.certain_for())
     }
 
     fn lose_and_stay(&mut self, loss: Loss, grace_ends: Instant, period_ends: Option<Instant>) {

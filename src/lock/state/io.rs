@@ -8,7 +8,7 @@ use crate::base::error::{Error, Result};
 use crate::base::loss::Loss;
 use crate::connection::session::{Ask, AttemptId, Orphan, Stopped};
 use crate::protocol::hold::Storage;
-use crate::protocol::{HolderId, Stop, Terms};
+use crate::protocol::{HoldTimeouts, HolderId, Stop};
 
 /// The number of an acquire, and of the hold that it gets. It is unique in the process, and never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,7 +83,7 @@ pub enum Call {
     /// Remove the period that the writer with this id has sent.
     RemovePeriod(HolderId),
     /// Let the hold go by these shorter times.
-    Shorten(Terms),
+    Shorten(HoldTimeouts),
     /// End the membership, and leave its reservation to expire.
     Desert,
     /// Close the sockets that an ended connection has kept open.
@@ -161,7 +161,7 @@ pub enum Notice {
     /// The reservation was confirmed at this uptime.
     Renewed(Duration),
     /// The hold goes by these shorter times from now on.
-    Shortened(Terms),
+    Shortened(HoldTimeouts),
     /// The hold ends at this uptime at the latest.
     Limited(Duration),
     /// The server has answered the command for a period.

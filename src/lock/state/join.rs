@@ -9,14 +9,14 @@ use crate::connection::session::{
     AttemptId, Comeback, Membership, Request, RequestObserver, Usage,
 };
 use crate::protocol::hold::Rules;
-use crate::protocol::{Contender, Entry, Hold, HolderId, Mode, Terms, Timing};
+use crate::protocol::{Contender, Entry, Hold, HoldTimeouts, HolderId, Mode, Timing};
 
 /// How an attempt, or a holder that returns, joins the lock channel.
 pub struct Join {
     /// The attempt.
     pub attempt: AttemptId,
-    /// Only a connection with these terms and this usage will do.
-    pub kind: (Terms, Usage),
+    /// Only a connection with these timeouts and this usage will do.
+    pub kind: (HoldTimeouts, Usage),
     /// How long a new connection to the first address may take. `None` if only an open one will do.
     pub connect_within: Option<Duration>,
     /// When the acquire gives up if the server has not answered.
@@ -54,7 +54,7 @@ impl Join {
         clock: Arrival,
         now: Instant,
     ) -> Box<Membership> {
-        let (terms, usage) = self.kind;
+        let (timeouts, usage) = self.kind;
         let timing = |non_blocking| Timing { non_blocking, ..settings.timing };
         let (contender, comeback) = match self.purpose {
             Purpose::Acquire { is_impatient, expected } => {
@@ -74,7 +74,7 @@ impl Join {
         let tokens = settings.tokens.filter(|_| is_new);
         let rules = Rules {
             mode: self.mode,
-            terms,
+            timeouts,
             unavailable: settings.timing.unavailable,
             check_interval: settings.timing.check_interval,
             reserves: usage != Usage::Plain,

@@ -20,7 +20,7 @@ use crate::base::loss::{Loss, LossReason};
 use crate::base::options::Wait;
 use crate::connection::session::{AttemptId, Comeback, Contention, Orphan, RequestEvent, Usage};
 use crate::protocol::hold::Deadline;
-use crate::protocol::{Entry, HolderId, Mode, Mutant, Terms};
+use crate::protocol::{Entry, HoldTimeouts, HolderId, Mode, Mutant};
 
 /// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
 /// every few seconds.
@@ -334,7 +334,7 @@ impl<C: Clone> Machine<C> {
 
     /// The time until the deadline of a hold with a reservation. The session watches that of other holds.
     fn time_left(&self, now: Now) -> Option<Duration> {
-        Deadline::after(self.member.confirmed, self.settings.terms).left(now.uptime)
+        Deadline::after(self.member.confirmed, self.settings.timeouts).left(now.uptime)
     }
 
     fn is_overdue(&self, now: Now) -> bool {
@@ -353,25 +353,26 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    /// Sets the terms of the next attempt, which may depend on what the client has learned of its servers.
-    pub fn renew_terms(&mut self, terms: impl FnOnce() -> Terms) {
+    /// Sets the timeouts of the next attempt, which may depend on what the client has learned of its servers.
+    pub fn renew_timeouts(&mut self, timeouts: impl FnOnce() -> HoldTimeouts) {
         if self.acquiring().is_some_and(|acquire| acquire.attempt().is_none()) {
-            self.settings.terms = terms();
+            self.settings.timeouts = timeouts();
         }
     }
 
     /// Lets the hold go by these times if they are shorter. To believe for a shorter time is always safe.
-    pub fn shorten(&mut self, terms: Terms) -> bool {
+    pub fn shorten(&mut self, timeouts: HoldTimeouts) -> bool {
         let (State::Held(hold) | State::Suspended(hold, _)) = &mut self.state else { return false };
-        if terms.certain_for() >= self.settings.terms.certain_for()
+        if timeouts.certain_for() >= self.settings.timeouts.certain_for()
             || self.settings.mutant == Some(Mutant::KeepLongSession)
         {
             return false;
         }
-        (self.settings.terms, hold.is_shortened) = (terms, true);
-        let call = Action::Call(hold.connection.clone(), self.member.attempt, Call::Shorten(terms));
+        (self.settings.timeouts, hold.is_shortened) = (timeouts, true);
+        let call =
+            Action::Call(hold.connection.clone(), self.member.attempt, Call::Shorten(timeouts));
         self.outbox.chores.push_back(call);
-        self.outbox.notices.push_back(Notice::Shortened(terms));
+        self.outbox.notices.push_back(Notice::Shortened(timeouts));
         true
     }
 
@@ -576,7 +577,7 @@ impl<C: Clone> Machine<C> {
         Some(returning.step(left, now, |entry, limit| {
             Action::Join(Join {
                 attempt: member.attempt,
-                kind: (settings.terms, Usage::Returning),
+                kind: (settings.timeouts, Usage::Returning),
                 connect_within: Some(limit),
                 answer_by: None,
                 deadline: None,
@@ -676,7 +677,8 @@ impl<C: Clone> Machine<C> {
                 self.member.id = Some(id);
                 // The try may have begun with the longer times.
                 if hold.is_shortened {
-                    let (on, call) = (hold.connection.clone(), Call::Shorten(self.settings.terms));
+                    let (on, call) =
+                        (hold.connection.clone(), Call::Shorten(self.settings.timeouts));
                     self.outbox.chores.push_back(Action::Call(on, self.member.attempt, call));
                 }
                 self.send_period_again(&hold.connection, id, now);

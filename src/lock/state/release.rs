@@ -114,7 +114,7 @@ impl<C: Clone> Releasing<C> {
                 (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => until,
                 // A pause that the hold would survive must not turn its release into a loss.
                 (Release::Plain, Stopped::Unproven) => {
-                    now + settings.answer_limit().max(settings.terms.certain_for())
+                    now + settings.answer_limit().max(settings.timeouts.certain_for())
                 }
                 _ => {
                     self.is_confirmed = true;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::options::LockOptions;
 use crate::connection::session::Usage;
-use crate::protocol::{Mutant, Names, Terms, Timing, Tokens};
+use crate::protocol::{HoldTimeouts, Mutant, Names, Timing, Tokens};
 
 /// The time between two counts of the first waiter.
 const COUNT_EVERY: Duration = Duration::from_millis(22);
@@ -24,7 +24,7 @@ pub struct Settings {
     /// The lock's channels and keys.
     pub names: Arc<Names>,
     /// The times by which it is held.
-    pub terms: Terms,
+    pub timeouts: HoldTimeouts,
     /// The times of its contenders.
     pub timing: Timing,
     /// How long the server has for each step of a first attempt, even if the time of the acquire is up.
@@ -56,7 +56,7 @@ impl Settings {
         let timed = Tokens::Timed { expiry: options.fencing_expiry };
         Self {
             names,
-            terms: options.terms(),
+            timeouts: options.timeouts(),
             timing: Timing {
                 count_every: COUNT_EVERY,
                 ask_again: ASK_AGAIN.min(options.unavailable_timeout),
@@ -85,8 +85,8 @@ impl Settings {
     }
 
     /// What the ids of its members announce. A waiter at the gate of a semaphore may be the next holder of a permit.
-    pub(super) fn announced(&self) -> (Terms, Usage) {
-        (self.terms, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
+    pub(super) fn announced(&self) -> (HoldTimeouts, Usage) {
+        (self.timeouts, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
     }
 
     pub(super) fn reconnects(&self) -> bool {
@@ -101,6 +101,6 @@ impl Settings {
     /// How old the confirmed time can be while the lock is certainly held. Even waiters that do not read announcements
     /// end a connection only after twice this time of silence.
     pub(crate) fn doubtless_age(&self) -> Duration {
-        self.timing.unavailable.min(self.terms.certain_for()) / 2
+        self.timing.unavailable.min(self.timeouts.certain_for()) / 2
     }
 }

@@ -13,7 +13,7 @@ use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::observe::member::{Holder, Member};
 use crate::protocol::Names;
-use crate::redis::server::Dialogue;
+use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn;
 
 /// How long members may be silent if nothing else is known: at the beginning, and if the leader announces no time.
@@ -143,7 +143,7 @@ impl WatchThread {
         let mut login = credentials.begin();
         while !self.is_closed() {
             let heard_before = self.belief.borrow().heard_at;
-            let watch = |dialogue: &mut Dialogue| self.watch(dialogue, id);
+            let watch = |blocking: &mut BlockingConnection| self.watch(blocking, id);
             let Err(error) = self.client.converse(self.names.slot(), SERVER_LIMIT, watch) else {
                 continue;
             };
@@ -167,11 +167,11 @@ impl WatchThread {
     }
 
     /// Follows the reports until the watch is closed, or needs a new connection.
-    fn watch(&self, dialogue: &mut Dialogue, id: WatcherId) -> Result<()> {
+    fn watch(&self, blocking: &mut BlockingConnection, id: WatcherId) -> Result<()> {
         let pool = &self.client.pool;
         pool.follow_master()?;
-        let address = dialogue.address().clone();
-        let mut watcher = Watcher::begin(dialogue, &self.names, id)?;
+        let address = blocking.address().clone();
+        let mut watcher = Watcher::begin(blocking, &self.names, id)?;
         while !self.is_closed() {
             let news = watcher.step()?;
             // A former master goes on answering, and has no members.

@@ -10,8 +10,8 @@ use crate::observe::answers::Answers;
 use crate::observe::ask::Observer;
 use crate::observe::ping::{Heard, Reach};
 use crate::protocol::{HolderId, Mode, Names};
-use crate::redis::resp::{Answer, Commands, Frame, Said};
-use crate::redis::server::Dialogue;
+use crate::redis::resp::{Answer, Commands, Frame, Reply};
+use crate::redis::server::BlockingConnection;
 
 /// The token of the watchers' channel. No ping has it.
 const WATCHERS: u128 = u128::MAX;
@@ -74,17 +74,17 @@ pub(super) struct Watcher<'a> {
 impl<'a> Watcher<'a> {
     /// Joins the other watchers.
     pub(super) fn begin(
-        dialogue: &'a mut Dialogue<'_>,
+        blocking: &'a mut BlockingConnection<'_>,
         names: &'a Names,
         id: WatcherId,
     ) -> Result<Self> {
-        let mut observer = Observer::of(dialogue, names, unique_id());
+        let mut observer = Observer::of(blocking, names, unique_id());
         let channel = names.token_channel(WATCHERS).to_string();
         let mut commands = Commands::of(names);
         commands.subscribe(&[(&channel).into()]);
         commands.count_as_question((&channel).into());
         observer.server.send(commands);
-        let mut watchers = observer.said()?.pairs().into_iter().filter_map(|(_, n)| n.text());
+        let mut watchers = observer.reply()?.pairs().into_iter().filter_map(|(_, n)| n.text());
         let wait = if watchers.any(|n| n == "1") { Duration::ZERO } else { TAKE_OVER + id.delay() };
         Ok(Self {
             observer,
@@ -114,8 +114,8 @@ impl<'a> Watcher<'a> {
             Frame::Message { channel, payload } if channel == self.channel.as_bytes() => {
                 self.read_report(&String::from_utf8_lossy(&payload)).map(News::Report)
             }
-            Frame::Answer(Answer::Said(entries)) => {
-                let id = |(id, _): (Said, Said)| HolderId::parse(&id.text()?);
+            Frame::Answer(Answer::Reply(entries)) => {
+                let id = |(id, _): (Reply, Reply)| HolderId::parse(&id.text()?);
                 self.reservation = entries.pairs().into_iter().find_map(id);
                 None
             }

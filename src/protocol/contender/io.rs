@@ -3,7 +3,7 @@
 use crate::protocol::message::{
     Answer, Audience, Call, Come, Count, Counter, Event, Front, Ping, Record,
 };
-use crate::protocol::terms::{announced_in, drift_in};
+use crate::protocol::timeouts::{announced_in, drift_in};
 use crate::protocol::{HolderId, ReplyTo, SharedConnectionId, Ticket, Time};
 
 /// What has happened.

@@ -1,15 +1,15 @@
 //! Until when a hold is certain (section 5). No other code computes that.
 
 use crate::protocol::Time;
-use crate::protocol::terms::Terms;
+use crate::protocol::timeouts::HoldTimeouts;
 
 /// Without a session timeout, how late a health check may start.
 const CHECK_SLACK: Time = Time::from_millis(100);
 
-/// The deadline of a hold with these terms.
+/// The deadline of a hold with these timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline {
-    terms: Terms,
+    timeouts: HoldTimeouts,
     confirmed: Time,
 }
 
@@ -33,18 +33,18 @@ impl Certainty {
 impl Deadline {
     /// Returns the deadline that follows a confirmed time: that of the reservation if there is one, or else that of the
     /// connection.
-    pub fn after(confirmed: Time, terms: Terms) -> Self {
-        Self { terms, confirmed }
+    pub fn after(confirmed: Time, timeouts: HoldTimeouts) -> Self {
+        Self { timeouts, confirmed }
     }
 
     /// Returns its time.
     pub fn at(self) -> Time {
-        self.confirmed + self.terms.certain_for()
+        self.confirmed + self.timeouts.certain_for()
     }
 
     /// Returns the end of the grace behind it.
     pub fn end_of_grace(self) -> Time {
-        self.confirmed + self.terms.reap_after()
+        self.confirmed + self.timeouts.reap_after()
     }
 
     /// Returns the time until the deadline. `None` if it has passed.
@@ -60,12 +60,12 @@ impl Deadline {
     /// Returns what the program may believe of a hold that has begun at `granted`.
     pub fn certainty(self, granted: Time, now: Time) -> Certainty {
         let (age, left) = (now.saturating_sub(self.confirmed), self.left(now));
-        if self.terms.is_session() {
+        if self.timeouts.is_session() {
             return Certainty { age, left };
         }
         // Only a late check ends such a hold. The checks begin with the grant.
         let is_in_time = |limit| age.min(now.saturating_sub(granted)) <= limit + CHECK_SLACK;
-        let is_believed = self.terms.believed_for().is_none_or(is_in_time);
+        let is_believed = self.timeouts.believed_for().is_none_or(is_in_time);
         Certainty { age, left: is_believed.then(|| left.unwrap_or_default()) }
     }
 
@@ -74,7 +74,7 @@ impl Deadline {
     pub(super) fn allows_grant(self, unavailable: Time, now: Time) -> bool {
         // Waiters that do not read announcements reap after their own `unavailable`.
         let mut recent = unavailable / 8 * 7;
-        if let Terms::Session { timeout, .. } = self.terms {
+        if let HoldTimeouts::Session { timeout, .. } = self.timeouts {
             recent = recent.min(timeout / 4);
         }
         now.saturating_sub(self.confirmed) < recent
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_session_ends_at_its_deadline() {
-        let deadline = Deadline::after(ms(1_000), Terms::session(ms(4_000), ms(500)));
+        let deadline = Deadline::after(ms(1_000), HoldTimeouts::session(ms(4_000), ms(500)));
         let left = |now| deadline.certainty(ms(3_000), ms(now)).left;
         assert_eq!([0, 4_999, 5_000].map(left), [Some(ms(4_000)), Some(ms(1)), None]);
         assert_eq!(deadline.end_of_grace(), ms(5_500));
@@ -99,8 +99,8 @@ mod tests {
 
     #[test]
     fn without_a_session_only_a_late_check_ends_the_hold() {
-        let terms = Terms::Checks { every: ms(2_000), unavailable: ms(1_000) };
-        let left = |now| Deadline::after(ms(0), terms).certainty(ms(500), ms(now)).left;
+        let timeouts = HoldTimeouts::Checks { every: ms(2_000), unavailable: ms(1_000) };
+        let left = |now| Deadline::after(ms(0), timeouts).certainty(ms(500), ms(now)).left;
         assert_eq!([500, 3_600, 3_601].map(left), [Some(ms(500)), Some(ms(0)), None]);
     }
 }

@@ -1,15 +1,15 @@
 //! The way from the contender's grant to its report: the fencing token, the looks, and a recent confirmation.
 
 use super::deadline::Deadline;
-use super::io::{End, Evidence, Failure, Look, Output, Storage};
+use super::io::{End, Evidence, Failure, KeyCheck, Output, Storage};
 use super::state::{Guard, Hold, Period, Proof, State};
 use crate::protocol::{Mutant, Phase, Time};
 
 impl Hold {
     /// Takes the contender over from a hold that has left it.
     pub fn succeed(&mut self, before: &Self) {
-        if let (Guard::Looks(own), Guard::Looks(lookout)) = (&mut self.guard, before.guard) {
-            *own = lookout;
+        if let (Guard::Looks(own), Guard::Looks(key_checks)) = (&mut self.guard, before.guard) {
+            *own = key_checks;
         }
         self.outlast(before);
         if let State::Waiting { .. } = self.state {
@@ -23,8 +23,8 @@ impl Hold {
     }
 
     pub(super) fn joined(&mut self, is_first: bool, seated: bool) {
-        if let Guard::Looks(lookout) = &mut self.guard {
-            lookout.has_looked = false;
+        if let Guard::Looks(key_checks) = &mut self.guard {
+            key_checks.has_looked = false;
         }
         // A writer with a seat is seldom alone. It looks behind its ping, or else behind its grant.
         if !seated {
@@ -39,17 +39,17 @@ impl Hold {
 
     /// Looks for entries, unless its own claim would meet them.
     pub(super) fn look(&mut self, unless: Mutant) {
-        let Guard::Looks(lookout) = &mut self.guard else { return };
-        lookout.has_looked = true;
+        let Guard::Looks(key_checks) = &mut self.guard else { return };
+        key_checks.has_looked = true;
         if !self.mutation.is(unless) {
-            lookout.sent();
-            self.emit(Output::Look);
+            key_checks.sent();
+            self.emit(Output::CheckKeys);
         }
     }
 
     /// Takes the grant of its own contender.
     pub(super) fn promoted(&mut self) {
-        if matches!(self.guard, Guard::Looks(lookout) if !lookout.has_looked) {
+        if matches!(self.guard, Guard::Looks(key_checks) if !key_checks.has_looked) {
             self.look(Mutant::NoLookAtJoin);
         }
         self.promote();
@@ -59,7 +59,7 @@ impl Hold {
     pub fn promote(&mut self) {
         (self.phase, self.blocked_since) = (Phase::Held, None);
         if let Guard::Reserves(reserving) = &mut self.guard {
-            reserving.reservation.promote(self.rules.terms);
+            reserving.reservation.promote(self.rules.timeouts);
         }
         self.resume();
         self.fail_if_unknown();
@@ -91,13 +91,13 @@ impl Hold {
         }
     }
 
-    pub(super) fn looked(&mut self, look: Look, now: Time) {
+    pub(super) fn looked(&mut self, look: KeyCheck, now: Time) {
         let again_at = self.next_look(self.blocked_since.unwrap_or(now), now);
         match &mut self.guard {
             Guard::Reserves(reserving) => return reserving.reservation.looked(look, again_at),
-            Guard::Looks(lookout) => lookout.answered(look, now),
+            Guard::Looks(key_checks) => key_checks.answered(look, now),
         }
-        if look == Look::Void
+        if look == KeyCheck::Void
             && matches!(
                 self.state,
                 State::Waiting { .. } | State::Drawing | State::Withheld | State::Granted(..)
@@ -108,7 +108,7 @@ impl Hold {
         if self.phase != Phase::Held {
             return;
         }
-        if look == Look::Taken {
+        if look == KeyCheck::Taken {
             self.blocked_since.get_or_insert(now);
             self.withhold(Output::Blocked);
         } else if self.is_blocked() && !self.is_withheld() {
@@ -119,11 +119,10 @@ impl Hold {
 
     /// Ends the attempt if the server cannot tell whether a period runs. So the program learns why it waits.
     fn fail_if_unknown(&mut self) {
-        let is_unknown =
-            matches!(self.guard, Guard::Looks(lookout) if lookout.result() == Some(Look::Unknown));
+        let is_unknown = matches!(self.guard, Guard::Looks(key_checks) if key_checks.result() == Some(KeyCheck::Unknown));
         let is_unreported =
             matches!(self.state, State::Drawing | State::Withheld | State::Granted(..));
-        if is_unknown && is_unreported && !self.accepts(Look::Unknown) {
+        if is_unknown && is_unreported && !self.accepts(KeyCheck::Unknown) {
             self.emit(Output::Failed(Failure::Unknown));
             self.end(End::Lost);
         }
@@ -142,8 +141,8 @@ impl Hold {
     /// Reports the grant, unless it is based on old answers. Then it asks the server for a sign of life first.
     pub(super) fn report(&mut self, evidence: Evidence, now: Time) {
         let (State::Granted(token, proof), true) = (self.state, self.has_grant()) else { return };
-        let of_connection = Deadline::after(evidence.confirmed, self.rules.terms);
-        if self.rules.terms.is_session() {
+        let of_connection = Deadline::after(evidence.confirmed, self.rules.timeouts);
+        if self.rules.timeouts.is_session() {
             let is_late = proof == Proof::Given && of_connection.has_passed(now);
             if is_late {
                 self.emit(Output::GiveUpConnection);
@@ -179,7 +178,9 @@ impl Hold {
     pub(super) fn period_answered(&mut self, is_stored: bool) {
         let storage = match self.guard {
             _ if !is_stored => Storage::Refused,
-            Guard::Looks(lookout) if lookout.latest == Look::Forbidden => Storage::Invisible,
+            Guard::Looks(key_checks) if key_checks.latest == KeyCheck::Forbidden => {
+                Storage::Invisible
+            }
             _ => Storage::Stored,
         };
         if !is_stored {

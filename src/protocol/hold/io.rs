@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::protocol::contender::{self, Phase};
-use crate::protocol::{HolderId, Mode, Mutant, Mutation, Terms, Time};
+use crate::protocol::{HoldTimeouts, HolderId, Mode, Mutant, Mutation, Time};
 
 /// What a hold goes by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -11,7 +11,7 @@ pub struct Rules {
     /// The mode in which it wants the lock.
     pub mode: Mode,
     /// The times by which it holds.
-    pub terms: Terms,
+    pub timeouts: HoldTimeouts,
     /// See [`Timing::unavailable`](crate::protocol::Timing::unavailable).
     pub unavailable: Time,
     /// A member that waits for an entry learns within this time that it is gone.
@@ -114,8 +114,8 @@ pub enum Input {
     Yields,
     /// The program has released the lock or given up. The commands of the leave come next.
     Leaves,
-    /// The reply to [`Output::Look`].
-    Looked(Look),
+    /// The reply to [`Output::CheckKeys`].
+    Looked(KeyCheck),
     /// The reply to [`Output::Claim`].
     Claimed(Verdict),
     /// The reply to [`Output::DrawToken`].
@@ -133,7 +133,7 @@ pub enum Input {
     /// The program wants to know whether its reservation still stands.
     Verify,
     /// The hold has to go by these shorter times from now on.
-    Shorten(Terms),
+    Shorten(HoldTimeouts),
     /// The time of a timer has come.
     Timer(Timer),
 }
@@ -172,7 +172,7 @@ pub struct Evidence {
 
 /// What a look has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Look {
+pub enum KeyCheck {
     /// No entry excludes the member.
     Clear,
     /// A reservation or a period does.
@@ -239,7 +239,7 @@ pub enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// Ask whether an entry excludes the member.
-    Look,
+    CheckKeys,
     /// Send this claim.
     Claim(Claim),
     /// Remove the entry of the reservation.
@@ -297,7 +297,7 @@ pub enum Failure {
     Taken,
     /// See [`Verdict::Gone`].
     Gone,
-    /// See [`Look::Unknown`].
+    /// See [`KeyCheck::Unknown`].
     Unknown,
 }
 

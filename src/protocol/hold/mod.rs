@@ -10,18 +10,21 @@ mod deadline;
 mod ending;
 mod granting;
 mod io;
-mod lookout;
+mod key_checks;
 mod reservation;
 mod reserving;
 mod state;
 
 pub use deadline::{Certainty, Deadline};
 pub use io::{
-    Claim, End, Ending, Entry, EntryTerm, Evidence, Failure, Input, Look, Output, Rules, Storage,
-    StoredEntry, Timer, Verdict,
+    Claim, End, Ending, Entry, EntryTerm, Evidence, Failure, Input, KeyCheck, Output, Rules,
+    Storage, StoredEntry, Timer, Verdict,
 };
 pub use reservation::{ASK_IN_PAUSE, reservation_life};
 pub use state::Hold;
+
+/// The name under which earlier releases export this type.
+pub type Look = KeyCheck;
 
 use self::state::{Proof, State};
 use super::{Mutant, Time};
@@ -53,7 +56,7 @@ impl Hold {
             Input::BeginPeriod(span) => self.begin_period(span, now),
             Input::PeriodUnused => self.period_ends = Some(now),
             Input::Verify => self.verify(now),
-            Input::Shorten(terms) => self.shorten(terms),
+            Input::Shorten(timeouts) => self.shorten(timeouts),
             Input::Timer(timer) if self.due(timer).is_none() => {}
             Input::Timer(Timer::Deadline) => self.fail(Failure::Deadline),
             Input::Timer(Timer::Ask) => self.ask(now),

@@ -1,17 +1,17 @@
 //! The reservation of one hold: an entry on the server that keeps others waiting while the holder's
 //! connection is down (section 6). At most one of its claims is under way.
 
-use super::io::{Claim, Look, Verdict};
+use super::io::{Claim, KeyCheck, Verdict};
 use crate::protocol::Time;
-use crate::protocol::terms::{Terms, drift_in};
+use crate::protocol::timeouts::{HoldTimeouts, drift_in};
 
 /// The time between two claims in a pause. A writer that has returned can end it early, and so can an operator.
 pub const ASK_IN_PAUSE: Time = Time::from_secs(1);
 
 /// Returns how long an entry lives, and how long a new master makes none. `overlap` is the time for
 /// which a replaced master may still answer its clients as the master.
-pub fn reservation_life(terms: Terms, overlap: Time) -> Time {
-    let life = terms.reap_after() + overlap;
+pub fn reservation_life(timeouts: HoldTimeouts, overlap: Time) -> Time {
+    let life = timeouts.reap_after() + overlap;
     life + drift_in(life)
 }
 
@@ -47,13 +47,13 @@ pub(super) const AT_ONCE: Turn = Turn::DueAt(Time::ZERO);
 /// What a reservation asks of the server.
 pub(super) enum Question {
     Claim(Claim),
-    Look,
+    CheckKeys,
 }
 
 impl Reservation {
     /// Returns the state after a claim from this time has succeeded.
-    pub(super) fn kept(sent: Time, terms: Terms) -> Self {
-        Self::Kept { confirmed: sent, renewal: Turn::DueAt(sent + renew_every(terms)) }
+    pub(super) fn kept(sent: Time, timeouts: HoldTimeouts) -> Self {
+        Self::Kept { confirmed: sent, renewal: Turn::DueAt(sent + renew_every(timeouts)) }
     }
 
     /// Returns the time at which the latest successful claim was sent, if the entry protects a grant.
@@ -67,11 +67,11 @@ impl Reservation {
     }
 
     /// Records the contender's grant.
-    pub(super) fn promote(&mut self, terms: Terms) {
+    pub(super) fn promote(&mut self, timeouts: HoldTimeouts) {
         *self = match *self {
             Self::Idle | Self::Removed => Self::Wanted(AT_ONCE),
             Self::Early(sent) => Self::Wanted(Turn::SentAt(sent)),
-            Self::Ready(sent) => Self::kept(sent, terms),
+            Self::Ready(sent) => Self::kept(sent, timeouts),
             other => other,
         };
     }
@@ -100,21 +100,23 @@ impl Reservation {
     }
 
     /// Handles the answer to a look. Only a claim decides, so any doubt leads to one.
-    pub(super) fn looked(&mut self, look: Look, again_at: Time) {
+    pub(super) fn looked(&mut self, look: KeyCheck, again_at: Time) {
         if let Self::Blocked(Turn::SentAt(_)) = self {
             *self = match look {
-                Look::Taken => Self::Blocked(Turn::DueAt(again_at)),
-                Look::Clear | Look::Unknown | Look::Forbidden | Look::Void => Self::Wanted(AT_ONCE),
+                KeyCheck::Taken => Self::Blocked(Turn::DueAt(again_at)),
+                KeyCheck::Clear | KeyCheck::Unknown | KeyCheck::Forbidden | KeyCheck::Void => {
+                    Self::Wanted(AT_ONCE)
+                }
             };
         }
     }
 
     /// Plans the next renewal after an answer that neither confirms the hold nor ends it.
-    pub(super) fn renew_again(&mut self, verdict: Verdict, terms: Terms, now: Time) {
+    pub(super) fn renew_again(&mut self, verdict: Verdict, timeouts: HoldTimeouts, now: Time) {
         if let Self::Kept { renewal, .. } = self {
             // A server that refuses may be loading its data, or moving the key.
             let pause =
-                if verdict == Verdict::Refused { renew_every(terms) / 8 } else { Time::ZERO };
+                if verdict == Verdict::Refused { renew_every(timeouts) / 8 } else { Time::ZERO };
             *renewal = Turn::DueAt(now + pause);
         }
     }
@@ -133,7 +135,7 @@ impl Reservation {
     pub(super) fn ask(&mut self, now: Time) -> Option<Question> {
         let (turn, question) = match self {
             Self::Wanted(turn) => (turn, Question::Claim(Claim::New)),
-            Self::Blocked(turn) => (turn, Question::Look),
+            Self::Blocked(turn) => (turn, Question::CheckKeys),
             Self::Kept { renewal, .. } => (renewal, Question::Claim(Claim::Renewal)),
             _ => return None,
         };
@@ -142,6 +144,6 @@ impl Reservation {
     }
 }
 
-fn renew_every(terms: Terms) -> Time {
-    terms.check_every().unwrap_or(terms.certain_for() / 4)
+fn renew_every(timeouts: HoldTimeouts) -> Time {
+    timeouts.check_every().unwrap_or(timeouts.certain_for() / 4)
 }

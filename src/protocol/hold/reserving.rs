@@ -3,7 +3,7 @@
 use super::io::{Claim, End, Failure, Output, Verdict};
 use super::reservation::{ASK_IN_PAUSE, AT_ONCE, Question, Reservation, Turn};
 use super::state::{Guard, Hold, State};
-use crate::protocol::{Mutant, Phase, Terms, Time};
+use crate::protocol::{HoldTimeouts, Mutant, Phase, Time};
 
 impl Hold {
     fn set_reservation(&mut self, reservation: Reservation) {
@@ -34,14 +34,14 @@ impl Hold {
     pub(super) fn ask(&mut self, now: Time) {
         let question = match &mut self.guard {
             Guard::Reserves(reserving) => reserving.reservation.ask(now),
-            Guard::Looks(lookout) => {
-                lookout.sent();
-                Some(Question::Look)
+            Guard::Looks(key_checks) => {
+                key_checks.sent();
+                Some(Question::CheckKeys)
             }
         };
         self.outputs.extend(question.map(|question| match question {
             Question::Claim(claim) => Output::Claim(claim),
-            Question::Look => Output::Look,
+            Question::CheckKeys => Output::CheckKeys,
         }));
     }
 
@@ -52,11 +52,11 @@ impl Hold {
         }
     }
 
-    pub(super) fn shorten(&mut self, terms: Terms) {
+    pub(super) fn shorten(&mut self, timeouts: HoldTimeouts) {
         if let Guard::Reserves(reserving) = &mut self.guard
-            && terms.certain_for() < self.rules.terms.certain_for()
+            && timeouts.certain_for() < self.rules.timeouts.certain_for()
         {
-            self.rules.terms = terms;
+            self.rules.timeouts = timeouts;
             reserving.reservation.hurry();
         }
     }
@@ -120,7 +120,7 @@ impl Hold {
             Verdict::Gone | Verdict::TooNew(_) => self.fail(Failure::Gone),
             Verdict::Skipped | Verdict::Void | Verdict::Refused => {
                 if let Guard::Reserves(reserving) = &mut self.guard {
-                    reserving.reservation.renew_again(verdict, self.rules.terms, now);
+                    reserving.reservation.renew_again(verdict, self.rules.timeouts, now);
                 }
             }
         }
@@ -129,7 +129,7 @@ impl Hold {
     /// Records that the server had the entry after this time.
     fn confirm(&mut self, sent: Time) {
         let Guard::Reserves(reserving) = &mut self.guard else { return };
-        reserving.reservation = Reservation::kept(sent, self.rules.terms);
+        reserving.reservation = Reservation::kept(sent, self.rules.timeouts);
         let drops_token = std::mem::take(&mut reserving.has_early_token)
             && !self.mutation.is(Mutant::KeepEarlyToken);
         match self.state {

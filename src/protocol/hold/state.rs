@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use super::deadline::Deadline;
-use super::io::{Look, Output, Rules, Timer};
-use super::lookout::{Lookout, next_look};
+use super::io::{KeyCheck, Output, Rules, Timer};
+use super::key_checks::{PendingKeyChecks, next_look};
 use super::reservation::{AT_ONCE, Reservation};
 use crate::protocol::{Mode, Mutant, Mutation, Phase, Time};
 
@@ -61,7 +61,7 @@ pub(super) enum Proof {
 /// How it respects the entries of other holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Guard {
-    Looks(Lookout),
+    Looks(PendingKeyChecks),
     Reserves(Reserving),
 }
 
@@ -97,7 +97,7 @@ impl Hold {
         let guard = if rules.reserves {
             Guard::reserving(Reservation::Idle)
         } else {
-            Guard::Looks(Lookout::NEW)
+            Guard::Looks(PendingKeyChecks::NEW)
         };
         Self {
             rules,
@@ -140,10 +140,11 @@ impl Hold {
         match (timer, self.guard) {
             (Timer::Deadline, _) => self.deadline().map(Deadline::at),
             (Timer::Ask, Guard::Reserves(Reserving { reservation, .. })) => reservation.due(),
-            (Timer::Ask, Guard::Looks(lookout)) => {
-                let is_blocked = self.phase == Phase::Held && lookout.result() == Some(Look::Taken);
+            (Timer::Ask, Guard::Looks(key_checks)) => {
+                let is_blocked =
+                    self.phase == Phase::Held && key_checks.result() == Some(KeyCheck::Taken);
                 // An answer from before the grant is asked for again at once.
-                let at = |since| self.next_look(since, lookout.answered_at);
+                let at = |since| self.next_look(since, key_checks.answered_at);
                 is_blocked.then(|| self.blocked_since.map_or(Time::ZERO, at))
             }
         }
@@ -170,7 +171,7 @@ impl Hold {
     /// Tells whether the contender's grant does not count yet. Other members take it for a holder all the same.
     pub fn is_withheld(&self) -> bool {
         let counts = match self.guard {
-            Guard::Looks(lookout) => lookout.result().is_some_and(|look| self.accepts(look)),
+            Guard::Looks(key_checks) => key_checks.result().is_some_and(|look| self.accepts(look)),
             Guard::Reserves(Reserving { reservation, .. }) => reservation.confirmed().is_some(),
         };
         self.phase == Phase::Held && !counts && !self.mutation.is(Mutant::GrantUnreserved)
@@ -228,8 +229,8 @@ impl Hold {
 
     /// Tells whether this other hold can have the contender's grant too, without a look of its own.
     pub fn vouches_for(&self, other: &Self) -> bool {
-        !matches!(self.guard, Guard::Looks(Lookout { latest: Look::Unknown, .. }))
-            || other.accepts(Look::Unknown)
+        !matches!(self.guard, Guard::Looks(PendingKeyChecks { latest: KeyCheck::Unknown, .. }))
+            || other.accepts(KeyCheck::Unknown)
     }
 
     /// Tells whether this other hold can follow without a join. It would not see a period that has begun since the last look.
@@ -241,11 +242,11 @@ impl Hold {
 
     /// Tells whether this answer lets a grant count. A lock without periods needs no keys, and has to work while the server
     /// cannot show them.
-    pub(super) fn accepts(&self, look: Look) -> bool {
+    pub(super) fn accepts(&self, look: KeyCheck) -> bool {
         match look {
-            Look::Clear | Look::Forbidden => true,
-            Look::Taken | Look::Void => false,
-            Look::Unknown => !self.rules.has_periods || self.mutation.is(Mutant::UnknownIsFree),
+            KeyCheck::Clear | KeyCheck::Forbidden => true,
+            KeyCheck::Taken | KeyCheck::Void => false,
+            KeyCheck::Unknown => !self.rules.has_periods || self.mutation.is(Mutant::UnknownIsFree),
         }
     }
 
@@ -258,7 +259,7 @@ impl Hold {
     }
 
     pub(super) fn deadline(&self) -> Option<Deadline> {
-        Some(Deadline::after(self.reservation()?.confirmed()?, self.rules.terms))
+        Some(Deadline::after(self.reservation()?.confirmed()?, self.rules.timeouts))
     }
 
     pub(super) fn next_look(&self, since: Time, answered: Time) -> Time {

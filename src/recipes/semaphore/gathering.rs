@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::demand::{Demand, PLAIN, SLOTS, is_taken};
+use super::config::{PLAIN, SLOTS, SemaphoreConfig, is_taken};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
@@ -24,41 +24,41 @@ struct OpenSlot {
 }
 
 impl Gathering {
-    pub(super) fn new(demand: &Demand, free: Vec<usize>) -> Self {
-        let used = (0..demand.permits()).filter(|slot| !free.contains(slot)).collect();
+    pub(super) fn new(config: &SemaphoreConfig, free: Vec<usize>) -> Self {
+        let used = (0..config.permits()).filter(|slot| !free.contains(slot)).collect();
         Self { open: Vec::new(), free, used }
     }
 
     /// Goes on. Returns the slots in their order when they are held. Fails when too few are left to wait for.
     pub(super) fn advance(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<Option<Vec<usize>>> {
         loop {
             let (mut held, mut expected, mut is_paused) = (Vec::new(), 0, false);
             for OpenSlot { slot, expected_by } in self.open.clone() {
-                match acquire(slot, demand, parts, limit) {
+                match acquire(slot, config, parts, limit) {
                     Ok(true) => held.push(slot),
                     Ok(false) if expected_by.is_none() => {}
                     Ok(false)
-                        if parts_of(slot, demand).any(|part| parts.progress(part).is_blocked()) =>
+                        if parts_of(slot, config).any(|part| parts.progress(part).is_blocked()) =>
                     {
                         is_paused |= parts.progress(SLOTS + slot).pause_ends.is_some();
                     }
                     Ok(false) => {
                         expected += usize::from(expected_by.is_some_and(|time| !parts.is_due(time)))
                     }
-                    Err(error) if is_taken(&error) && self.candidates() > demand.take() => {
-                        give_up(slot, demand, parts);
+                    Err(error) if is_taken(&error) && self.candidates() > config.take() => {
+                        give_up(slot, config, parts);
                         self.open.retain(|other| other.slot != slot);
                     }
                     Err(error) => return Err(error),
                 }
-                if held.len() == demand.take() {
+                if held.len() == config.take() {
                     for other in self.open.iter().filter(|other| !held.contains(&other.slot)) {
-                        give_up(other.slot, demand, parts);
+                        give_up(other.slot, config, parts);
                     }
                     held.sort_unstable();
                     return Ok(Some(held));
@@ -69,9 +69,9 @@ impl Gathering {
                 self.used.append(&mut self.free);
             }
             let (missing, before) =
-                (demand.take().saturating_sub(held.len() + expected), self.open.len());
+                (config.take().saturating_sub(held.len() + expected), self.open.len());
             if missing <= self.free.len() {
-                let expected_by = Some(parts.now() + demand.patience());
+                let expected_by = Some(parts.now() + config.patience());
                 self.open
                     .extend(self.free.drain(..missing).map(|slot| OpenSlot { slot, expected_by }));
             } else {
@@ -96,12 +96,20 @@ impl Gathering {
 }
 
 /// The parts that make a slot, in the order in which they are acquired.
-fn parts_of(slot: usize, demand: &Demand) -> impl DoubleEndedIterator<Item = usize> + use<> {
-    demand.shape.holds_plain_with(slot as u32).then_some(PLAIN).into_iter().chain([SLOTS + slot])
+fn parts_of(
+    slot: usize,
+    config: &SemaphoreConfig,
+) -> impl DoubleEndedIterator<Item = usize> + use<> {
+    config.shape.holds_plain_with(slot as u32).then_some(PLAIN).into_iter().chain([SLOTS + slot])
 }
 
-fn acquire(slot: usize, demand: &Demand, parts: &mut dyn Parts, limit: Limit) -> Result<bool> {
-    for part in parts_of(slot, demand) {
+fn acquire(
+    slot: usize,
+    config: &SemaphoreConfig,
+    parts: &mut dyn Parts,
+    limit: Limit,
+) -> Result<bool> {
+    for part in parts_of(slot, config) {
         if !limit.acquire(parts, part)? {
             return Ok(false);
         }
@@ -109,8 +117,8 @@ fn acquire(slot: usize, demand: &Demand, parts: &mut dyn Parts, limit: Limit) ->
     Ok(true)
 }
 
-fn give_up(slot: usize, demand: &Demand, parts: &mut dyn Parts) {
-    for part in parts_of(slot, demand).rev() {
+fn give_up(slot: usize, config: &SemaphoreConfig, parts: &mut dyn Parts) {
+    for part in parts_of(slot, config).rev() {
         parts.give_up(part);
     }
 }

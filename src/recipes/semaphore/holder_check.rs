@@ -6,10 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::census::{Counting, Scope};
-use super::demand::{Demand, SLOTS};
+use super::config::{SLOTS, SemaphoreConfig};
+use super::slot_count::{Counting, Scope};
 use crate::lock::driver::{ConnectionId, Limit, Parts};
-use crate::protocol::Terms;
+use crate::protocol::HoldTimeouts;
 
 /// The acquire keeps its permit from the program during the check. So that lasts only as long as a scan needs to leave a note,
 /// or to act on one: a fixed time, and some round trips.
@@ -32,17 +32,17 @@ impl HolderCheck {
     pub(super) fn new(
         part: usize,
         own: &[usize],
-        demand: &Demand,
+        config: &SemaphoreConfig,
         limit: Limit,
         now: Instant,
     ) -> Self {
         // A holder without a session timeout gets no note, so one check has to outlast its `unavailable_timeout`.
-        let time = limit.bounded(now + demand.patience() * 3).saturating_duration_since(now) / 2;
+        let time = limit.bounded(now + config.patience() * 3).saturating_duration_since(now) / 2;
         let mut counting = Counting::new(part, Scope { slots: true, ..Scope::default() });
         counting.is_of_crowd = true;
         Self {
             counting: Some(counting),
-            unanswered: (0..demand.permits()).filter(|slot| !own.contains(slot)).collect(),
+            unanswered: (0..config.permits()).filter(|slot| !own.contains(slot)).collect(),
             connection: None,
             begun: now,
             ends_at: now + time.min(LONGEST),
@@ -50,20 +50,20 @@ impl HolderCheck {
     }
 
     /// Goes on, and returns `true` when it has left all other slots. No failure here may cost the acquire its permit.
-    pub(super) fn advance(&mut self, demand: &Demand, parts: &mut dyn Parts) -> bool {
+    pub(super) fn advance(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) -> bool {
         let (limit, is_over) = (Limit::Until(self.ends_at), parts.is_due(self.ends_at));
         if let Some(counting) = &mut self.counting {
-            match counting.advance(demand, parts, limit) {
-                Ok(Some(census)) => self.unanswered.retain(|slot| !census.free.contains(slot)),
+            match counting.advance(config, parts, limit) {
+                Ok(Some(count)) => self.unanswered.retain(|slot| !count.free.contains(slot)),
                 Ok(None) => return is_over,
                 Err(_) => return true,
             }
             self.counting = None;
-            if let Terms::Session { .. } = demand.options.terms() {
+            if let HoldTimeouts::Session { .. } = config.options.timeouts() {
                 let round_trip = parts.now() - self.begun;
                 self.ends_at =
                     self.ends_at.min(self.begun + NOTE_TIME + round_trip * NOTE_ROUND_TRIPS);
-                return self.advance(demand, parts);
+                return self.advance(config, parts);
             }
         }
         self.unanswered.retain(|slot| {

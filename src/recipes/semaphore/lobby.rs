@@ -1,8 +1,8 @@
 //! While nobody waits, clients look for a free slot side by side. That stores nothing on the server.
 
-use super::census::{Census, Counting, Scope};
-use super::demand::{Demand, LOBBY};
+use super::config::{LOBBY, SemaphoreConfig};
 use super::queue::Entrance;
+use super::slot_count::{Counting, Scope, SlotCount};
 use super::trial::{Outcome, Trial};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
@@ -37,7 +37,7 @@ impl Lobby {
 
     pub(super) fn advance(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<Option<Exit>> {
@@ -45,9 +45,9 @@ impl Lobby {
         loop {
             match &mut self.step {
                 Step::Arriving => {
-                    let entries = demand.options.has_periods()
+                    let entries = config.options.has_periods()
                         || !self.tried.is_empty()
-                        || demand.repeats_refusal(limit, parts.now());
+                        || config.repeats_refusal(limit, parts.now());
                     let scope = Scope { slots: true, entries, sizes: self.has_counted_sizes };
                     self.step = Step::Counting(Counting::new(LOBBY, scope));
                 }
@@ -56,15 +56,15 @@ impl Lobby {
                     if !has_joined {
                         counting.postpone();
                     }
-                    let Some(census) = counting.advance(demand, parts, limit)? else {
+                    let Some(count) = counting.advance(config, parts, limit)? else {
                         return Ok(None);
                     };
-                    census.refuse_again(demand, limit, parts.now())?;
-                    if let Some(exit) = self.choose(census, demand, parts) {
+                    count.refuse_again(config, limit, parts.now())?;
+                    if let Some(exit) = self.choose(count, config, parts) {
                         return Ok(Some(exit));
                     }
                 }
-                Step::Trying(trial) => match trial.advance(demand, parts, limit)? {
+                Step::Trying(trial) => match trial.advance(config, parts, limit)? {
                     None => return Ok(None),
                     Some(Outcome::Held) => return Ok(Some(Exit::Seated(trial.slot))),
                     Some(Outcome::OtherSize) => {
@@ -80,10 +80,15 @@ impl Lobby {
     }
 
     /// Chooses the lowest slot at first. After that it chooses by chance, so that a crowd spreads.
-    fn choose(&mut self, census: Census, demand: &Demand, parts: &mut dyn Parts) -> Option<Exit> {
-        let Census { mut free, has_queue, has_members, has_own_size, other_size } = census;
+    fn choose(
+        &mut self,
+        count: SlotCount,
+        config: &SemaphoreConfig,
+        parts: &mut dyn Parts,
+    ) -> Option<Exit> {
+        let SlotCount { mut free, has_queue, has_members, has_own_size, other_size } = count;
         let needs_sizes =
-            has_members && !has_own_size && !demand.options.resizable && !self.has_counted_sizes;
+            has_members && !has_own_size && !config.options.resizable && !self.has_counted_sizes;
         free.retain(|slot| !self.tried.contains(slot));
         if has_queue || other_size.is_some() || free.is_empty() || self.tried.len() >= MOST_TRIES {
             let is_in_doubt = needs_sizes || other_size.is_some();

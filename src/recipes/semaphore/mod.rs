@@ -1,7 +1,6 @@
 //! Semaphores. Start with [`recipe`]. [`places`] is the kind for job queues. `docs/internals/recipes.md` has the rules.
 
-mod census;
-mod demand;
+mod config;
 mod gathering;
 mod holder_check;
 mod lobby;
@@ -11,5 +10,6 @@ pub(crate) mod places;
 mod queue;
 pub(crate) mod recipe;
 mod reservations;
+mod slot_count;
 mod trial;
 mod turn;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::demand::Demand;
+use super::config::SemaphoreConfig;
 use crate::connection::session::{Inquiry, Question, Response};
 use crate::lock::driver::{ConnectionId, Mailbox, Parts, Refused};
 use crate::protocol::Names;
@@ -32,31 +32,31 @@ pub(super) struct OfferQueue {
 }
 
 impl OfferQueue {
-    pub(super) fn new(demand: &Demand, connection: ConnectionId) -> Option<Self> {
-        Some(Self { lobby: Arc::new(Role::Lobby.under(&demand.plain).ok()?), connection })
+    pub(super) fn new(config: &SemaphoreConfig, connection: ConnectionId) -> Option<Self> {
+        Some(Self { lobby: Arc::new(Role::Lobby.under(&config.plain).ok()?), connection })
     }
 
     /// Has the slots of a release offered, of which this is the first. Some releases have all free slots offered, because not all
     /// holders make this call.
-    pub(super) fn pass(&self, slot: u32, demand: &Demand, parts: &mut dyn Parts) {
+    pub(super) fn pass(&self, slot: u32, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let is_for_all =
-            demand.take() > 1 || parts.random() as usize % demand.permits() < SLOTS_PER_RELEASE;
+            config.take() > 1 || parts.random() as usize % config.permits() < SLOTS_PER_RELEASE;
         self.tell(
             if is_for_all { OfferStep::Serve(0) } else { OfferStep::Pass(slot) },
-            demand,
+            config,
             parts,
         );
     }
 
-    fn question(&self, step: OfferStep, demand: &Demand) -> Question {
-        Question::Offers { lobby: self.lobby.clone(), permits: demand.shape.slots(), step }
+    fn question(&self, step: OfferStep, config: &SemaphoreConfig) -> Question {
+        Question::Offers { lobby: self.lobby.clone(), permits: config.shape.slots(), step }
     }
 
-    pub(super) fn tell(&self, step: OfferStep, demand: &Demand, parts: &mut dyn Parts) {
-        let question = self.question(step, demand);
+    pub(super) fn tell(&self, step: OfferStep, config: &SemaphoreConfig, parts: &mut dyn Parts) {
+        let question = self.question(step, config);
         parts.send(
             self.connection,
-            Inquiry { gate: demand.plain.clone(), question, inquirer: None },
+            Inquiry { gate: config.plain.clone(), question, inquirer: None },
         );
     }
 }
@@ -101,17 +101,17 @@ struct Ticket {
 }
 
 impl Offers {
-    pub(super) fn new(takes_offers: bool, demand: &Demand, now: Instant) -> Self {
+    pub(super) fn new(takes_offers: bool, config: &SemaphoreConfig, now: Instant) -> Self {
         // A single permit has nothing to be handed out side by side.
-        let is_off = demand.permits() == 1 && !demand.options.resizable
-            || demand.refusals.has(&Refused::Offers, now);
+        let is_off = config.permits() == 1 && !config.options.resizable
+            || config.refusals.has(&Refused::Offers, now);
         Self {
             takes_offers,
             is_off,
             ticket: None,
             lost: 0,
             draws_at: now,
-            calls_left: demand.permits().min(FIRST_CALLS),
+            calls_left: config.permits().min(FIRST_CALLS),
             declined: 0,
             has_to_check: false,
         }
@@ -119,19 +119,19 @@ impl Offers {
 
     /// Reads the news, and makes the call that is due. `gate` is the part whose connection it uses. The holder of the gate
     /// `is_eager`, and so is an acquire that does not wait.
-    pub(super) fn attend(
+    pub(super) fn poll(
         &mut self,
         gate: usize,
         is_eager: bool,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
     ) {
-        self.read(demand, parts);
+        self.read(config, parts);
         let connection =
             if self.is_off || !parts.is_due(self.draws_at) { None } else { parts.connection(gate) };
         if connection != self.ticket.as_ref().map(|ticket| ticket.queue.connection) {
-            self.leave(false, demand, parts);
-            self.ticket = connection.and_then(|connection| Ticket::draw(demand, parts, connection));
+            self.leave(false, config, parts);
+            self.ticket = connection.and_then(|connection| Ticket::draw(config, parts, connection));
         }
         let Some(ticket) = &mut self.ticket else { return };
         let Some((number, answered_at)) = ticket.number.zip(ticket.answered_at) else { return };
@@ -140,7 +140,7 @@ impl Offers {
                 ticket.enters_at = None;
                 ticket.call(
                     OfferStep::Enter { ticket: number, takes_offers: self.takes_offers },
-                    demand,
+                    config,
                     parts,
                 );
             }
@@ -153,17 +153,17 @@ impl Offers {
             };
             if parts.is_due(answered_at + gap) {
                 self.calls_left -= usize::from(is_eager);
-                ticket.call(OfferStep::Serve(number), demand, parts);
+                ticket.call(OfferStep::Serve(number), config, parts);
             }
         }
     }
 
-    fn read(&mut self, demand: &Demand, parts: &mut dyn Parts) {
+    fn read(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let (Some(ticket), now) = (&mut self.ticket, parts.now()) else { return };
         while let Some(response) = ticket.mailbox.take() {
             match response {
                 Response::Offers(OfferNews::Offer(slot)) => {
-                    ticket.offer = ticket.offer.or((slot < demand.permits()).then_some(slot));
+                    ticket.offer = ticket.offer.or((slot < config.permits()).then_some(slot));
                 }
                 Response::Offers(OfferNews::Drawn(number)) => {
                     (ticket.number, ticket.answered_at, ticket.enters_at) =
@@ -184,13 +184,13 @@ impl Offers {
                     }
                 }
                 Response::Offers(OfferNews::Forbidden) => {
-                    demand.refusals.note(Refused::Offers, now, now + FORBIDDEN_FOR);
+                    config.refusals.note(Refused::Offers, now, now + FORBIDDEN_FOR);
                     self.is_off = true;
                 }
                 _ => {
                     self.draws_at = now + back_off(OTHERS_CALL_EVERY, self.lost);
                     self.lost += 1;
-                    return self.leave(false, demand, parts);
+                    return self.leave(false, config, parts);
                 }
             }
         }
@@ -223,14 +223,14 @@ impl Offers {
     pub(super) fn show_blocked(
         &mut self,
         is_blocked: bool,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
     ) {
         if let Some(Ticket { queue, number: Some(ticket), is_blocked: shown, .. }) =
             &mut self.ticket
             && std::mem::replace(shown, is_blocked) != is_blocked
         {
-            queue.tell(OfferStep::Block { ticket: *ticket, is_blocked }, demand, parts);
+            queue.tell(OfferStep::Block { ticket: *ticket, is_blocked }, config, parts);
         }
     }
 
@@ -252,21 +252,26 @@ impl Offers {
     }
 
     /// Takes no more offers, and keeps its place.
-    pub(super) fn refrain(&mut self, demand: &Demand, parts: &mut dyn Parts) {
+    pub(super) fn refrain(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         if std::mem::take(&mut self.takes_offers)
             && let Some(Ticket { queue, number: Some(number), .. }) = &self.ticket
         {
-            queue.tell(OfferStep::Refrain(*number), demand, parts);
+            queue.tell(OfferStep::Refrain(*number), config, parts);
         }
     }
 
     /// Gives up the ticket. If it `has_blocked` slots or later waiters, the free slots are offered to those.
-    pub(super) fn leave(&mut self, has_blocked: bool, demand: &Demand, parts: &mut dyn Parts) {
-        self.show_blocked(false, demand, parts);
+    pub(super) fn leave(
+        &mut self,
+        has_blocked: bool,
+        config: &SemaphoreConfig,
+        parts: &mut dyn Parts,
+    ) {
+        self.show_blocked(false, config, parts);
         let Some(Ticket { queue, number: Some(number), .. }) = self.ticket.take() else { return };
-        queue.tell(OfferStep::Leave(number), demand, parts);
+        queue.tell(OfferStep::Leave(number), config, parts);
         if has_blocked {
-            queue.tell(OfferStep::Serve(0), demand, parts);
+            queue.tell(OfferStep::Serve(0), config, parts);
         }
     }
 }
@@ -277,9 +282,13 @@ fn back_off(unit: Duration, failures: u32) -> Duration {
 }
 
 impl Ticket {
-    fn draw(demand: &Demand, parts: &mut dyn Parts, connection: ConnectionId) -> Option<Self> {
+    fn draw(
+        config: &SemaphoreConfig,
+        parts: &mut dyn Parts,
+        connection: ConnectionId,
+    ) -> Option<Self> {
         let (queue, mailbox) =
-            (OfferQueue::new(demand, connection)?, Mailbox::new(parts, connection));
+            (OfferQueue::new(config, connection)?, Mailbox::new(parts, connection));
         let (number, answered_at, enters_at, offer) = Default::default();
         let mut ticket = Self {
             queue,
@@ -294,12 +303,12 @@ impl Ticket {
             is_behind_blocked: false,
             is_blocked: false,
         };
-        ticket.call(OfferStep::Draw, demand, parts);
+        ticket.call(OfferStep::Draw, config, parts);
         Some(ticket)
     }
 
-    fn call(&mut self, step: OfferStep, demand: &Demand, parts: &mut dyn Parts) {
+    fn call(&mut self, step: OfferStep, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         self.answered_at = None;
-        self.mailbox.ask(parts, &demand.plain, self.queue.question(step, demand));
+        self.mailbox.ask(parts, &config.plain, self.queue.question(step, config));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::demand::Demand;
+use super::config::SemaphoreConfig;
 use crate::lock::state::MOST_PAUSES;
 
 /// Reports of the end of one pause differ by less than this.
@@ -26,7 +26,7 @@ impl Pauses {
     }
 
     /// Returns when the attempt begins again after a failure, if it does.
-    pub(super) fn retry_at(&self, demand: &Demand, now: Instant) -> Option<Instant> {
-        (now < self.latest_end? + demand.patience() * AFTER_PAUSE).then_some(now + RETRY_EVERY)
+    pub(super) fn retry_at(&self, config: &SemaphoreConfig, now: Instant) -> Option<Instant> {
+        (now < self.latest_end? + config.patience() * AFTER_PAUSE).then_some(now + RETRY_EVERY)
     }
 }

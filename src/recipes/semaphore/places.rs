@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use super::census::{Counting, Scope};
-use super::demand::{Demand, SIZE};
+use super::config::{SIZE, SemaphoreConfig};
 use super::gathering::Gathering;
+use super::slot_count::{Counting, Scope};
 use crate::api::{Client, Lock};
 use crate::base::error::Result;
 use crate::base::options::LockOptions;
@@ -40,14 +40,14 @@ pub fn plan(
     options: LockOptions,
     refusals: Arc<Refusals>,
 ) -> Result<Plan> {
-    let demand = Demand::new(name, Shape::Places(places), plain, options, refusals)?;
-    demand.options.check()?;
-    let recipe = Places { demand: demand.clone(), step: Step::Arriving };
-    Ok(Plan::new(recipe, move |part| demand.part(part)))
+    let config = SemaphoreConfig::new(name, Shape::Places(places), plain, options, refusals)?;
+    config.options.check()?;
+    let recipe = Places { config: config.clone(), step: Step::Arriving };
+    Ok(Plan::new(recipe, move |part| config.part(part)))
 }
 
 struct Places {
-    demand: Arc<Demand>,
+    config: Arc<SemaphoreConfig>,
     step: Step,
 }
 
@@ -64,44 +64,44 @@ impl Recipe for Places {
 
     fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
         let slot =
-            self.search(parts, limit).map_err(|error| self.demand.fail(error, parts.now()))?;
+            self.search(parts, limit).map_err(|error| self.config.fail(error, parts.now()))?;
         Ok(slot.map(|slot| Granted {
-            main: Some(self.demand.main_part(slot)),
-            slots: Vec::from_iter(self.demand.shape.size().map(|_| slot as u32)),
+            main: Some(self.config.main_part(slot)),
+            slots: Vec::from_iter(self.config.shape.size().map(|_| slot as u32)),
         }))
     }
 }
 
 impl Places {
     fn search(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<usize>> {
-        let demand = &*self.demand;
+        let config = &*self.config;
         loop {
             self.step = match &mut self.step {
-                Step::Arriving if demand.shape.size().is_none() => {
-                    Step::Gathering(Gathering::new(demand, Vec::new()))
+                Step::Arriving if config.shape.size().is_none() => {
+                    Step::Gathering(Gathering::new(config, Vec::new()))
                 }
                 Step::Arriving if !limit.acquire(parts, SIZE)? => return Ok(None),
                 Step::Arriving => {
                     let entries =
-                        demand.options.has_periods() || demand.repeats_refusal(limit, parts.now());
+                        config.options.has_periods() || config.repeats_refusal(limit, parts.now());
                     Step::Counting(Counting::new(
                         SIZE,
                         Scope { slots: true, entries, sizes: false },
                     ))
                 }
                 Step::Counting(counting) => {
-                    let Some(mut census) = counting.advance(demand, parts, limit)? else {
+                    let Some(mut count) = counting.advance(config, parts, limit)? else {
                         return Ok(None);
                     };
-                    census.refuse_again(demand, limit, parts.now())?;
+                    count.refuse_again(config, limit, parts.now())?;
                     // It prefers the lowest slot. After that it chooses by chance, so that a crowd spreads.
-                    if let [_, rest @ ..] = &mut census.free[..] {
+                    if let [_, rest @ ..] = &mut count.free[..] {
                         rest.rotate_left(parts.random() as usize % rest.len().max(1));
                     }
-                    Step::Gathering(Gathering::new(demand, census.free))
+                    Step::Gathering(Gathering::new(config, count.free))
                 }
                 Step::Gathering(gathering) => {
-                    return Ok(gathering.advance(demand, parts, limit)?.map(|held| held[0]));
+                    return Ok(gathering.advance(config, parts, limit)?.map(|held| held[0]));
                 }
             };
         }

@@ -3,12 +3,12 @@
 
 use std::time::Instant;
 
-use super::census::{Census, Counting, Scope};
-use super::demand::{BUSY_GATE, Demand, PLAIN, SIZE, SLOTS};
+use super::config::{BUSY_GATE, PLAIN, SIZE, SLOTS, SemaphoreConfig};
 use super::gathering::Gathering;
 use super::holder_check::HolderCheck;
 use super::offers::{OfferQueue, Offers};
 use super::reservations::Reservations;
+use super::slot_count::{Counting, Scope, SlotCount};
 use super::trial::{Outcome, SizeCheck, Trial};
 use super::turn::Turn;
 use crate::base::error::{Error, Result, Status};
@@ -63,20 +63,25 @@ enum Step {
 }
 
 impl Queue {
-    pub(super) fn new(entrance: Entrance, demand: &Demand, limit: Limit, now: Instant) -> Self {
+    pub(super) fn new(
+        entrance: Entrance,
+        config: &SemaphoreConfig,
+        limit: Limit,
+        now: Instant,
+    ) -> Self {
         let takes_offers = entrance == Entrance::ForOffers;
         Self {
             refusable_at: if entrance == Entrance::AfterYielding {
-                now + demand.patience()
+                now + config.patience()
             } else {
                 now
             },
             step: Step::Waiting,
-            offers: Offers::new(takes_offers, demand, now),
-            needs_ticket: takes_offers && !demand.is_try(limit),
+            offers: Offers::new(takes_offers, config, now),
+            needs_ticket: takes_offers && !config.is_try(limit),
             had_ticket: false,
             turn: None,
-            reservations: demand.options.reconnect.then(Reservations::default),
+            reservations: config.options.reconnect.then(Reservations::default),
             offered_by: None,
             size: SizeCheck::Joining,
             has_met_holders: false,
@@ -87,12 +92,12 @@ impl Queue {
     /// Goes on, and returns the slots when they are held.
     pub(super) fn advance(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<Option<Vec<usize>>> {
         while let Some(step) =
-            self.next(demand, parts, limit).map_err(|error| self.explain(error, parts))?
+            self.next(config, parts, limit).map_err(|error| self.explain(error, parts))?
         {
             self.step = step;
         }
@@ -101,14 +106,14 @@ impl Queue {
     }
 
     /// Gives up the gate and the ticket.
-    pub(super) fn leave(&mut self, demand: &Demand, parts: &mut dyn Parts) {
+    pub(super) fn leave(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let has_blocked = match self.step {
             Step::Waiting => self.offers.offer().is_some(),
             Step::Done(_) => false,
             _ => true,
         };
         self.had_ticket |= self.offers.has_ticket();
-        self.offers.leave(has_blocked, demand, parts);
+        self.offers.leave(has_blocked, config, parts);
         parts.give_up(self.gate());
     }
 
@@ -118,9 +123,13 @@ impl Queue {
     }
 
     /// The end of a new master's pause that it has met.
-    pub(super) fn pause_ends(&self, demand: &Demand, parts: &dyn Parts) -> Option<Instant> {
+    pub(super) fn pause_ends(
+        &self,
+        config: &SemaphoreConfig,
+        parts: &dyn Parts,
+    ) -> Option<Instant> {
         let at_gate = self.reservations.as_ref()?.pause_ends();
-        (0..demand.permits()).find_map(|slot| parts.progress(SLOTS + slot).pause_ends).or(at_gate)
+        (0..config.permits()).find_map(|slot| parts.progress(SLOTS + slot).pause_ends).or(at_gate)
     }
 
     fn gate(&self) -> usize {
@@ -130,23 +139,23 @@ impl Queue {
     /// The next step, if the present one is done.
     fn next(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<Option<Step>> {
         let is_queued = !matches!(self.step, Step::Seated(_) | Step::Done(_));
         let holds_gate = is_queued && self.acquire_gate(parts, limit)?;
         if is_queued && self.needs_ticket {
-            self.offers.attend(self.gate(), holds_gate || demand.is_try(limit), demand, parts);
+            self.offers.poll(self.gate(), holds_gate || config.is_try(limit), config, parts);
         }
         if let Step::Gathering(_) | Step::Seated(_) = self.step {
-            self.size.advance(false, demand, parts, limit)?;
+            self.size.advance(false, config, parts, limit)?;
         }
         Ok(match (&mut self.step, &self.size) {
-            // The census at the gate decides who is wrong.
+            // The count at the gate decides who is wrong.
             (_, SizeCheck::Disputed) => {
                 parts.give_up_from(SIZE);
-                self.offers.show_blocked(false, demand, parts);
+                self.offers.show_blocked(false, config, parts);
                 self.size = SizeCheck::Joining;
                 Some(Step::Waiting)
             }
@@ -154,38 +163,38 @@ impl Queue {
                 Some(slot) if self.offers.takes_offers() => {
                     Some(Step::Offered(Trial::new(slot, false)))
                 }
-                _ if holds_gate => self.lead(demand, parts, limit),
-                _ => match self.check_slots(demand, parts, limit) {
+                _ if holds_gate => self.lead(config, parts, limit),
+                _ => match self.check_slots(config, parts, limit) {
                     Some(check) => Some(Step::Checking(check)),
-                    None => self.follow(demand, parts)?,
+                    None => self.follow(config, parts)?,
                 },
             },
             (Step::Checking(check), _) => {
                 let has_offer = self.offers.takes_offers() && self.offers.offer().is_some();
-                let is_over = holds_gate || has_offer || check.advance(demand, parts);
+                let is_over = holds_gate || has_offer || check.advance(config, parts);
                 let connection = check.connection;
-                (is_over || self.follow(demand, parts)?.is_some())
-                    .then(|| self.end_check(connection, demand, parts))
+                (is_over || self.follow(config, parts)?.is_some())
+                    .then(|| self.end_check(connection, config, parts))
             }
-            (Step::Offered(trial), _) => trial.advance(demand, parts, limit)?.map(|outcome| {
+            (Step::Offered(trial), _) => trial.advance(config, parts, limit)?.map(|outcome| {
                 match outcome {
                     Outcome::Held => return Step::Done(vec![trial.slot]),
                     Outcome::Taken => self.offers.decline(parts.now()),
-                    Outcome::OtherSize => self.offers.refrain(demand, parts),
+                    Outcome::OtherSize => self.offers.refrain(config, parts),
                 }
                 Step::Waiting
             }),
-            (Step::Counting(counting), _) => match counting.advance(demand, parts, limit)? {
-                Some(census) => Some(self.gather(census, demand, limit, parts.now())?),
+            (Step::Counting(counting), _) => match counting.advance(config, parts, limit)? {
+                Some(count) => Some(self.gather(count, config, limit, parts.now())?),
                 None => None,
             },
             (Step::Gathering(gathering), _) => {
-                let slots = gathering.advance(demand, parts, limit)?;
-                let left = demand.permits() - gathering.queued(parts);
+                let slots = gathering.advance(config, parts, limit)?;
+                let left = config.permits() - gathering.queued(parts);
                 self.has_met_holders |= left == 0;
                 // Otherwise later waiters see by a count that no slot is free.
-                if demand.take() > 1 || demand.options.resizable {
-                    self.offers.show_blocked(left < demand.take(), demand, parts);
+                if config.take() > 1 || config.options.resizable {
+                    self.offers.show_blocked(left < config.take(), config, parts);
                 }
                 slots.map(Step::Seated)
             }
@@ -193,7 +202,7 @@ impl Queue {
             (Step::Seated(_), SizeCheck::Joining) | (Step::Done(_), _) => None,
             (Step::Seated(slots), size) => {
                 let done = matches!(size, SizeCheck::Agreed).then(|| Step::Done(slots.clone()));
-                self.leave(demand, parts);
+                self.leave(config, parts);
                 done
             }
         })
@@ -213,13 +222,13 @@ impl Queue {
     }
 
     /// Waits while another client holds the gate.
-    fn follow(&mut self, demand: &Demand, parts: &mut dyn Parts) -> Result<Option<Step>> {
+    fn follow(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) -> Result<Option<Step>> {
         let gate = self.gate();
         if let Some(reservations) = &mut self.reservations {
-            reservations.attend(gate, demand, parts);
+            reservations.poll(gate, config, parts);
         }
         let has_to_wait = match &mut self.turn {
-            Some(turn) => turn.wait(&self.offers, self.reservations.as_mut(), demand, parts)?,
+            Some(turn) => turn.wait(&self.offers, self.reservations.as_mut(), config, parts)?,
             None => parts.progress(gate).is_queued,
         };
         let draws_now = has_to_wait && !std::mem::replace(&mut self.needs_ticket, true);
@@ -230,18 +239,18 @@ impl Queue {
     /// of the check, their times to be reaped run side by side, and not one after the other.
     fn check_slots(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Option<HolderCheck> {
         let since = parts.progress(self.gate()).scans_since?;
         // A check can end before it has left its notes. So it is repeated, ever less often.
         let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
-        if demand.is_try(limit) || !parts.is_due(since + (latest * 4).max(demand.patience() / 2)) {
+        if config.is_try(limit) || !parts.is_due(since + (latest * 4).max(config.patience() / 2)) {
             return None;
         }
         self.checked_at = Some(parts.now());
-        Some(HolderCheck::new(self.gate(), &[], demand, limit, parts.now()))
+        Some(HolderCheck::new(self.gate(), &[], config, limit, parts.now()))
     }
 
     /// Leaves the slots. Those that were released meanwhile have not looked free, so it has them offered. On their own
@@ -249,52 +258,57 @@ impl Queue {
     fn end_check(
         &self,
         connection: Option<ConnectionId>,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
     ) -> Step {
         parts.give_up_from(SLOTS);
         if self.offers.has_ticket()
             && let Some(queue) =
-                connection.and_then(|connection| OfferQueue::new(demand, connection))
+                connection.and_then(|connection| OfferQueue::new(config, connection))
         {
-            queue.tell(OfferStep::Serve(0), demand, parts);
+            queue.tell(OfferStep::Serve(0), config, parts);
         }
         Step::Waiting
     }
 
     /// Decides when the holder of the gate stops waiting for an offer. Only at the slots does it find silent holders, so a short
     /// acquire spends most of its time there.
-    fn lead(&mut self, demand: &Demand, parts: &mut dyn Parts, limit: Limit) -> Option<Step> {
+    fn lead(
+        &mut self,
+        config: &SemaphoreConfig,
+        parts: &mut dyn Parts,
+        limit: Limit,
+    ) -> Option<Step> {
         let now = parts.now();
-        let time = limit.bounded(now + demand.patience() * 4).saturating_duration_since(now) / 4;
+        let time = limit.bounded(now + config.patience() * 4).saturating_duration_since(now) / 4;
         let offered_by = *self.offered_by.get_or_insert(now + time);
-        let is_refused = demand.is_try(limit) && self.offers.is_full();
+        let is_refused = config.is_try(limit) && self.offers.is_full();
         if self.offers.is_promising() && !is_refused && !parts.is_due(offered_by) {
             return None;
         }
-        self.offers.refrain(demand, parts);
-        let scope = Scope { slots: true, entries: true, sizes: !demand.options.resizable };
+        self.offers.refrain(config, parts);
+        let scope = Scope { slots: true, entries: true, sizes: !config.options.resizable };
         Some(Step::Counting(Counting::new(self.gate(), scope)))
     }
 
     fn gather(
         &mut self,
-        mut census: Census,
-        demand: &Demand,
+        mut count: SlotCount,
+        config: &SemaphoreConfig,
         limit: Limit,
         now: Instant,
     ) -> Result<Step> {
-        if let Some(other) = census.other_size {
-            let (name, own) = (&demand.name, demand.permits());
+        if let Some(other) = count.other_size {
+            let (name, own) = (&config.name, config.permits());
             return Err(Error::invalid(format!(
                 "semaphore {name:?} has {other} permits for its holders, but {own} here"
             )));
         }
-        census.refuse_again(demand, limit, now)?;
-        self.needs_ticket |= census.free.len() < demand.take() && !demand.is_try(limit);
+        count.refuse_again(config, limit, now)?;
+        self.needs_ticket |= count.free.len() < config.take() && !config.is_try(limit);
         // An offer may have crossed the count. The other free slots are then probably offered to others.
-        census.free.sort_by_key(|slot| Some(*slot) != self.offers.offer());
-        Ok(Step::Gathering(Gathering::new(demand, census.free)))
+        count.free.sort_by_key(|slot| Some(*slot) != self.offers.offer());
+        Ok(Step::Gathering(Gathering::new(config, count.free)))
     }
 
     /// Names the pause, if that is why the time is up.

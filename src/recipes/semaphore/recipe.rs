@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::demand::{Demand, LOBBY, SIZE};
+use super::config::{LOBBY, SIZE, SemaphoreConfig};
 use super::holder_check::HolderCheck;
 use super::lobby::{Exit, Lobby};
 use super::offers::OfferQueue;
@@ -50,15 +50,15 @@ pub fn plan(
     options: LockOptions,
     refusals: Arc<Refusals>,
 ) -> Result<Plan> {
-    let demand = Demand::new(name, Shape::Semaphore(permits), gate, options, refusals)?;
-    Role::Size(Shape::Semaphore(MAX_PERMITS)).under(&demand.plain).map_err(Error::invalid)?;
-    demand.options.check_fencing()?;
-    let recipe = Semaphore { demand: demand.clone(), step: Step::Idle, pauses: Pauses::default() };
-    Ok(Plan::new(recipe, move |part| demand.part(part)))
+    let config = SemaphoreConfig::new(name, Shape::Semaphore(permits), gate, options, refusals)?;
+    Role::Size(Shape::Semaphore(MAX_PERMITS)).under(&config.plain).map_err(Error::invalid)?;
+    config.options.check_fencing()?;
+    let recipe = Semaphore { config: config.clone(), step: Step::Idle, pauses: Pauses::default() };
+    Ok(Plan::new(recipe, move |part| config.part(part)))
 }
 
 struct Semaphore {
-    demand: Arc<Demand>,
+    config: Arc<SemaphoreConfig>,
     step: Step,
     pauses: Pauses,
 }
@@ -86,19 +86,19 @@ impl Recipe for Semaphore {
         if limit == Limit::Once && self.retries(found.as_ref().err(), parts) {
             return Ok(None);
         }
-        let slots = found.map_err(|error| self.demand.fail(error, parts.now()))?;
+        let slots = found.map_err(|error| self.config.fail(error, parts.now()))?;
         let Some(slots) = slots else { return Ok(None) };
-        let main = self.demand.main_part(slots[0]);
+        let main = self.config.main_part(slots[0]);
         parts.give_up(LOBBY);
         let has_checked = matches!(self.step, Step::Checking(..));
         // On the connection of the slot, the call cannot overtake the release.
         if (self.leave(parts) || has_checked)
             && let Some(connection) = parts.connection(main)
-            && let Some(offers) = OfferQueue::new(&self.demand, connection)
+            && let Some(offers) = OfferQueue::new(&self.config, connection)
         {
             // Slots that were released during the check have not looked free.
             if has_checked {
-                offers.tell(OfferStep::Serve(0), &self.demand, parts);
+                offers.tell(OfferStep::Serve(0), &self.config, parts);
             }
             self.step = Step::Holding(offers, slots[0] as u32);
         }
@@ -110,7 +110,7 @@ impl Recipe for Semaphore {
 
     fn released(&mut self, parts: &mut dyn Parts) {
         if let Step::Holding(offers, slot) = &self.step {
-            offers.pass(*slot, &self.demand, parts);
+            offers.pass(*slot, &self.config, parts);
         }
     }
 }
@@ -121,16 +121,16 @@ impl Semaphore {
         let Step::Queue(mut queue) = std::mem::replace(&mut self.step, Step::Idle) else {
             return false;
         };
-        queue.leave(&self.demand, parts);
+        queue.leave(&self.config, parts);
         queue.had_ticket
     }
 
     /// Lets a single attempt begin again if the server fails it around a pause. Returns whether it does.
     fn retries(&mut self, error: Option<&Error>, parts: &mut dyn Parts) -> bool {
         if let Step::Queue(queue) = &self.step {
-            self.pauses.note(queue.pause_ends(&self.demand, parts));
+            self.pauses.note(queue.pause_ends(&self.config, parts));
         }
-        let Some(time) = self.pauses.retry_at(&self.demand, parts.now()) else { return false };
+        let Some(time) = self.pauses.retry_at(&self.config, parts.now()) else { return false };
         let has_failed =
             parts.loss().is_some() || error.is_some_and(|error| is_passing(error.status()));
         if has_failed {
@@ -143,11 +143,11 @@ impl Semaphore {
     }
 
     fn search(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Vec<usize>>> {
-        let (demand, now) = (&*self.demand, parts.now());
-        let queue = |entrance| Step::Queue(Box::new(Queue::new(entrance, demand, limit, now)));
+        let (config, now) = (&*self.config, parts.now());
+        let queue = |entrance| Step::Queue(Box::new(Queue::new(entrance, config, limit, now)));
         loop {
             self.step = match &mut self.step {
-                Step::Lobby(lobby) => match lobby.advance(demand, parts, limit)? {
+                Step::Lobby(lobby) => match lobby.advance(config, parts, limit)? {
                     None => return Ok(None),
                     Some(Exit::Seated(slot)) => return Ok(Some(vec![slot])),
                     Some(Exit::Queued(entrance)) => {
@@ -155,21 +155,21 @@ impl Semaphore {
                         queue(entrance)
                     }
                 },
-                Step::Queue(queue) => match queue.advance(demand, parts, limit)? {
-                    Some(slots) if queue.has_to_check() && !demand.is_try(limit) => {
-                        queue.leave(demand, parts);
+                Step::Queue(queue) => match queue.advance(config, parts, limit)? {
+                    Some(slots) if queue.has_to_check() && !config.is_try(limit) => {
+                        queue.leave(config, parts);
                         Step::Checking(
-                            Box::new(HolderCheck::new(SIZE, &slots, demand, limit, now)),
+                            Box::new(HolderCheck::new(SIZE, &slots, config, limit, now)),
                             slots,
                         )
                     }
                     slots => return Ok(slots),
                 },
                 Step::Checking(check, slots) => {
-                    return Ok(check.advance(demand, parts).then(|| slots.clone()));
+                    return Ok(check.advance(config, parts).then(|| slots.clone()));
                 }
                 Step::Resting(until) if !parts.is_due(*until) => return Ok(None),
-                _ if demand.take() > 1 => queue(Entrance::WithoutOffers),
+                _ if config.take() > 1 => queue(Entrance::WithoutOffers),
                 _ => Step::Lobby(Lobby::new()),
             };
         }

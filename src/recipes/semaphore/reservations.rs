@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::demand::Demand;
+use super::config::SemaphoreConfig;
 use crate::base::error::Error;
 use crate::connection::session::{Question, Response};
 use crate::lock::driver::{Mailbox, Parts};
@@ -34,7 +34,7 @@ struct Answer {
 
 impl Reservations {
     /// Reads an answer, and asks again when that is due. `gate` is the part that waits.
-    pub(super) fn attend(&mut self, gate: usize, demand: &Demand, parts: &mut dyn Parts) {
+    pub(super) fn poll(&mut self, gate: usize, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let response = self.mailbox.as_ref().and_then(Mailbox::take);
         if let Some((asked, Response::Holders(holders))) = self.asked.zip(response) {
             if let Some(time) = holders.longest {
@@ -46,26 +46,26 @@ impl Reservations {
                 Some(parts.now() + holders.pause)
             };
             self.latest =
-                Some(Answer { asked, is_full: holders.held >= demand.permits(), pause_ends });
+                Some(Answer { asked, is_full: holders.held >= config.permits(), pause_ends });
             self.pause(gate, parts);
         }
         let gap = EVERY.saturating_mul(
             u32::try_from(parts.progress(gate).ahead / WAITERS + 1).unwrap_or(u32::MAX),
         );
         if self.asked.is_none_or(|asked| parts.is_due(asked + gap)) {
-            self.ask(gate, demand, parts);
+            self.ask(gate, config, parts);
             parts.wake_at(parts.now() + gap);
         }
     }
 
-    fn ask(&mut self, gate: usize, demand: &Demand, parts: &mut dyn Parts) {
+    fn ask(&mut self, gate: usize, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         if let Some(connection) = parts.connection(gate)
-            && let Ok(slots) = slots_under(&demand.plain, demand.shape.slots())
+            && let Ok(slots) = slots_under(&config.plain, config.shape.slots())
         {
             self.asked = Some(parts.now());
             self.mailbox.insert(Mailbox::new(parts, connection)).ask(
                 parts,
-                &demand.plain,
+                &config.plain,
                 Question::Holders(slots),
             );
         }
@@ -77,17 +77,17 @@ impl Reservations {
         &mut self,
         is_crowded: bool,
         gate: usize,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
     ) -> bool {
-        let (now, patience) = (parts.now(), demand.patience() * 2);
+        let (now, patience) = (parts.now(), config.patience() * 2);
         if !is_crowded {
             self.crowded_since = None;
             return false;
         }
         let since = *self.crowded_since.get_or_insert(now);
         if self.asked < Some(since) {
-            self.ask(gate, demand, parts);
+            self.ask(gate, config, parts);
         }
         self.latest.filter(|answer| since <= answer.asked || answer.is_full).is_some_and(|answer| {
             answer.is_full || since.max(answer.pause_ends.unwrap_or(since)) + patience < now

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use super::census::{Counting, Scope};
-use super::demand::{Demand, SIZE, SLOTS, is_taken};
+use super::config::{SIZE, SLOTS, SemaphoreConfig, is_taken};
+use super::slot_count::{Counting, Scope};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
@@ -21,18 +21,18 @@ impl SizeCheck {
     pub(super) fn advance(
         &mut self,
         yields: bool,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<()> {
         if matches!(self, Self::Joining) && limit.acquire(parts, SIZE)? {
             let sizes = Counting::new(SIZE, Scope { sizes: true, ..Scope::default() });
-            *self = if demand.options.resizable { Self::Agreed } else { Self::Counting(sizes) };
+            *self = if config.options.resizable { Self::Agreed } else { Self::Counting(sizes) };
         }
         if let Self::Counting(counting) = self
-            && let Some(census) = counting.advance(demand, parts, limit)?
+            && let Some(count) = counting.advance(config, parts, limit)?
         {
-            *self = if census.other_size.is_some() || yields && census.has_queue {
+            *self = if count.other_size.is_some() || yields && count.has_queue {
                 Self::Disputed
             } else {
                 Self::Agreed
@@ -70,11 +70,11 @@ impl Trial {
     /// Goes on. If it ends without the slot, it has given up its parts.
     pub(super) fn advance(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<Option<Outcome>> {
-        let outcome = self.decide(demand, parts, limit)?;
+        let outcome = self.decide(config, parts, limit)?;
         if let Some(Outcome::Taken | Outcome::OtherSize) = outcome {
             parts.give_up_from(SIZE);
         }
@@ -83,7 +83,7 @@ impl Trial {
 
     fn decide(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<Option<Outcome>> {
@@ -94,13 +94,13 @@ impl Trial {
         if !is_held && parts.progress(SLOTS + self.slot).is_blocked() {
             return Ok(Some(Outcome::Taken));
         }
-        self.size.advance(self.is_first, demand, parts, limit)?;
+        self.size.advance(self.is_first, config, parts, limit)?;
         Ok(match self.size {
             SizeCheck::Disputed => Some(Outcome::OtherSize),
             SizeCheck::Agreed if is_held => Some(Outcome::Held),
             // The server has answered by now. So a member may be silent.
             SizeCheck::Agreed => {
-                let answer_by = *self.answer_by.get_or_insert(parts.now() + demand.patience());
+                let answer_by = *self.answer_by.get_or_insert(parts.now() + config.patience());
                 parts.is_due(answer_by).then_some(Outcome::Taken)
             }
             SizeCheck::Joining | SizeCheck::Counting(_) => None,

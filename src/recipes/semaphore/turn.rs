@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::census::{Counting, Scope};
-use super::demand::{BUSY_GATE, Demand};
+use super::config::{BUSY_GATE, SemaphoreConfig};
 use super::offers::Offers;
 use super::reservations::Reservations;
+use super::slot_count::{Counting, Scope};
 use crate::base::error::{Error, Result, Status};
 use crate::lock::driver::{Limit, Parts};
 
@@ -42,7 +42,7 @@ impl Turn {
         &mut self,
         offers: &Offers,
         reservations: Option<&mut Reservations>,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
     ) -> Result<bool> {
         let is_full = offers.is_full();
@@ -50,27 +50,27 @@ impl Turn {
             return Err(others_wait());
         }
         if parts.is_due(self.counts_at)
-            && let Some(census) = self.counting.advance(demand, parts, Limit::Once)?
+            && let Some(count) = self.counting.advance(config, parts, Limit::Once)?
         {
-            let is_crowded = is_full || census.free.len() < demand.take();
+            let is_crowded = is_full || count.free.len() < config.take();
             let is_paused =
                 reservations.as_ref().is_some_and(|all| all.pause(BUSY_GATE, parts).is_some());
             if reservations
-                .map_or(is_crowded, |all| all.are_all_held(is_crowded, BUSY_GATE, demand, parts))
+                .map_or(is_crowded, |all| all.are_all_held(is_crowded, BUSY_GATE, config, parts))
             {
                 return Err(others_wait());
             }
-            if self.seen.as_ref() != Some(&census.free) || is_crowded || is_paused {
-                (self.seen, self.moved, self.ahead) = (Some(census.free), parts.now(), 0);
+            if self.seen.as_ref() != Some(&count.free) || is_crowded || is_paused {
+                (self.seen, self.moved, self.ahead) = (Some(count.free), parts.now(), 0);
             }
-            self.check_movement(demand, parts)?;
+            self.check_movement(config, parts)?;
             self.counts_at = parts.now() + COUNT_EVERY;
             parts.wake_at(self.counts_at);
         }
         Ok(self.seen.is_some())
     }
 
-    fn check_movement(&mut self, demand: &Demand, parts: &dyn Parts) -> Result<()> {
+    fn check_movement(&mut self, config: &SemaphoreConfig, parts: &dyn Parts) -> Result<()> {
         let gate = parts.progress(BUSY_GATE);
         self.ahead = self.ahead.max(gate.ahead);
         let (times, why) = if gate.is_queued {
@@ -81,7 +81,7 @@ impl Turn {
         } else {
             (LONGEST, "a waiter does not answer")
         };
-        if parts.now() - self.moved > demand.patience() * times.min(LONGEST) as u32 {
+        if parts.now() - self.moved > config.patience() * times.min(LONGEST) as u32 {
             return Err(Error::new(Status::Locked, format!("its queue does not move: {why}")));
         }
         Ok(())

@@ -1,21 +1,21 @@
 //! What a server has to keep for holds, and when its answers count: reservations, periods, and the terms of masters.
 //! `docs/internals/protocol.md`, section 6, has the rules.
 //!
-//! The [`scripts`] are the server's part. [`MasterTerm`] judges their results, and [`Ballot`] counts the sentinels. `resp` encodes
+//! The [`scripts`] are the server's part. [`MasterTerm`] judges their results, and [`SentinelVotes`] counts the sentinels. `resp` encodes
 //! and decodes for them. This folder may use `protocol`. It does no I/O, and is told the time.
 
-mod ballot;
 mod clock;
 mod own_times;
 mod scripts;
 mod term;
 mod times;
+mod votes;
 
-pub use ballot::{Ballot, VOUCHES_FOR, Vote};
-pub(crate) use ballot::{Quorum, VOTE_EVERY};
 pub use clock::clock_key;
 #[cfg(feature = "simulation")]
 pub use own_times::OwnTime;
 pub(crate) use scripts::{ANCHOR, PAUSE_FIELD, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE};
 pub(crate) use term::{AgeSource, AssumedTerm, MasterTerm, Outcome, Replication, Unusable};
 pub use times::ReservationTimes;
+pub(crate) use votes::{Quorum, VOTE_EVERY};
+pub use votes::{SentinelVotes, VOUCHES_FOR, Vote};

@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use super::ballot::{Quorum, VOTE_EVERY, VOUCHES_FOR};
+use super::votes::{Quorum, VOTE_EVERY, VOUCHES_FOR};
 use crate::protocol::{Mutant, Mutation, Verdict};
 
 /// For how long after an `INFO` a claim may replace the term in the master's key. An idle connection must not start the

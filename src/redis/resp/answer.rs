@@ -4,7 +4,7 @@ use redis::Value;
 
 use crate::base::error::Error;
 use crate::base::lua::Script;
-use crate::protocol::hold::Look;
+use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
 
 /// The reply that the server owes next.
@@ -271,7 +271,7 @@ pub(crate) enum Answer {
     /// Whether the server has stored the period of the hold with this number.
     Period { hold: u64, is_stored: bool },
     /// Whether an entry excludes the member, or why the server cannot tell now.
-    Looked(Result<Look, Box<Error>>),
+    Looked(Result<KeyCheck, Box<Error>>),
     /// The connection has joined, and is alone. The look behind the join has found no reservation.
     Free { writers: u64 },
     /// The reservations and the period of one mode, or why the server cannot tell now. None if the user may not ask.
@@ -287,7 +287,7 @@ pub(crate) enum Answer {
     /// Whether each of the channels has subscribers.
     Followed(Vec<bool>),
     /// The reply to a question, which can be a refusal.
-    Said(Said),
+    Reply(Reply),
 }
 
 /// A reservation, a period, or a stored pause.
@@ -307,15 +307,15 @@ impl ListedEntry {
 
 /// A reply of any kind, reduced to the parts that callers read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum Reply {
     /// A text.
     Text(String),
     /// A number.
     Number(i64),
     /// A map.
-    Pairs(Vec<(Said, Said)>),
+    Pairs(Vec<(Reply, Reply)>),
     /// A list.
-    Items(Vec<Said>),
+    Items(Vec<Reply>),
     /// The server refuses.
     Refused {
         /// The first word: the kind of error.
@@ -327,7 +327,7 @@ pub(crate) enum Said {
     Other,
 }
 
-impl Said {
+impl Reply {
     pub(crate) fn of(value: &Value) -> Self {
         match value {
             Value::SimpleString(text) => Self::Text(text.clone()),
@@ -343,7 +343,7 @@ impl Said {
     }
 
     /// The pairs of a map. RESP2 sends a map as a flat list. Empty for other replies.
-    pub(crate) fn pairs(self) -> Vec<(Said, Said)> {
+    pub(crate) fn pairs(self) -> Vec<(Reply, Reply)> {
         match self {
             Self::Pairs(pairs) => pairs,
             Self::Items(items) => {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::answer::{Asked, Expect, Members, RoleQuestion, Side};
+use super::expected_replies::ExpectedReplies;
 use super::hello::Product;
 use super::login::Login;
-use super::usual::Usual;
 use super::writer::{self, Word};
 use crate::base::lua::{Script, lua};
 use crate::protocol::{Mode, Name, Names, wire};
@@ -55,7 +55,7 @@ pub(crate) struct Commands {
     pub(crate) bytes: Vec<u8>,
     pub(crate) asked: Vec<Asked>,
     /// The replies if the lock is free and no other client waits.
-    pub(crate) usual: Usual,
+    pub(crate) expected: ExpectedReplies,
     /// How many of them are health checks.
     pub(crate) checks: u64,
     /// For each [`Expect::Pong`] and [`Expect::NoteRemoved`], the silence that the member announces.
@@ -84,15 +84,15 @@ impl Commands {
     pub(crate) fn restart(&mut self, names: Option<&Names>) {
         self.bytes.clear();
         self.asked.clear();
-        self.usual.clear();
+        self.expected.clear();
         (self.checks, self.follow_messages) = (0, false);
         (self.need_master, self.role_age) = (false, Duration::ZERO);
         self.guard = names.filter(|names| names.slot().is_some()).map(Names::lasting_key);
     }
 
     /// Frees the usual replies, because many commands may have to wait.
-    pub(crate) fn without_usual(self) -> Self {
-        Self { usual: Usual::default(), ..self }
+    pub(crate) fn without_expected(self) -> Self {
+        Self { expected: ExpectedReplies::default(), ..self }
     }
 
     /// The name of a command that has another name for sharded channels.
@@ -238,19 +238,19 @@ impl Commands {
     /// Joins the channels, the lock channel first. Counts the members and the waiters in the line.
     pub(crate) fn join(&mut self, channels: &[Name<'_>], readers: Name<'_>, line: Name<'_>) {
         self.subscribe(channels);
-        self.usual.subscribed(channels);
+        self.expected.subscribed(channels);
         self.guard();
         self.count_all(Expect::Members(Members::AtJoin), &[channels[0], readers, line]);
-        self.usual.counted(&[(channels[0], 1), (readers, 0), (line, 0)], 1);
+        self.expected.counted(&[(channels[0], 1), (readers, 0), (line, 0)], 1);
     }
 
     /// Joins the lock channel and the channel of the readers at once. Counts the members and the readers.
     pub(crate) fn join_readers(&mut self, channels: &[Name<'_>]) {
         self.subscribe(channels);
-        self.usual.subscribed(channels);
+        self.expected.subscribed(channels);
         self.guard();
         self.count_writers(Members::AtJoin, channels[0], channels[1]);
-        self.usual.counted(&[(channels[0], 1), (channels[1], 1)], 0);
+        self.expected.counted(&[(channels[0], 1), (channels[1], 1)], 0);
     }
 
     /// Counts the members of a channel and the readers among them.
@@ -300,7 +300,7 @@ impl Commands {
     /// Tells the other members that this one has left.
     pub(crate) fn say_left(&mut self, channel: Name<'_>, farewell: &[u8]) {
         self.publish(Expect::BestEffort, channel, farewell);
-        self.usual.unheard();
+        self.expected.unheard();
     }
 
     /// Leaves these channels. `confirm` says whether that ends a membership.
@@ -318,7 +318,7 @@ impl Commands {
     /// Leaves the channels of a membership.
     pub(crate) fn leave(&mut self, channels: &[Name<'_>]) {
         self.unsubscribe(true, channels);
-        self.usual.unsubscribed(channels);
+        self.expected.unsubscribed(channels);
     }
 
     /// Unsubscribes from channels. A node of a cluster also ends subscriptions by itself and reports that with the same
@@ -341,7 +341,7 @@ impl Commands {
 
     fn client_setname(&mut self, expect: Expect, name: Name<'_>) {
         self.push_to(Side::Channels, expect, words!["CLIENT", "SETNAME", name], &[]);
-        self.usual.ok();
+        self.expected.ok();
     }
 
     /// Counts the members of a channel.

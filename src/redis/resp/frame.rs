@@ -6,7 +6,7 @@ use redis::Value;
 
 use super::answer::Answer;
 use super::commands::TEST_MESSAGE;
-use super::usual::Outcome;
+use super::expected_replies::Outcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
 
@@ -90,7 +90,7 @@ pub(crate) struct Owner {
 
 impl Frame {
     /// What the usual replies say.
-    pub(crate) fn of_usual(outcome: Outcome) -> Self {
+    pub(crate) fn of_expected(outcome: Outcome) -> Self {
         Self::Answer(match outcome {
             Outcome::Alone { writers } => {
                 Answer::Joined { members: 1, writers, line: 0, other_readers: 0 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::answer::Said;
+use super::answer::Reply;
 use super::commands::Commands;
 use super::pause::PauseLeft;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
@@ -33,10 +33,10 @@ impl Commands {
 }
 
 impl Holders {
-    pub(crate) fn read(mut answers: Vec<Said>) -> Self {
+    pub(crate) fn read(mut answers: Vec<Reply>) -> Self {
         let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
         // In a pause, entries of earlier terms may be of holders that have released.
-        let record = answers.get(1).cloned().and_then(Said::text).unwrap_or_default();
+        let record = answers.get(1).cloned().and_then(Reply::text).unwrap_or_default();
         let term = record.split(' ').next().unwrap_or_default();
         let pauses = answers.as_chunks().0.iter().map(|it| PauseLeft::read(it.clone()).longest());
         let mut holders = Self { pause: pauses.max().unwrap_or_default(), ..Self::default() };
@@ -53,6 +53,6 @@ impl Holders {
     }
 }
 
-fn texts((field, entry): (Said, Said)) -> Option<(String, String)> {
+fn texts((field, entry): (Reply, Reply)) -> Option<(String, String)> {
     field.text().zip(entry.text())
 }

@@ -2,7 +2,7 @@
 
 use redis::Value;
 
-use super::answer::{Expect, ListedEntry, Said};
+use super::answer::{Expect, ListedEntry, Reply};
 use super::commands::Commands;
 use crate::protocol::{Mode, Names};
 
@@ -16,10 +16,10 @@ impl Commands {
 }
 
 pub(crate) fn entries(reply: &Value) -> Vec<ListedEntry> {
-    Said::of(reply).entries().collect()
+    Reply::of(reply).entries().collect()
 }
 
-impl Said {
+impl Reply {
     /// Reads a list of entries. An entry is `<term> <expiry> <pong>`. A pause has no pong.
     pub(crate) fn entries(self) -> impl Iterator<Item = ListedEntry> {
         self.pairs().into_iter().filter_map(|(_, value)| {

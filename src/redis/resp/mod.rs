@@ -10,13 +10,14 @@ mod call;
 #[cfg(feature = "simulation")]
 pub(crate) mod catalog;
 mod commands;
+mod expected_replies;
 mod fencing;
 mod frame;
 pub(crate) mod hello;
 mod holders;
+mod key_check;
 mod listing;
 mod login;
-mod look;
 mod offers;
 mod pause;
 mod period;
@@ -25,15 +26,15 @@ pub(crate) mod reply;
 mod reservations;
 pub(crate) mod rule;
 pub(crate) mod script;
-mod usual;
 pub(crate) mod writer;
 
 pub(crate) use answer::{
-    Answer, ClaimPart, Expect, ListedEntry, LookPart, Members, RoleQuestion, Said, Side, field,
+    Answer, ClaimPart, Expect, ListedEntry, LookPart, Members, Reply, RoleQuestion, Side, field,
     text_of,
 };
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use commands::{Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, WRITERS_PING};
+pub(crate) use expected_replies::{Match, Outcome, compare};
 pub(crate) use fencing::DRAW_BY_CLOCK;
 pub(crate) use frame::{Frame, Owner, Purpose, RefusedLeave};
 pub(crate) use holders::Holders;
@@ -41,4 +42,3 @@ pub(crate) use login::Login;
 pub(crate) use offers::{OfferNews, OfferStep, offer_channel};
 pub(crate) use pause::{PauseLeft, millis_of};
 pub(crate) use reservations::{ClaimArguments, claim_outcome, term_and_age};
-pub(crate) use usual::{Match, Outcome, compare};

@@ -1,6 +1,6 @@
 //! The commands of a semaphore's offers, and their replies. `offers.lua` says what they do.
 
-use super::answer::{Expect, Said};
+use super::answer::{Expect, Reply};
 use super::commands::{Commands, words};
 use super::writer::Word;
 use crate::base::lua::{Script, lua};
@@ -97,18 +97,18 @@ pub enum OfferNews {
 }
 
 impl OfferNews {
-    pub(crate) fn of_reply(reply: &Said) -> Self {
+    pub(crate) fn of_reply(reply: &Reply) -> Self {
         match reply {
-            Said::Items(items) => match items[..] {
-                [Said::Number(ticket @ 1..)] => Self::Drawn(ticket.unsigned_abs()),
-                [Said::Number(ahead), Said::Number(full)] => Self::Place {
+            Reply::Items(items) => match items[..] {
+                [Reply::Number(ticket @ 1..)] => Self::Drawn(ticket.unsigned_abs()),
+                [Reply::Number(ahead), Reply::Number(full)] => Self::Place {
                     ahead: ahead.unsigned_abs(),
                     is_full: full == 1,
                     is_behind_blocked: full == 2,
                 },
                 _ => Self::Unknown,
             },
-            Said::Refused { code, .. } if code == "NOPERM" || code == "ERR" => Self::Forbidden,
+            Reply::Refused { code, .. } if code == "NOPERM" || code == "ERR" => Self::Forbidden,
             _ => Self::Unknown,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::answer::{Expect, Said};
+use super::answer::{Expect, Reply};
 use super::commands::Commands;
 use crate::protocol::{Mode, Names};
 use crate::redis::reservations::PAUSE_FIELD;
@@ -23,13 +23,13 @@ impl PauseLeft {
     pub(crate) const ANSWERS: usize = 3;
 
     /// Reads these answers.
-    pub(crate) fn read([time, record, entries]: [Said; Self::ANSWERS]) -> Self {
+    pub(crate) fn read([time, record, entries]: [Reply; Self::ANSWERS]) -> Self {
         let Some(now) = millis_of(time) else { return Self::default() };
         let left = |text: Option<String>| {
             let end: Option<u64> = text.and_then(|text| text.split(' ').nth(1)?.parse().ok());
             Duration::from_millis(end.unwrap_or(0).saturating_sub(now))
         };
-        let is_pause = |(field, _): &(Said, Said)| *field == Said::Text(PAUSE_FIELD.to_owned());
+        let is_pause = |(field, _): &(Reply, Reply)| *field == Reply::Text(PAUSE_FIELD.to_owned());
         let field = entries.pairs().into_iter().find(is_pause);
         let stored = left(field.and_then(|(_, value)| value.text()));
         Self { own: left(record.text()), stored, now_ms: now }
@@ -42,9 +42,9 @@ impl PauseLeft {
 }
 
 /// Reads the reply to `TIME`.
-pub(crate) fn millis_of(time: Said) -> Option<u64> {
+pub(crate) fn millis_of(time: Reply) -> Option<u64> {
     let (seconds, micros) = time.pairs().pop()?;
-    let number = |said: Said| said.text()?.parse::<u64>().ok();
+    let number = |reply: Reply| reply.text()?.parse::<u64>().ok();
     number(seconds)?.checked_mul(1_000)?.checked_add(number(micros)? / 1_000)
 }
 

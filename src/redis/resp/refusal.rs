@@ -106,11 +106,11 @@ mod tests {
 
     #[test]
     fn the_arguments_of_an_unknown_command_are_not_shown() {
-        for said in [
+        for reply in [
             "unknown command `AUTH`, with args beginning with: `me`, `hunter2`, ",
             "unknown command 'AUTH', with args beginning with: 'me' 'hunter2'",
         ] {
-            assert!(is_unknown(said) && !clean(said).contains("hunter2"), "{said}");
+            assert!(is_unknown(reply) && !clean(reply).contains("hunter2"), "{reply}");
         }
         assert_eq!(clean("a\u{1b}[2Jb\r\n"), "a [2Jb");
         let long = clean(&"é".repeat(1_000));

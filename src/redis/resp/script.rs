@@ -94,29 +94,29 @@ pub(crate) fn lacks_replicas(error: &ServerError) -> bool {
 /// Describes the error of a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
 pub(crate) fn failure(what: &str, error: &ServerError, keys: &str, in_cluster: bool) -> Error {
     let shown = refusal::shown(error);
-    let (said, command) = shown.rsplit_once(" @").unwrap_or((&shown, ""));
+    let (reply, command) = shown.rsplit_once(" @").unwrap_or((&shown, ""));
     let is_denied = ["NOPERM", "user executing the script", "ACL failure"];
-    if !is_denied.iter().any(|words| said.contains(words)) {
+    if !is_denied.iter().any(|words| reply.contains(words)) {
         let is_passing =
-            PASSING.iter().any(|code| said.contains(code)) || said.contains("cluster is down");
+            PASSING.iter().any(|code| reply.contains(code)) || reply.contains("cluster is down");
         let (status, place) = match command {
             // The slot is being moved. The next attempt asks the cluster anew.
-            _ if in_cluster && said.contains("non local key") => {
+            _ if in_cluster && reply.contains("non local key") => {
                 (Status::Disconnected, String::new())
             }
             "" => (refusal::status_of(error.code(), refusal::details(error)), String::new()),
             _ if is_passing => (Status::Server, String::new()),
             _ => (Status::Unsupported, format!(" (at {} in a script)", command.to_uppercase())),
         };
-        return Error::new(status, format!("the server refuses {what}: {said}{place}"));
+        return Error::new(status, format!("the server refuses {what}: {reply}{place}"));
     }
     let missing = match command {
-        _ if rule::is_about_names(said) => keys.to_owned(),
+        _ if rule::is_about_names(reply) => keys.to_owned(),
         "" => rule::SCRIPT.to_owned(),
         command => format!("+{command}"),
     };
     Error::new(
         Status::Denied,
-        format!("the server refuses {what}: {said} (missing rule: {missing})"),
+        format!("the server refuses {what}: {reply} (missing rule: {missing})"),
     )
 }

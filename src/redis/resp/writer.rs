@@ -1,5 +1,5 @@
 //! Writes RESP. A command is an array of bulk strings. So are the replies of the server that are known in advance
-//! ([`Usual`](super::usual::Usual)).
+//! ([`ExpectedReplies`](super::expected_replies::ExpectedReplies)).
 
 use itoa::Buffer;
 use redis::Value;

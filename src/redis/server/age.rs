@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use super::blocking::BlockingConnection;
 use super::claims::Claims;
-use super::dialogue::Dialogue;
 use super::fixed_server::was_replica;
 use crate::base::error::Result;
 use crate::protocol::{Mutation, Names};
 use crate::redis::reservations::{AgeSource, Quorum, Replication, clock_key};
 use crate::redis::resp::{Commands, field, millis_of};
 
-impl Dialogue<'_> {
+impl BlockingConnection<'_> {
     /// Returns the least age that a claim for this lock would go by. `None` if the server does not tell its time or its term.
     pub(crate) fn age_of_master(
         &mut self,
@@ -35,7 +35,7 @@ impl Dialogue<'_> {
         self.send(commands);
 
         let now_ms = millis_of(self.answer()?);
-        let mut text = || self.answer().map(|said| said.text().unwrap_or_default());
+        let mut text = || self.answer().map(|reply| reply.text().unwrap_or_default());
         let (server, replication) = (text()?, text()?);
         let cluster = if is_node { text()? } else { String::new() };
         let clocks = keys.iter().map(|_| text()).collect::<Result<Vec<_>>>()?;

@@ -9,7 +9,7 @@ use redis::{ServerError, Value};
 
 use super::fixed_server::{FixedServer, has_replicas, never_followed, was_replica};
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
-use super::look::Looking;
+use super::key_check::KeyCheckSupport;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
 use super::server::{Kind, Server};
@@ -32,7 +32,7 @@ pub(crate) struct Claims {
     /// A cluster refuses a command with several keys if they are in different slots, as with a URL for one node, or while
     /// their slot is being moved. It lets a script use them nevertheless.
     declares_all: bool,
-    pub(crate) looking: Looking,
+    pub(crate) key_check_support: KeyCheckSupport,
     pub(crate) term: Box<MasterTerm>,
     memory_policy: Arc<MemoryPolicy>,
     has_asked_policy: bool,
@@ -63,7 +63,7 @@ impl Claims {
         };
         Self {
             declares_all: true,
-            looking: Looking::default(),
+            key_check_support: KeyCheckSupport::default(),
             term: Box::new(MasterTerm::new(source)),
             memory_policy: server.access.memory_policy.clone(),
             has_asked_policy: false,

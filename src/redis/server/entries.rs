@@ -1,11 +1,11 @@
 //! Removes entries that another process has left on the server.
 
-use super::dialogue::Dialogue;
+use super::blocking::BlockingConnection;
 use crate::base::error::{Error, Result};
 use crate::protocol::{Names, StoredEntry};
-use crate::redis::resp::{Commands, Expect, Said, refusal};
+use crate::redis::resp::{Commands, Expect, Reply, refusal};
 
-impl Dialogue<'_> {
+impl BlockingConnection<'_> {
     /// Removes entries, each from the lock with these names.
     pub(crate) fn remove_entries(&mut self, entries: &[(Names, &StoredEntry)]) -> Result<()> {
         let mut commands = Commands::default();
@@ -17,7 +17,7 @@ impl Dialogue<'_> {
         }
         self.send(commands);
         entries.iter().try_for_each(|_| {
-            let Said::Refused { code, words } = self.answer()? else { return Ok(()) };
+            let Reply::Refused { code, words } = self.answer()? else { return Ok(()) };
             let text = format!("the server says: {}", refusal::join(&code, &words));
             Err(Error::new(refusal::status_of(&code, &words), text))
         })

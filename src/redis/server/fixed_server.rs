@@ -36,7 +36,7 @@ pub(crate) fn has_replicas(info: &str) -> bool {
 /// Whether `INFO all` shows that this process has been a replica. A second replication id alone does not: since Redis 7, a
 /// master that loads a file has one too.
 pub(crate) fn was_replica(info: &str) -> bool {
-    let differs = |name, usual| field(info, name).is_some_and(|value| value != usual);
+    let differs = |name, expected| field(info, name).is_some_and(|value| value != expected);
     differs("total_net_repl_input_bytes", "0")
         || differs("second_repl_offset", "-1") && !never_followed(info)
 }

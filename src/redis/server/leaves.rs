@@ -24,7 +24,7 @@ enum Progress {
 }
 
 /// What a reply means for a leave on a shared connection.
-pub(super) enum Reply {
+pub(super) enum LeaveReply {
     /// It is no refusal, or one that will not pass.
     Other,
     /// The leave is refused, and the reply to its `PING` is still to come.
@@ -69,7 +69,7 @@ impl Leaves {
     }
 
     /// Reads a reply to the oldest leave. A server refuses it during a long script, and some while they move its slot.
-    pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> Reply {
+    pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> LeaveReply {
         let error = match (&self.oldest, reply) {
             (Progress::Refused(error), _) => error.clone(),
             (Progress::Unanswered, Value::ServerError(error))
@@ -77,18 +77,18 @@ impl Leaves {
             {
                 if let Expect::AfterLeave { .. } = expect {
                     self.oldest = Progress::Refused(error.clone());
-                    return Reply::Incomplete;
+                    return LeaveReply::Incomplete;
                 }
                 error.clone()
             }
-            _ => return Reply::Other,
+            _ => return LeaveReply::Other,
         };
         match self.sent.front().map(|command| redis::parse_redis_value(command)) {
-            Some(Ok(Value::Array(words))) => Reply::Refused {
+            Some(Ok(Value::Array(words))) => LeaveReply::Refused {
                 channels: words.iter().skip(1).filter_map(text_of).collect(),
                 error,
             },
-            _ => Reply::Other,
+            _ => LeaveReply::Other,
         }
     }
 }

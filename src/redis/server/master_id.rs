@@ -1,18 +1,18 @@
 //! Asks a server for the id by which claims tell one master from another.
 
+use super::blocking::BlockingConnection;
 use super::claims::hex_field;
-use super::dialogue::Dialogue;
 use crate::base::error::Result;
 use crate::redis::resp::{Commands, field};
 
 /// Returns the replication id, or without one the run id. `None` unless the server says that it is a master.
-pub(crate) fn ask_master_id(dialogue: &mut Dialogue) -> Result<Option<String>> {
+pub(crate) fn ask_master_id(connection: &mut BlockingConnection) -> Result<Option<String>> {
     let mut commands = Commands::default();
     commands.question(&["INFO", "replication"]);
     commands.question(&["INFO", "server"]);
-    dialogue.send(commands);
-    let replication = dialogue.answer()?.text().unwrap_or_default();
-    let server = dialogue.answer()?.text().unwrap_or_default();
+    connection.send(commands);
+    let replication = connection.answer()?.text().unwrap_or_default();
+    let server = connection.answer()?.text().unwrap_or_default();
     if field(&replication, "role") != Some("master") {
         return Ok(None);
     }

@@ -5,25 +5,25 @@
 //! replies and pushes through two queues, which loses the order between them, and the queue of section 4 of the protocol
 //! relies on that order.
 //!
-//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read [`Dialogue`], a stream that
+//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read [`BlockingConnection`], a stream that
 //! only the calling thread uses.
 
 mod age;
 mod batch;
+mod blocking;
 mod claims;
 mod cluster_node;
 mod connection_error;
 mod counting;
 mod current_login;
 mod dial;
-mod dialogue;
 mod echo;
 mod entries;
 mod fixed_server;
 mod framed;
 mod hidden_sentinels;
+mod key_check;
 mod leaves;
-mod look;
 mod master_id;
 mod memory_policy;
 mod naming;
@@ -42,12 +42,12 @@ mod version;
 mod warnings;
 
 pub(crate) use batch::{Lane, Priority};
+pub(crate) use blocking::{BlockingConnection, IdleBlockingConnection};
 pub(crate) use cluster_node::ClusterNode;
 pub(crate) use connection_error::ConnectionError;
 pub(crate) use counting::Count;
 pub(crate) use current_login::CurrentLogin;
 pub(crate) use dial::dial;
-pub(crate) use dialogue::{Dialogue, IdleDialogue};
 pub(crate) use echo::GARBLING_SETTING;
 pub(crate) use fixed_server::{has_replicas, was_replica};
 pub(crate) use hidden_sentinels::DEMOTED_WITHIN;

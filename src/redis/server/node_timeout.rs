@@ -7,7 +7,7 @@ use redis::Value;
 
 use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
-use crate::redis::resp::{Said, refusal};
+use crate::redis::resp::{Reply, refusal};
 
 /// What the nodes have last told a client.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl NodeTimeout {
     pub(crate) const QUESTION: [&str; 3] = ["CONFIG", "GET", "cluster-node-timeout"];
 
     /// Reads the answer to [`QUESTION`](Self::QUESTION).
-    pub(crate) fn in_answer(said: Said) -> Option<Duration> {
+    pub(crate) fn in_answer(said: Reply) -> Option<Duration> {
         let millis = said.pairs().pop()?.1.text()?.parse().ok()?;
         Some(Duration::from_millis(millis).min(MAX_SPAN))
     }
@@ -40,7 +40,7 @@ impl NodeTimeout {
     }
 
     pub(super) fn read(&self, reply: &Value) {
-        *lock(&self.0) = match (reply, Self::in_answer(Said::of(reply))) {
+        *lock(&self.0) = match (reply, Self::in_answer(Reply::of(reply))) {
             (_, Some(span)) => Told::Value(span),
             (Value::ServerError(error), _) if !refusal::is_forbidden(error) => return,
             _ => Told::Refused,

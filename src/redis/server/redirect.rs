@@ -18,7 +18,7 @@ pub(super) struct Node {
 
 impl Node {
     /// Describes a node's refusal to serve a slot. `None` for all other errors.
-    pub(super) fn tls_error_text(&self, error: &ServerError) -> Option<Error> {
+    pub(super) fn slot_error(&self, error: &ServerError) -> Option<Error> {
         let (name, words) = (&self.name, refusal::details(error));
         let text = match error.code() {
             "MOVED" => self.moved(words),

@@ -45,7 +45,7 @@ struct Batch {
     /// Its part of the window of the [`SendQueue`].
     window: usize,
     /// The length of the usual replies, and what they say. `None` if the parser has to read the replies.
-    usual: Option<(usize, Outcome)>,
+    expected: Option<(usize, Outcome)>,
     hashes: Vec<SentHash>,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct RespStream<T> {
     /// When these commands were sent, how many of them together, and by whom.
     asked: VecDeque<Batch>,
     /// The usual replies to those batches that have some.
-    usual: Vec<u8>,
+    expected_bytes: Vec<u8>,
     /// Commands that were queued. Only their memory is still of use.
     #[expect(clippy::vec_box, reason = "they are taken out and put back all the time")]
     spare: Vec<Box<Commands>>,
@@ -139,7 +139,7 @@ impl<T: Transport> RespStream<T> {
             scripts: ScriptCache::default(),
             expected: VecDeque::new(),
             asked: VecDeque::new(),
-            usual: Vec::new(),
+            expected_bytes: Vec::new(),
             spare: Vec::new(),
             confirmation: Confirmation::default(),
             answered_to: None,
@@ -335,14 +335,14 @@ impl<T: Transport> RespStream<T> {
     /// The next frame, if it is complete.
     pub(crate) fn next_frame(&mut self, now: Instant) -> Result<Option<Frame>, ConnectionError> {
         if let Some(batch) = self.asked.front_mut()
-            && let Some((length, _)) = batch.usual
+            && let Some((length, _)) = batch.expected
         {
-            match self.main.take(&self.usual[..length])? {
+            match self.main.take(&self.expected_bytes[..length])? {
                 Match::TooFew => return Ok(None),
-                Match::All(_) => return Ok(self.answered_as_usual(now)),
-                Match::Other => batch.usual = None,
+                Match::All(_) => return Ok(self.answered_as_expected(now)),
+                Match::Other => batch.expected = None,
             }
-            self.usual.drain(..length);
+            self.expected_bytes.drain(..length);
         }
         while let Some(value) = self.main.next_value(self.pending.is_some())? {
             let frame = match &self.second {
@@ -363,10 +363,10 @@ impl<T: Transport> RespStream<T> {
     }
 
     /// Notes that the server has answered the next batch in the usual way.
-    fn answered_as_usual(&mut self, now: Instant) -> Option<Frame> {
+    fn answered_as_expected(&mut self, now: Instant) -> Option<Frame> {
         let batch = self.asked.pop_front()?;
-        let (length, outcome) = batch.usual?;
-        self.usual.drain(..length);
+        let (length, outcome) = batch.expected?;
+        self.expected_bytes.drain(..length);
         self.pending = None;
         for expect in self.expected.drain(..batch.left) {
             if expect == Expect::Named {
@@ -382,7 +382,7 @@ impl<T: Transport> RespStream<T> {
         if let Outcome::SameRole = outcome {
             self.role.note_answer(Expect::Role(RoleQuestion::Hello3), now);
         }
-        Some(Frame::of_usual(outcome))
+        Some(Frame::of_expected(outcome))
     }
 
     fn interpret(&mut self, value: Value, now: Instant) -> Result<Option<Frame>, ConnectionError> {
@@ -471,7 +471,7 @@ impl<T: Transport> RespStream<T> {
                     | Expect::Counts
                     | Expect::Claimed { part: ClaimPart::Anchor, .. }
             )
-            && let Some(why) = node.tls_error_text(error)
+            && let Some(why) = node.slot_error(error)
         {
             let slot_alone = redirect::is_about_slot(error);
             // The contender could not leave its channels. So the connection has to end, which ends the subscriptions.
@@ -519,12 +519,12 @@ impl<T: Transport> RespStream<T> {
     fn refused_leave(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Frame> {
         let owner = self.asked.front()?.label.owner.clone()?;
         match self.leaves.read(expect, value) {
-            leaves::Reply::Other => None,
-            leaves::Reply::Incomplete => {
+            leaves::LeaveReply::Other => None,
+            leaves::LeaveReply::Incomplete => {
                 self.answered_to = None;
                 Some(Frame::Answer(Answer::Nothing))
             }
-            leaves::Reply::Refused { channels, error } => {
+            leaves::LeaveReply::Refused { channels, error } => {
                 self.expected.pop_front();
                 self.leaves.note_answered(expect);
                 self.note_answer(now);
@@ -623,7 +623,9 @@ impl<T: Transport> RespStream<T> {
         if !expect.is_of_login() {
             self.pending = None;
         }
-        match answer.map(|answer| self.reservations.looking.read(expect, value, answer, now)) {
+        match answer
+            .map(|answer| self.reservations.key_check_support.read(expect, value, answer, now))
+        {
             Ok(Answer::Counts(numbers)) => {
                 let answers = self.counting.divide(&numbers, self.product);
                 answers.map(Frame::Counted).ok_or(ConnectionError::Garbage(false))

@@ -42,7 +42,7 @@ pub(super) struct RoleWatch {
     asked: Instant,
     answered: Instant,
     /// The reply of the master to `HELLO 3`. It comes before the replies to a join, and the parser would take these too.
-    usual: Option<Vec<u8>>,
+    expected: Option<Vec<u8>>,
     /// `None` if the URL may lead to a node of a cluster.
     node: Option<NodeCheck>,
     sentinels: Sentinels,
@@ -66,7 +66,7 @@ impl RoleWatch {
             names: None,
             asked: now,
             answered: now,
-            usual: None,
+            expected: None,
             node: server.node_check(),
             sentinels: Sentinels::Unasked,
         }
@@ -125,7 +125,7 @@ impl RoleWatch {
         {
             self.asked = now;
             commands.ask_role(question);
-            self.usual.iter().for_each(|hello| commands.usual.same_role(hello));
+            self.expected.iter().for_each(|hello| commands.expected.same_role(hello));
         }
         let may_be_node =
             names.is_some() && self.node.as_ref().is_some_and(NodeCheck::is_suspected);
@@ -147,7 +147,7 @@ impl RoleWatch {
             _ if !self.is_on => Ok(()),
             (Expect::Hello, _) => {
                 let mut text = Vec::new();
-                self.usual = writer::reply(&mut text, reply).map(|()| text);
+                self.expected = writer::reply(&mut text, reply).map(|()| text);
                 self.read_role(RoleQuestion::Hello3, reply)?;
                 // This `HELLO` came before the login, and the user's rules count for the next one.
                 self.may_refuse |= hello::version(reply).is_some_and(|its| its < FREE_HELLO);

@@ -114,7 +114,7 @@ const UNACCEPTABLE: &str = "cannot be accepted; openssl verify may say why";
 mod tests {
     use super::*;
 
-    fn said(error: Error) -> String {
+    fn text_of(error: Error) -> String {
         tls_error_text(&io::Error::new(io::ErrorKind::InvalidData, error)).unwrap()
     }
 
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn every_alert_has_a_readable_description() {
         for number in 0..=u8::MAX {
-            let text = said(Error::AlertReceived(number.into()));
+            let text = text_of(Error::AlertReceived(number.into()));
             assert!(!has_names(&text) && text.len() > 50, "{number}: {text}");
         }
         assert!(has_names("UnknownCA") && has_names("Other(OtherError(Flaw))"));
@@ -148,7 +148,7 @@ mod tests {
                 std::sync::Arc::new(io::Error::other("PathLenConstraintViolated")),
             ))),
         ] {
-            let text = said(error.clone());
+            let text = text_of(error.clone());
             assert!(!has_names(&text), "{error:?}: {text}");
         }
     }

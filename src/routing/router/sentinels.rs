@@ -1,7 +1,7 @@
 //! Which master the sentinels name, and which sentinel to ask when.
 //!
 //! The client follows one sentinel, and turns to the next if that fails, is cut off, or is behind. A search fails when this has
-//! happened to all of them. With reservations each sentinel has a poller, and the [`Ballot`] counts their votes.
+//! happened to all of them. With reservations each sentinel has a poller, and the [`SentinelVotes`] counts their votes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use super::report::MasterReport;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::protocol::{Mutant, Mutation};
-use crate::redis::reservations::{Ballot, VOTE_EVERY, VOUCHES_FOR};
+use crate::redis::reservations::{SentinelVotes, VOTE_EVERY, VOUCHES_FOR};
 use crate::redis::transport::{Address, Found, Location};
 
 /// How long an answer stays valid for new connections. Longer than the time between two questions.
@@ -49,7 +49,7 @@ pub struct SentinelRoutes {
     /// How many reports of the followed sentinel wait for DNS.
     unresolved: usize,
     /// The votes, for reservations.
-    pub ballot: Ballot,
+    pub votes: SentinelVotes,
     has_reservations: bool,
     pub(super) pollers: Pollers,
     mutation: Mutation,
@@ -82,9 +82,9 @@ impl SentinelRoutes {
         accepts_minority: bool,
         mutation: Mutation,
     ) -> Self {
-        let ballot = Ballot::new(count, accepts_minority, mutation);
+        let votes = SentinelVotes::new(count, accepts_minority, mutation);
         let pollers = Pollers::new(count);
-        Self { name, label, count, accepts_minority, ballot, pollers, mutation, ..Self::default() }
+        Self { name, label, count, accepts_minority, votes, pollers, mutation, ..Self::default() }
     }
 
     /// The master for a request. `None` if it has to wait for a poller.
@@ -128,7 +128,7 @@ impl SentinelRoutes {
         }
         let mut text =
             format!("no majority of the sentinels names {} as {}", self.whereabouts(), self.label);
-        if let unheard @ 1.. = self.ballot.unheard() {
+        if let unheard @ 1.. = self.votes.unheard() {
             text += &format!(
                 "; {unheard} of the URL's addresses do not answer, and each counts: remove those that are out of use"
             );
@@ -328,10 +328,10 @@ impl SentinelRoutes {
         };
         let vote = report.vote(&found.addresses);
         if let Poller::Of(index) = poller {
-            self.ballot.record(index, vote.clone());
+            self.votes.record(index, vote.clone());
         }
         if names_master {
-            self.ballot.believe(vote);
+            self.votes.believe(vote);
         }
         match &mut self.master {
             Some(master) if is_current && master.report.agrees_with(&report) => {
@@ -385,7 +385,7 @@ impl SentinelRoutes {
         if !self.has_reservations {
             return None;
         }
-        self.ballot.quorum(&self.whereabouts(), now).map_or(Some(now), |quorum| quorum.until)
+        self.votes.quorum(&self.whereabouts(), now).map_or(Some(now), |quorum| quorum.until)
     }
 
     pub(super) fn is_vouched_for(&self, now: Instant) -> bool {
@@ -394,7 +394,7 @@ impl SentinelRoutes {
 
     /// Whether reservations need a majority of the sentinels. If not, the client believes one that sees a majority.
     pub(crate) fn counts_majority(&self) -> bool {
-        self.ballot.majority().is_some()
+        self.votes.majority().is_some()
     }
 
     /// Whether the client has reservations, and its URL names too few sentinels for the majority that it asks for.

@@ -111,7 +111,7 @@ fn duration(text: &str) -> Option<Duration> {
 
 /// The parameters of the URL.
 #[derive(Default)]
-struct Said<'a> {
+struct Given<'a> {
     master: Option<&'a str>,
     user: Option<&'a str>,
     password: Option<&'a str>,
@@ -128,28 +128,28 @@ pub(super) fn translate(rest: &str) -> Result<Option<(Kind, String)>> {
     let Some((place, query)) = rest.split_once('?') else {
         return Ok(None);
     };
-    let said = read(query)?;
+    let given = read(query)?;
     let place = place.trim_start_matches('/');
     let (authority, path) = place.split_once('/').unwrap_or((place, ""));
     let (before, host) = split_login(authority);
-    match (said.master, said.unknown) {
-        (None, _) if said.others.is_empty() => Ok(None),
+    match (given.master, given.unknown) {
+        (None, _) if given.others.is_empty() => Ok(None),
         (_, Some(pair)) => Err(unknown(pair)),
         (None, None) => Ok(Some((
             Kind::Cluster,
-            said.with_protocol(format!("//{before}{}/{path}", said.hosts(host))),
+            given.with_protocol(format!("//{before}{}/{path}", given.hosts(host))),
         ))),
         (Some(master), None) => {
-            let own = login_of([("username", said.user), ("password", said.password)])?;
-            let hosts = said.hosts(&with_port(host, PORT)?);
-            let db = said.db.filter(|db| !db.is_empty()).unwrap_or(path);
+            let own = login_of([("username", given.user), ("password", given.password)])?;
+            let hosts = given.hosts(&with_port(host, PORT)?);
+            let db = given.db.filter(|db| !db.is_empty()).unwrap_or(path);
             let rest = format!("//{own}{hosts}/{master}/{db}{}", of_sentinels(before));
-            Ok(Some((Kind::Sentinels, said.with_protocol(rest))))
+            Ok(Some((Kind::Sentinels, given.with_protocol(rest))))
         }
     }
 }
 
-impl Said<'_> {
+impl Given<'_> {
     /// All hosts, as a list for a URL.
     fn hosts(&self, first: &str) -> String {
         let others = self.others.iter().map(String::as_str);
@@ -174,25 +174,25 @@ fn of_sentinels(before: &str) -> String {
     }
 }
 
-fn read(query: &str) -> Result<Said<'_>> {
-    let mut said = Said::default();
+fn read(query: &str) -> Result<Given<'_>> {
+    let mut given = Given::default();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let slot = match name {
-            "master_name" => &mut said.master,
-            "username" => &mut said.user,
-            "password" => &mut said.password,
-            "db" => &mut said.db,
+            "master_name" => &mut given.master,
+            "username" => &mut given.user,
+            "password" => &mut given.password,
+            "db" => &mut given.db,
             "protocol" => {
-                said.protocol = Some(pair);
+                given.protocol = Some(pair);
                 continue;
             }
             "addr" => {
-                said.others.push(address(value)?);
+                given.others.push(address(value)?);
                 continue;
             }
             _ => {
-                said.unknown = Some(pair);
+                given.unknown = Some(pair);
                 continue;
             }
         };
@@ -200,7 +200,7 @@ fn read(query: &str) -> Result<Said<'_>> {
             return Err(twice(name));
         }
     }
-    Ok(said)
+    Ok(given)
 }
 
 /// Reads a further host, which needs a port. Programs that encode the URL write `%3A` for the colon.

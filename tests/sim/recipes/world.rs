@@ -251,14 +251,15 @@ impl World {
     }
 
     fn open(&mut self, host: usize, join: &Join) -> usize {
-        let ((terms, usage), now) = (join.kind, self.clock.at(self.now));
+        let ((timeouts, usage), now) = (join.kind, self.clock.at(self.now));
         let plugs = (self.dial(host), self.plan.is_resp2.then(|| self.dial(host)));
         let sockets = [&plugs.0].into_iter().chain(&plugs.1).map(|plug| plug.0.clone()).collect();
         let url = "redis://server?fixed_server=yes";
         let mut session =
             Session::new(plugs, url, Arc::default(), span(2 * SESSION), now.instant).unwrap();
         session.note_uptime(now.instant, now.uptime);
-        let id = SharedConnectionId(usage.announce(terms, 7 << 76 | u128::from(self.dice.word())));
+        let id =
+            SharedConnectionId(usage.announce(timeouts, 7 << 76 | u128::from(self.dice.word())));
         self.lines.insert(
             self.latest_conn,
             Line { host, usage, session: session.shared(id, now.instant), sockets },
@@ -302,7 +303,7 @@ impl Driver for World {
     }
 
     fn join(&mut self, part: usize, join: &Join) -> Input {
-        let (host, (terms, usage)) = (self.plan.roles[self.parts[part].thread].host, join.kind);
+        let (host, (timeouts, usage)) = (self.plan.roles[self.parts[part].thread].host, join.kind);
         let is_usable =
             |line: &Line| line.host == host && line.usage == usage && line.session.is_open();
         let open = self.lines.iter().find(|(_, line)| is_usable(line)).map(|(number, _)| *number);
@@ -314,7 +315,8 @@ impl Driver for World {
             (&mut self.parts[part], &mut self.lines.get_mut(&line).unwrap().session);
         machine.joins_on(join, line);
         status.joins_on(join, session.confirmed());
-        let (life, master_key) = (reservation_life(terms, Duration::ZERO), Names::master_key(None));
+        let (life, master_key) =
+            (reservation_life(timeouts, Duration::ZERO), Names::master_key(None));
         let entry =
             |id, mode| Entry { id, mode, life, needed: life, master_key, term: EntryTerm::None };
         let added =

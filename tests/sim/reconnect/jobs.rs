@@ -73,8 +73,8 @@ impl Thread {
         };
         let mut settings =
             Settings::new(Arc::new(Names::new(LOCK).unwrap()), &options, span(2 * TIMEOUT));
-        (settings.terms, settings.mutant, settings.timing.channel_waiters) =
-            (setting.terms(), plan.mutant(), 2);
+        (settings.timeouts, settings.mutant, settings.timing.channel_waiters) =
+            (setting.timeouts(), plan.mutant(), 2);
         Self {
             machine: Machine::new(settings),
             status: HoldStatus::default(),

@@ -1,6 +1,6 @@
 //! What one run simulates. All of it comes from the seed.
 
-use portalock::protocol::{Mutant, Terms};
+use portalock::protocol::{HoldTimeouts, Mutant};
 use portalock::simulation::Topology;
 use portalock::simulation::VOUCHES_FOR;
 
@@ -139,8 +139,8 @@ impl Setting {
         }
     }
 
-    pub fn terms(self) -> Terms {
-        Terms::session(span(self.timeout), span(GRACE))
+    pub fn timeouts(self) -> HoldTimeouts {
+        HoldTimeouts::session(span(self.timeout), span(GRACE))
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use portalock::protocol::hold::EntryTerm;
 use portalock::protocol::{Entry, Mode, Names, SharedConnectionId, reservation_life};
 use portalock::simulation::{
-    Arrival, AttemptId, Ballot, Input, Join, Machine, MasterCheck, Notice, Now, Orphan,
-    RequestEvent, ReservationTimes, SCRIPTS, Session, Topology, Usage,
+    Arrival, AttemptId, Input, Join, Machine, MasterCheck, Notice, Now, Orphan, RequestEvent,
+    ReservationTimes, SCRIPTS, SentinelVotes, Session, Topology, Usage,
 };
 
 use super::jobs::{Doing, Thread};
@@ -41,7 +41,7 @@ pub struct Process {
     /// The server that it takes for the master, and when it learns of a later one.
     pub master: usize,
     pub learns_at: Option<Moment>,
-    ballot: Ballot,
+    votes: SentinelVotes,
     times: Arc<ReservationTimes>,
     master_check: Arc<Mutex<MasterCheck>>,
     /// When the running check ends, and the replication id that it has read.
@@ -75,7 +75,7 @@ impl Process {
             paused_until: 0,
             master: 0,
             learns_at: None,
-            ballot: ballot(plan),
+            votes: votes(plan),
             times: Arc::default(),
             master_check: Arc::default(),
             check_reply: None,
@@ -125,8 +125,8 @@ impl Process {
     }
 }
 
-fn ballot(plan: &Plan) -> Ballot {
-    Ballot::new(plan.sentinels, false, plan.mutant().into())
+fn votes(plan: &Plan) -> SentinelVotes {
+    SentinelVotes::new(plan.sentinels, false, plan.mutant().into())
 }
 
 impl World {
@@ -180,10 +180,10 @@ impl World {
         for at in 0..self.plan.sentinels {
             let now = (self.now, process.clock.instant(self.now));
             let Some((names, vote)) = self.sentinels.ask(at, host, now) else { continue };
-            process.ballot.record(at, vote);
+            process.votes.record(at, vote);
             for line in &mut process.lines {
                 let master = location(self.masters.all[line.master].address);
-                line.session.count_votes(&process.ballot, &master, now.1);
+                line.session.count_votes(&process.votes, &master, now.1);
             }
             if names.epoch >= process.epoch {
                 process.epoch = names.epoch;
@@ -202,7 +202,7 @@ impl World {
         }
         process.lines.clear();
         process.orphans.clear();
-        (process.ballot, process.epoch, process.asks_at) = (ballot(&self.plan), 0, 0);
+        (process.votes, process.epoch, process.asks_at) = (votes(&self.plan), 0, 0);
         process.times = Arc::default();
         process.master_check = Arc::default();
         process.check_reply = None;
@@ -344,7 +344,7 @@ impl World {
         let url = format!(
             "redis://{address}?protocol={protocol}&fixed_server={fixed}&reservation_time={least}"
         );
-        let Process { times, ballot, master_check, .. } = &self.processes[host];
+        let Process { times, votes, master_check, .. } = &self.processes[host];
         let now = clock.instant(self.now);
         let mut session = Session::of_client(
             plugs,
@@ -357,11 +357,11 @@ impl World {
         )
         .unwrap()
         .with_master_check(master_check.clone());
-        session.count_votes(ballot, &address, now);
+        session.count_votes(votes, &address, now);
         session.note_uptime(now, clock.elapsed(self.now));
         if self.plan.hosts[host].shares {
             let id = usage
-                .announce(self.plan.hosts[host].terms(), 7 << 76 | u128::from(self.dice.word()));
+                .announce(self.plan.hosts[host].timeouts(), 7 << 76 | u128::from(self.dice.word()));
             session = session.shared(SharedConnectionId(id), now);
         }
         let lines = &mut self.processes[host].lines;
@@ -384,7 +384,7 @@ impl Driver for World {
     }
 
     fn join(&mut self, actor: usize, join: &Join) -> Input {
-        let (host, (terms, usage)) = (actor / THREADS, join.kind);
+        let (host, (timeouts, usage)) = (actor / THREADS, join.kind);
         let shares = self.plan.hosts[host].shares;
         let is_usable = |line: &Line| shares && line.usage == usage && line.session.is_open();
         let open = self.processes[host].lines.iter().position(is_usable);
@@ -393,7 +393,7 @@ impl Driver for World {
         }
         let at = open.unwrap_or_else(|| self.open(host, usage));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
-        let needed = reservation_life(terms, span(overlap));
+        let needed = reservation_life(timeouts, span(overlap));
         let life = needed.max(Duration::from_secs(self.plan.reservation_time));
         let entry = |id, mode| Entry {
             id,

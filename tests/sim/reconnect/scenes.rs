@@ -106,8 +106,8 @@ impl World {
                 self.replace(until, false);
             }
             Scene::LoweredSetting if is_held => {
-                let terms = self.plan.hosts[1].terms();
-                self.change(0, |machine, _| machine.shorten(terms));
+                let timeouts = self.plan.hosts[1].timeouts();
+                self.change(0, |machine, _| machine.shorten(timeouts));
                 self.cut_off(0, now + 4 * TIMEOUT);
                 self.crash(1);
                 self.replace(until, false);
@@ -166,7 +166,7 @@ impl World {
             return;
         }
         let gate = Names::new("gate").unwrap().with_size(&Arc::new(Names::new(LOCK).unwrap()));
-        let own = HolderId(self.plan.hosts[1].terms().announce_in(1));
+        let own = HolderId(self.plan.hosts[1].timeouts().announce_in(1));
         let now = self.processes[1].clock.instant(self.now);
         self.new_session(1, Usage::Plain).meet_holders(
             &Arc::new(gate),

@@ -52,7 +52,7 @@ impl Looks {
     }
 
     /// Looks if that is due, on a thread of its own: signals and the grant must not wait for it.
-    pub fn attend(&mut self, client: &Client, arguments: &Run) {
+    pub fn poll(&mut self, client: &Client, arguments: &Run) {
         if Instant::now() < self.next {
             return;
         }

@@ -178,7 +178,7 @@ impl Waiting<'_> {
     fn until_it_ends(mut self, inbox: &mut Inbox) -> Result<WaitEnd, Failure> {
         let mut looks = Looks::new();
         loop {
-            looks.attend(self.client, self.arguments);
+            looks.poll(self.client, self.arguments);
             let until = self.live.next_drawing().map_or(looks.next, |at| at.min(looks.next));
             match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {

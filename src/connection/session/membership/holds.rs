@@ -10,7 +10,7 @@ use crate::connection::session::fault::Fault;
 use crate::connection::session::master_check::RefusingMaster;
 use crate::connection::session::request::{Member, Request};
 use crate::protocol;
-use crate::protocol::hold::{Evidence, Input, Look};
+use crate::protocol::hold::{Evidence, Input, KeyCheck};
 use crate::protocol::{
     Asker, MemberId, Mutant, Ping, Time, Verdict, announced_in, reserved_in, wire,
 };
@@ -75,7 +75,7 @@ impl Membership {
     }
 
     /// Runs the timers of a hold that are due.
-    pub(in crate::connection::session) fn tend<T: Transport>(
+    pub(in crate::connection::session) fn run_timers<T: Transport>(
         &mut self,
         mut other: Option<&mut Request>,
         now: Instant,
@@ -151,11 +151,11 @@ impl Membership {
 
     pub(super) fn looked<T: Transport>(
         &mut self,
-        look: Result<Look, Box<Error>>,
+        look: Result<KeyCheck, Box<Error>>,
         now: Instant,
         stream: &mut RespStream<T>,
     ) {
-        let found = *look.as_ref().unwrap_or(&Look::Unknown);
+        let found = *look.as_ref().unwrap_or(&KeyCheck::Unknown);
         self.request.refusal = look.err();
         self.tell(None, Input::Looked(found), now, stream);
     }
@@ -179,7 +179,7 @@ impl Membership {
             request.notify(RequestEvent::Refused(Error::clone(refusal)));
             let is_holder = request.hold.is_held() || request.hold.is_returning();
             let observer = request.observer.clone();
-            let session = self.terms().certain_for();
+            let session = self.timeouts().certain_for();
             if is_holder
                 && let Some(since) = stream.reservations.lacks_replicas_since()
                 && let Some((replication_id, during)) =

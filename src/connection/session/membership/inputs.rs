@@ -8,7 +8,7 @@ use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::usage::Usage;
-use crate::protocol::hold::{self, End, Look};
+use crate::protocol::hold::{self, End, KeyCheck};
 use crate::protocol::wire;
 use crate::protocol::{
     Asker, Audience, Event, Input, Names, Phase, Ping, ReplyTo, Standing, State, Stop, Ticket,
@@ -165,7 +165,7 @@ impl Membership {
     ) -> Option<Input> {
         use resp::Answer;
         // These steps lie between the contender's grant and that of the hold.
-        if matches!(answer, Answer::Looked(Ok(Look::Clear)) | Answer::Alive | Answer::Token(_))
+        if matches!(answer, Answer::Looked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_))
             && self.phase() == Phase::Held
         {
             self.joined = Some(now);
@@ -185,7 +185,7 @@ impl Membership {
                 return None;
             }
             Answer::Free { writers } => {
-                self.looked(Ok(Look::Clear), now, stream);
+                self.looked(Ok(KeyCheck::Clear), now, stream);
                 Input::Joined { members: 1, writers, line: 0 }
             }
             Answer::Looked(look) => {
@@ -240,7 +240,7 @@ impl Membership {
                 return None;
             }
             Answer::Claimed(..) | Answer::Unreserved(..) | Answer::Period { .. } => return None,
-            Answer::Nothing | Answer::Counts(_) | Answer::Said(_) | Answer::InLine(..) => {
+            Answer::Nothing | Answer::Counts(_) | Answer::Reply(_) | Answer::InLine(..) => {
                 return None;
             }
         })

@@ -43,7 +43,7 @@ impl Membership {
         (reaping.search.has_news, reaping.search.relists_since) = (false, None);
         let (number, found) = (reaping.list, reaping.search.found.clone());
         if !commands.can_list_by_id() {
-            self.with_directory(|directory| directory.lacks_ids = true);
+            self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
         }
         match (on_trial, self.lacks_ids()) {
             (Some(suspects), _) if suspects.is_empty() => {
@@ -59,7 +59,7 @@ impl Membership {
             }
             (Some(_), true) => {
                 self.reaping().search.relists_since = Some(now);
-                self.demand_edition(now);
+                self.demand_full_list(now);
             }
             (None, true) => self.confirm(number, found, commands),
         }
@@ -95,7 +95,7 @@ impl Membership {
         };
         if text.lines().count() > clients.len() {
             // The server ignores the ids, so each such list would be a full one.
-            self.with_directory(|directory| directory.lacks_ids = true);
+            self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
         }
         let list = ClientList::read(&text);
         if let Some(account) = list.account_of(&self.connection_name()) {
@@ -116,9 +116,9 @@ impl Membership {
         None
     }
 
-    /// Handles a server that does not know `CLIENT LIST ID`. The scan begins again, with the directory.
+    /// Handles a server that does not know `CLIENT LIST ID`. The scan begins again, with the list cache.
     pub(super) fn not_listed_by_id(&mut self) -> Option<Input> {
-        self.with_directory(|directory| directory.lacks_ids = true);
+        self.with_list_cache(|list_cache| list_cache.lacks_ids = true);
         let ListById { number, .. } = self.reaping().lists.pop_front()?;
         let search = &mut self.reaping().search;
         search.has_news |= !search.found.is_empty();

@@ -19,14 +19,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::scan_state::Reaping;
-use super::directory::SharedDirectory;
 use super::events::AttemptId;
 use super::fault::Fault;
+use super::list_cache::SharedListCache;
 use super::request::Request;
 use super::usage::Usage;
 use crate::protocol::{
-    Contender, Deadline, HolderId, Mode, Mutation, Name, Names, Phase, SharedConnectionId, Terms,
-    Time, Timer,
+    Contender, Deadline, HoldTimeouts, HolderId, Mode, Mutation, Name, Names, Phase,
+    SharedConnectionId, Time, Timer,
 };
 use crate::redis::resp::{Commands, Owner};
 use crate::redis::server::{Priority, RespStream};
@@ -39,7 +39,7 @@ const LEAST_SILENCE: Duration = Duration::from_secs(1);
 /// One membership on one connection.
 pub(crate) struct Membership {
     contender: Contender,
-    terms: Terms,
+    timeouts: HoldTimeouts,
     pub(super) request: Request,
     /// Marks the commands of this membership, so that the answers find it.
     owner: Owner,
@@ -54,7 +54,7 @@ pub(crate) struct Membership {
     /// The ids of other members' connections. Unlike the roster, they outlast a ping that gets no answer.
     clients: BTreeMap<HolderId, u64>,
     /// `None` until it is on a connection.
-    directory: Option<Arc<dyn SharedDirectory>>,
+    list_cache: Option<Arc<dyn SharedListCache>>,
     fault: Option<Fault>,
     usage: Usage,
     /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
@@ -83,14 +83,14 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(
         contender: Contender,
-        (terms, usage): (Terms, Usage),
+        (timeouts, usage): (HoldTimeouts, Usage),
         names: Arc<Names>,
         request: Request,
         now: Instant,
     ) -> Self {
         Self {
             contender,
-            terms,
+            timeouts,
             request,
             owner: Owner { names, serial: 0 },
             epoch: now,
@@ -98,7 +98,7 @@ impl Membership {
             database: 0,
             client_id: None,
             clients: BTreeMap::new(),
-            directory: None,
+            list_cache: None,
             fault: None,
             usage,
             needs_role: false,
@@ -121,16 +121,18 @@ impl Membership {
     /// After how much silence the system may close the connection. Health checks find a fault earlier, and one lost
     /// packet must not be enough.
     pub(crate) fn silence_limit(&self) -> Duration {
-        let limit = match self.terms {
+        let limit = match self.timeouts {
             // The system would end the connection with a reset, which must not cut the grace short.
-            Terms::Session { .. } => self.terms.reap_after() * 2,
-            Terms::Checks { .. } => self.terms.believed_for().unwrap_or(UNCHECKED_SILENCE),
+            HoldTimeouts::Session { .. } => self.timeouts.reap_after() * 2,
+            HoldTimeouts::Checks { .. } => {
+                self.timeouts.believed_for().unwrap_or(UNCHECKED_SILENCE)
+            }
         };
         limit.max(LEAST_SILENCE)
     }
 
-    pub(super) fn terms(&self) -> Terms {
-        self.terms
+    pub(super) fn timeouts(&self) -> HoldTimeouts {
+        self.timeouts
     }
 
     pub(super) fn mutation(&self) -> Mutation {
@@ -230,10 +232,10 @@ impl Membership {
         let sent = self.verified.take()?;
         stream.note_returned(sent, now);
         // Behind an old ping, the message confirms nothing. The loss follows after this read.
-        let deadline = Deadline::after(stream.confirmation.confirmed(), self.terms);
+        let deadline = Deadline::after(stream.confirmation.confirmed(), self.timeouts);
         let is_over =
             stream.confirmation.is_reapable() || deadline.has_passed(stream.timeline.time(now));
-        (!(self.terms.is_session() && is_over)).then_some(sent)
+        (!(self.timeouts.is_session() && is_over)).then_some(sent)
     }
 
     /// Asks the server for a sign of life.

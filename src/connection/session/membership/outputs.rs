@@ -166,7 +166,7 @@ impl Membership {
                     ReplyTo::Token(_) => commands.pong(
                         channel,
                         &payload,
-                        (trigger == Trigger::LockChannel).then(|| self.terms.reap_after()),
+                        (trigger == Trigger::LockChannel).then(|| self.timeouts.reap_after()),
                     ),
                     // A ping can name any channel, even one on which this user may not publish.
                     ReplyTo::Name(_) => commands.pong_elsewhere(channel, &payload),

@@ -61,7 +61,7 @@ impl Membership {
         let is_noted =
             payload == wire::NOTED && channel == self.presence_channel().to_string().as_bytes();
         if is_noted && !self.mutation().is(Mutant::KeepNote) {
-            let (id, silence) = (self.connection_id(), Some(self.terms.reap_after()));
+            let (id, silence) = (self.connection_id(), Some(self.timeouts.reap_after()));
             self.send(Priority::Vital, now, stream, |commands| {
                 commands.remove_note(&self.owner.names, id, silence)
             });

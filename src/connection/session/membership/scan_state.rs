@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use crate::connection::session::directory::Demand;
+use crate::connection::session::list_cache::Demand;
 use crate::protocol::Suspect;
 use crate::protocol::client_list::{Account, Listed};
 
@@ -25,7 +25,7 @@ pub(super) struct Reaping {
     /// The members whose connections the server has to end.
     pub(super) killed: VecDeque<Suspect>,
     pub(super) search: Search,
-    /// How often the attempt has got more time because it had to wait for the directory.
+    /// How often the attempt has got more time because it had to wait for the list cache.
     pub(super) discounts: u8,
 }
 
@@ -35,16 +35,16 @@ pub(super) struct ListById {
     pub(super) clients: Vec<u64>,
 }
 
-/// The use of the directory. It begins anew when all members have answered.
+/// The use of the list cache. It begins anew when all members have answered.
 #[derive(Default)]
 pub(super) struct Search {
-    /// The number of the latest edition that the waiter has read.
-    pub(super) edition: u64,
-    /// The members of this lock in that edition.
+    /// The number of the latest full list that the waiter has read.
+    pub(super) cached_list: u64,
+    /// The members of this lock in that full list.
     pub(super) found: Vec<Listed>,
     /// Whether the present scan has not asked for some of them.
     pub(super) has_news: bool,
-    /// Since when the waiter demands a newer edition.
+    /// Since when the waiter demands a newer full list.
     pub(super) waits_since: Option<Instant>,
     /// When it looks next whether that has come.
     pub(super) next_look: Option<Instant>,
@@ -52,11 +52,11 @@ pub(super) struct Search {
     pub(super) refused_sweep: Option<u64>,
     /// The demand that the session has yet to pass on.
     pub(super) demand: Option<Demand>,
-    /// How many demanded editions in a row have had no news.
+    /// How many demanded full lists in a row have had no news.
     pub(super) misses: u32,
-    /// The earliest time for the next demand, after such an edition.
+    /// The earliest time for the next demand, after such a full list.
     pub(super) next_demand: Option<Instant>,
-    /// Since when the scan waits for an edition as its second list.
+    /// Since when the scan waits for a full list as its second list.
     pub(super) relists_since: Option<Instant>,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Search {
 pub(super) enum Presence {
     /// To see which connections of the list with this number are on the lock channel.
     Listed(u32, Vec<Listed>),
-    /// To see the same for connections of the directory.
+    /// To see the same for connections of the list cache.
     Found(Vec<Listed>),
     /// To see whether these get a ping.
     Pinged(Vec<Suspect>),

@@ -1,6 +1,6 @@
-//! A waiter looks in the directory for members whose ids it does not know.
+//! A waiter looks in the list cache for members whose ids it does not know.
 //!
-//! It polls for a new edition, so no connection has to wake another. An old edition can delay a reap, but
+//! It polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but
 //! cannot cause one: the second list decides.
 
 use std::sync::Arc;
@@ -9,36 +9,41 @@ use std::time::{Duration, Instant};
 use super::Membership;
 use super::priority::Trigger;
 use super::scan_state::{Presence, Search};
-use crate::connection::session::directory::{Demand, Directory, Edition, SharedDirectory};
+use crate::connection::session::list_cache::{
+    CachedClientList, ClientListCache, Demand, SharedListCache,
+};
 use crate::protocol::client_list::Listed;
 use crate::protocol::{Input, Mutant, Phase};
 use crate::redis::resp::{Commands, rule};
 use crate::redis::server::{Priority, RespStream};
 use crate::redis::transport::Transport;
 
-/// The time after an edition without news doubles this often, from one second. A subscriber without a member's name is
+/// The time after a full list without news doubles this often, from one second. A subscriber without a member's name is
 /// never found.
 const MOST_DOUBLINGS: u32 = 4;
 /// So many shared connections go on the first list without a sweep, which saves a short attempt a second scan.
 const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// An edition has this time for its own round trip. Only the rest counts as the age of a second list.
+/// A full list has this time for its own round trip. Only the rest counts as the age of a second list.
 const DELIVERY: Duration = Duration::from_secs(1);
 
 impl Membership {
-    pub(in crate::connection::session) fn set_directory(
+    pub(in crate::connection::session) fn set_list_cache(
         &mut self,
-        directory: Arc<dyn SharedDirectory>,
+        list_cache: Arc<dyn SharedListCache>,
     ) {
-        self.directory = Some(directory);
+        self.list_cache = Some(list_cache);
     }
 
-    pub(super) fn with_directory<R: Default>(&self, access: impl FnOnce(&mut Directory) -> R) -> R {
-        self.directory.as_ref().map(|directory| directory.with(access)).unwrap_or_default()
+    pub(super) fn with_list_cache<R: Default>(
+        &self,
+        access: impl FnOnce(&mut ClientListCache) -> R,
+    ) -> R {
+        self.list_cache.as_ref().map(|list_cache| list_cache.with(access)).unwrap_or_default()
     }
 
     pub(super) fn lacks_ids(&self) -> bool {
-        self.with_directory(|directory| directory.lacks_ids)
+        self.with_list_cache(|list_cache| list_cache.lacks_ids)
     }
 
     pub(in crate::connection::session) fn take_demand(&mut self) -> Option<Demand> {
@@ -54,8 +59,8 @@ impl Membership {
         self.reaping.as_ref()?.search.next_look
     }
 
-    /// Looks whether the demanded edition has come, if it is time for that.
-    pub(in crate::connection::session) fn look_for_edition<T: Transport>(
+    /// Looks whether the demanded full list has come, if it is time for that.
+    pub(in crate::connection::session) fn look_for_cached_list<T: Transport>(
         &mut self,
         now: Instant,
         stream: &mut RespStream<T>,
@@ -80,13 +85,13 @@ impl Membership {
             return;
         }
         let demanded_at = self.reaping().search.waits_since;
-        if let Some(edition) = self.next_edition(now) {
-            if demanded_at.is_some_and(|at| at <= edition.asked_at()) {
+        if let Some(cached_list) = self.next_cached_list(now) {
+            if demanded_at.is_some_and(|at| at <= cached_list.asked_at()) {
                 let search = &mut self.reaping().search;
                 let gap = Duration::from_secs(1 << search.misses.min(MOST_DOUBLINGS));
                 (search.misses, search.next_demand) = (search.misses + 1, Some(now + gap));
             }
-            let list = self.others_of(&edition);
+            let list = self.others_of(&cached_list);
             if list.iter().filter(|one| one.suspect.is_shared()).count() > FEW_SHARED {
                 return self.sweep(list, now, commands);
             }
@@ -98,20 +103,20 @@ impl Membership {
             && search.next_demand.is_none_or(|at| at <= now)
             && self.is_list_due(now)
         {
-            self.demand_edition(now);
+            self.demand_full_list(now);
         }
     }
 
     fn is_list_due(&self, now: Instant) -> bool {
         let own = self.epoch + self.contender.full_list_at();
-        own <= now || self.with_directory(|directory| directory.plan_fetch(own) <= now)
+        own <= now || self.with_list_cache(|list_cache| list_cache.plan_fetch(own) <= now)
     }
 
     /// Begins the search anew, because a scan has begun or ended.
     pub(super) fn reset_search(&mut self) {
         self.reaping().search = Search::default();
         if self.contender.is_resolved() || self.phase() == Phase::Held {
-            self.with_directory(|directory| directory.planned_at = None);
+            self.with_list_cache(|list_cache| list_cache.planned_at = None);
         }
     }
 
@@ -119,12 +124,12 @@ impl Membership {
     fn awaits_sweep(&mut self, now: Instant) -> bool {
         let refused_at = self.reaping().search.refused_sweep;
         refused_at.is_some_and(|at| {
-            !self.with_directory(|directory| directory.sweeps.is_worth_a_try(at, now))
+            !self.with_list_cache(|list_cache| list_cache.sweeps.is_worth_a_try(at, now))
         }) || self.reaping().counts.iter().any(|count| matches!(count, Presence::Found(_)))
     }
 
     fn sweep(&mut self, mut list: Vec<Listed>, now: Instant, commands: &mut Commands) {
-        let refusal = self.with_directory(|directory| directory.sweeps.book(list.len(), now));
+        let refusal = self.with_list_cache(|list_cache| list_cache.sweeps.book(list.len(), now));
         let search = &mut self.reaping().search;
         search.refused_sweep = None;
         if let Some((revision, finds)) = refusal {
@@ -133,16 +138,16 @@ impl Membership {
                     || finds.contains(&one.suspect)
                     || search.found.contains(one)
             });
-            // The rest of the edition is still unread.
-            (search.refused_sweep, search.edition) = (Some(revision), 0);
+            // The rest of the full list is still unread.
+            (search.refused_sweep, search.cached_list) = (Some(revision), 0);
         }
         self.count_presence(&list, commands);
         self.reaping().counts.push_back(Presence::Found(list));
     }
 
     pub(super) fn found(&mut self, list: Vec<Listed>) {
-        self.with_directory(|directory| {
-            list.iter().for_each(|one| directory.sweeps.note_find(one.suspect))
+        self.with_list_cache(|list_cache| {
+            list.iter().for_each(|one| list_cache.sweeps.note_find(one.suspect))
         });
         let uses_ids = !self.lacks_ids();
         let search = &mut self.reaping.get_or_insert_default().search;
@@ -156,32 +161,32 @@ impl Membership {
         search.found = list;
     }
 
-    /// On a server that cannot list by id, the second list is an edition that was asked for after the members' time was over.
+    /// On a server that cannot list by id, the second list is a full list that was asked for after the members' time was over.
     fn relist(&mut self, since: Instant, now: Instant, commands: &mut Commands) {
         let (name, number) = (self.connection_name(), self.reaping().list);
-        let counts = |edition: &Arc<Edition>| {
-            edition.asked_at() >= since
-                && (edition.list.is_err() || edition.is_from_server_of(&name))
+        let counts = |cached_list: &Arc<CachedClientList>| {
+            cached_list.asked_at() >= since
+                && (cached_list.list.is_err() || cached_list.is_from_server_of(&name))
         };
-        let Some(edition) = self.next_edition(now).filter(counts) else {
-            return self.demand_edition(now);
+        let Some(cached_list) = self.next_cached_list(now).filter(counts) else {
+            return self.demand_full_list(now);
         };
-        let mut list = self.others_of(&edition);
+        let mut list = self.others_of(&cached_list);
         let search = &mut self.reaping().search;
         search.found.retain(|one| list.contains(one));
-        // The next scan may need other members of this edition.
-        (search.relists_since, search.edition) = (None, 0);
+        // The next scan may need other members of this full list.
+        (search.relists_since, search.cached_list) = (None, 0);
         let suspects = self.contender.suspects_on_trial().unwrap_or_default();
         list.retain(|one| suspects.contains(&one.suspect));
         self.confirm(number, list, commands);
-        self.feed(now, Input::ListAsked(self.time(now.min(edition.asked_at() + DELIVERY))));
+        self.feed(now, Input::ListAsked(self.time(now.min(cached_list.asked_at() + DELIVERY))));
     }
 
-    fn others_of(&self, edition: &Edition) -> Vec<Listed> {
-        edition.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default()
+    fn others_of(&self, cached_list: &CachedClientList) -> Vec<Listed> {
+        cached_list.list.as_ref().map(|list| self.others_in(list)).unwrap_or_default()
     }
 
-    pub(super) fn demand_edition(&mut self, now: Instant) {
+    pub(super) fn demand_full_list(&mut self, now: Instant) {
         let name = self.connection_name();
         let search = &mut self.reaping().search;
         search.waits_since.get_or_insert(now);
@@ -189,31 +194,34 @@ impl Membership {
         search.demand = Some(Demand { name });
     }
 
-    /// Returns the latest edition, if this waiter has not read it yet.
-    fn next_edition(&mut self, now: Instant) -> Option<Arc<Edition>> {
-        let edition = self.with_directory(|directory| directory.latest(now))?;
-        if std::mem::replace(&mut self.reaping().search.edition, edition.number) == edition.number {
+    /// Returns the latest full list, if this waiter has not read it yet.
+    fn next_cached_list(&mut self, now: Instant) -> Option<Arc<CachedClientList>> {
+        let cached_list = self.with_list_cache(|list_cache| list_cache.latest(now))?;
+        if std::mem::replace(&mut self.reaping().search.cached_list, cached_list.number)
+            == cached_list.number
+        {
             return None;
         }
-        if let Err(words) = &edition.list {
+        if let Err(words) = &cached_list.list {
             self.report_refusal(rule::LIST, words);
         }
         let name = self.connection_name();
         let reaping = self.reaping();
-        reaping.account = reaping.account.take().or_else(|| edition.own_account(&name));
+        reaping.account = reaping.account.take().or_else(|| cached_list.own_account(&name));
         reaping.search.next_look = None;
         if let Some(since) = reaping.search.waits_since.take() {
-            let is_astray = since <= edition.asked_at() && !edition.is_from_server_of(&name);
+            let is_astray =
+                since <= cached_list.asked_at() && !cached_list.is_from_server_of(&name);
             if is_astray && !self.mutation().is(Mutant::AnyServersList) {
-                self.with_directory(|directory| directory.unreachable_at = Some(now));
+                self.with_list_cache(|list_cache| list_cache.unreachable_at = Some(now));
             }
             self.discount_wait(since, now);
         }
-        Some(edition)
+        Some(cached_list)
     }
 
-    /// Gives a short attempt back the time that it has waited for the directory. Otherwise a TLS handshake or a distant
-    /// server could keep it from ever leaving a note. It needs two editions at most.
+    /// Gives a short attempt back the time that it has waited for the list cache. Otherwise a TLS handshake or a distant
+    /// server could keep it from ever leaving a note. It needs two full lists at most.
     fn discount_wait(&mut self, since: Instant, now: Instant) {
         if self.reaping().discounts < 2 {
             self.reaping().discounts += 1;

@@ -110,7 +110,7 @@ impl Inner {
 }
 
 impl Task for Composite {
-    fn attend(&self) {
+    fn poll(&self) {
         if self.pool.is_blocked(None) {
             return self.alarm.put_off();
         }

@@ -171,8 +171,8 @@ fn only_the_first_waiter_starts_a_reap_scan() {
 }
 
 fn announcing(client: u64, seconds: u64) -> Suspect {
-    let terms = crate::protocol::Terms::session(Duration::from_secs(seconds), Time::ZERO);
-    suspect(client, HolderId(terms.announce_in(client.into())))
+    let timeouts = crate::protocol::HoldTimeouts::session(Duration::from_secs(seconds), Time::ZERO);
+    suspect(client, HolderId(timeouts.announce_in(client.into())))
 }
 
 /// Plays a server on which the `listed` members stay silent. Returns the next one that is reaped.
@@ -282,7 +282,7 @@ fn only_a_member_that_is_silent_and_not_on_the_list_is_searched_for() {
 }
 
 #[test]
-fn the_time_of_a_member_from_the_directory_begins_with_a_new_scan() {
+fn the_time_of_a_member_from_the_list_cache_begins_with_a_new_scan() {
     let (mut bench, listed) = (calling(1, &[]), [suspect(1, LOW)]);
     bench.now += TIMING.unavailable / 2;
     let (found, outputs) = (bench.now, bench.on(Input::Found));

@@ -5,12 +5,12 @@ mod counts;
 use redis::{ServerErrorKind, Value};
 
 pub(crate) use self::counts::COUNT_LIMIT;
-use super::answer::{Answer, Expect, LookPart, Members, Said, text_of};
+use super::answer::{Answer, Expect, LookPart, Members, Reply, text_of};
 use super::hello::Product;
 use super::login::Login;
 use super::{listing, refusal, rule, script};
 use crate::base::error::{Cause, Error, Status};
-use crate::protocol::hold::Look;
+use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Called, Count, Front, Ticket};
 
 /// Why a reply cannot be used.
@@ -109,13 +109,13 @@ pub(crate) fn read(
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
         Expect::Looked(_) => {
             let keys = integer(value).ok_or(Refusal::Nonsense)?;
-            Answer::Looked(Ok(if keys > 0 { Look::Taken } else { Look::Clear }))
+            Answer::Looked(Ok(if keys > 0 { KeyCheck::Taken } else { KeyCheck::Clear }))
         }
         Expect::Entries => Answer::Entries(Ok(listing::entries(value))),
         Expect::Period(hold) => Answer::Period { hold, is_stored: true },
         Expect::Alive => Answer::Alive,
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
-        Expect::Question | Expect::Offers => Answer::Said(Said::of(value)),
+        Expect::Question | Expect::Offers => Answer::Reply(Reply::of(value)),
         Expect::Followed => Answer::Followed(followed(value).ok_or(Refusal::Nonsense)?),
         // Other servers also say "+OK", for example mail servers.
         Expect::Hello if !matches!(value, Value::Map(_)) => return Err(Refusal::Nonsense),
@@ -201,7 +201,7 @@ fn read_error(
         Expect::Called => Ok(Answer::Called(None)),
         Expect::Question | Expect::Offers => {
             let (code, words) = (code.to_owned(), refusal::clean(words));
-            Ok(Answer::Said(Said::Refused { code, words }))
+            Ok(Answer::Reply(Reply::Refused { code, words }))
         }
         Expect::Noted => Ok(Answer::Noted { is_old: false }),
         Expect::Period(hold) => Ok(Answer::Period { hold, is_stored: false }),
@@ -244,11 +244,11 @@ fn read_error(
             Ok(Answer::Looked(Err(Box::new(Error::new(Status::Server, refusal::shown(error))))))
         }
         Expect::Looked(_) if refusal::is_forbidden(error) => {
-            Ok(Answer::Looked(Ok(Look::Forbidden)))
+            Ok(Answer::Looked(Ok(KeyCheck::Forbidden)))
         }
         Expect::Entries if refusal::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
         // A node that is moving the slot still has one of the keys.
-        Expect::Looked(_) if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(Look::Taken))),
+        Expect::Looked(_) if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(KeyCheck::Taken))),
         // The keys may be at the slot's next node, or in the data that is being loaded.
         Expect::Looked(_) | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
             let why = Box::new(failure(expect, status, error, setting.in_cluster));

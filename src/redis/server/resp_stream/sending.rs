@@ -57,7 +57,7 @@ impl<T: Transport> RespStream<T> {
         self.checks += commands.checks;
         if !self.send_queue.has_room() && !mutation.is(Mutant::SendWithoutWindow) {
             if priority != Priority::Vital {
-                let commands = take(commands).without_usual();
+                let commands = take(commands).without_expected();
                 return self.send_queue.push(lane, Unsent { label, commands });
             }
             if !mutation.is(Mutant::OvertakeOwnCommands) {
@@ -170,9 +170,9 @@ impl<T: Transport> RespStream<T> {
             self.leaves.note_sent(commands);
         }
         let (sent, left) = (self.timeline.time(now), commands.asked.len());
-        let (window, usual) = (label.window(commands), self.expect_usual(commands));
+        let (window, expected) = (label.window(commands), self.expect_replies(commands));
         let hashes = SentHash::all_in(commands);
-        self.asked.push_back(Batch { label, sent, left, window, usual, hashes });
+        self.asked.push_back(Batch { label, sent, left, window, expected, hashes });
         self.expected.extend(commands.asked.iter().map(|asked| asked.expect));
         let framed = match &mut self.second {
             Some(second) if last.side == Side::Rest => &mut second.framed,
@@ -182,12 +182,12 @@ impl<T: Transport> RespStream<T> {
     }
 
     /// Notes the usual replies to these commands, if there are some.
-    fn expect_usual(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
+    fn expect_replies(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
         if self.second.is_some() {
             return None;
         }
-        let outcome = commands.usual.outcome_of(commands.asked.len())?;
-        self.usual.extend_from_slice(&commands.usual.text);
-        Some((commands.usual.text.len(), outcome))
+        let outcome = commands.expected.outcome_of(commands.asked.len())?;
+        self.expected_bytes.extend_from_slice(&commands.expected.text);
+        Some((commands.expected.text.len(), outcome))
     }
 }

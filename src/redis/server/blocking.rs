@@ -9,11 +9,11 @@ use super::resp_stream::RespStream;
 use super::server::Server;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
-use crate::redis::resp::{Answer, Commands, Frame, Owner, Said};
+use crate::redis::resp::{Answer, Commands, Frame, Owner, Reply};
 use crate::redis::transport::{Address, OwnSocket, Sockets, Stream, Validity, await_any};
 
 /// A connection with a deadline.
-pub(crate) struct Dialogue<'a> {
+pub(crate) struct BlockingConnection<'a> {
     server: &'a Server,
     address: Address,
     stream: RespStream<Stream>,
@@ -27,23 +27,23 @@ pub(crate) struct Dialogue<'a> {
     owner: Option<Owner>,
 }
 
-/// The connection of a dialogue that has had all its answers.
-pub(crate) struct IdleDialogue {
+/// A connection that has had all its answers.
+pub(crate) struct IdleBlockingConnection {
     address: Address,
     stream: RespStream<Stream>,
     sockets: Sockets,
 }
 
-impl IdleDialogue {
+impl IdleBlockingConnection {
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }
 
-    /// Begins another dialogue. The server may have closed the connection meanwhile.
-    pub(crate) fn resume(self, server: &Server, until: Instant) -> Dialogue<'_> {
+    /// Uses it again. The server may have closed the connection meanwhile.
+    pub(crate) fn resume(self, server: &Server, until: Instant) -> BlockingConnection<'_> {
         let Self { address, stream, sockets } = self;
         let is_unproven = stream.is_logged_in();
-        Dialogue {
+        BlockingConnection {
             server,
             address,
             stream,
@@ -56,27 +56,32 @@ impl IdleDialogue {
     }
 }
 
-impl<'a> Dialogue<'a> {
+impl<'a> BlockingConnection<'a> {
     /// Begins to connect and to log in.
     pub(crate) fn open(server: &'a Server, address: &Address, until: Instant) -> Result<Self> {
         let streams = dial(server, address)?;
         let sockets = Sockets::of(&streams.0, streams.1.as_ref());
         let stream = RespStream::new(streams, server, server.access.login.get(), Instant::now());
-        Ok(IdleDialogue { address: address.clone(), stream, sockets }.resume(server, until))
+        Ok(IdleBlockingConnection { address: address.clone(), stream, sockets }
+            .resume(server, until))
     }
 
     /// Sends the last commands, and returns the connection if it still works. After the deadline, replies may be missing.
-    pub(crate) fn into_idle(mut self) -> Option<IdleDialogue> {
+    pub(crate) fn into_idle(mut self) -> Option<IdleBlockingConnection> {
         if self.is_over() {
             return None;
         }
         self.stream.flush(Instant::now()).ok()?;
-        Some(IdleDialogue { address: self.address, stream: self.stream, sockets: self.sockets })
+        Some(IdleBlockingConnection {
+            address: self.address,
+            stream: self.stream,
+            sockets: self.sockets,
+        })
     }
 
-    /// Opens a dialogue with each address of a server in turn, until `talk` succeeds. Each attempt can take `patience`.
+    /// Connects to each address of a server in turn, until `talk` succeeds. Each attempt can take `patience`.
     /// An error names the server, because it is one of several.
-    pub(crate) fn hold<T>(
+    pub(crate) fn connect_and_run<T>(
         server: &'a Server,
         patience: Duration,
         talk: impl Fn(Self) -> Result<T>,
@@ -114,7 +119,7 @@ impl<'a> Dialogue<'a> {
         self.stream.transports().next()?.validity()
     }
 
-    /// The socket. Another thread can end the dialogue with it.
+    /// The socket. Another thread can end the connection with it.
     pub(crate) fn socket(&self) -> Arc<OwnSocket> {
         self.sockets.first()
     }
@@ -124,12 +129,12 @@ impl<'a> Dialogue<'a> {
         self.connected_by = at;
     }
 
-    /// Sets the deadline of the whole dialogue.
+    /// Sets the deadline of all commands together.
     pub(crate) fn set_deadline(&mut self, until: Instant) {
         self.until = until;
     }
 
-    /// Prepares a new dialogue for questions about a lock. Only a server that may grant it knows its members.
+    /// Prepares a new connection for questions about a lock. Only a server that may grant it knows its members.
     pub(crate) fn observe(&mut self, names: &Names) {
         self.stream.observe_master();
         self.owner = Some(Owner { names: Arc::new(names.clone()), serial: 0 });
@@ -155,7 +160,7 @@ impl<'a> Dialogue<'a> {
         self.until.min(self.connected_by)
     }
 
-    /// The deadline of the whole dialogue.
+    /// The deadline of all commands together.
     pub(crate) fn ends_at(&self) -> Instant {
         self.until
     }
@@ -177,10 +182,10 @@ impl<'a> Dialogue<'a> {
 
     /// Waits for the next answer to a question. Published messages are skipped. Fails if no answer comes before the
     /// deadline.
-    pub(crate) fn answer(&mut self) -> Result<Said> {
+    pub(crate) fn answer(&mut self) -> Result<Reply> {
         while let Some(frame) = self.next()? {
-            if let Frame::Answer(Answer::Said(said)) = frame {
-                return Ok(said);
+            if let Frame::Answer(Answer::Reply(reply)) = frame {
+                return Ok(reply);
             }
         }
         Err(self.silence())
@@ -192,7 +197,7 @@ impl<'a> Dialogue<'a> {
             let now = Instant::now();
             self.attempt(|stream| stream.flush(now))?;
             if let Some(frame) = self.attempt(|stream| stream.next_frame(now))? {
-                // These can be left from the dialogue before.
+                // These can be left from its previous use.
                 self.is_unproven &=
                     matches!(frame, Frame::Answer(Answer::Nothing) | Frame::Message { .. });
                 return Ok(Some(frame));

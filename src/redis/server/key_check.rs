@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use redis::Value;
 
 use crate::base::error::Error;
-use crate::protocol::hold::Look;
+use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Mode, Names};
 use crate::redis::resp::{Answer, Commands, Expect, LookPart, refusal, rule};
 
@@ -14,15 +14,15 @@ const BLIND_FOR: Duration = Duration::from_secs(60);
 
 /// How a connection looks.
 #[derive(Debug, Default)]
-pub(crate) struct Looking {
+pub(crate) struct KeyCheckSupport {
     blind_until: Option<Instant>,
     /// Whether each key needs its own command. At a URL for one node of a cluster, the keys of a lock are in different slots.
     is_split: bool,
     /// The answer to the first of these commands.
-    first: Option<Result<Look, Box<Error>>>,
+    first: Option<Result<KeyCheck, Box<Error>>>,
 }
 
-impl Looking {
+impl KeyCheckSupport {
     /// Whether a look is worth sending.
     pub(crate) fn is_allowed(&self, now: Instant) -> bool {
         self.blind_until.is_none_or(|until| until <= now)
@@ -45,10 +45,10 @@ impl Looking {
             (Expect::Looked(part), Answer::Looked(look)) => (part, look),
             (_, answer) => return answer,
         };
-        if let (Value::ServerError(error), Ok(Look::Forbidden)) = (reply, &look) {
+        if let (Value::ServerError(error), Ok(KeyCheck::Forbidden)) = (reply, &look) {
             if error.code() == "CROSSSLOT" {
                 self.is_split = true;
-                return Answer::Looked(Ok(Look::Void));
+                return Answer::Looked(Ok(KeyCheck::Void));
             }
             let answer = refusal::shown(error);
             log::debug!(answer = answer.as_str(); "this client cannot see reservations");
@@ -57,10 +57,10 @@ impl Looking {
                 self.blind_until = Some(now + BLIND_FOR);
             }
         }
-        let weight = |look: &Result<Look, _>| match look {
-            Ok(Look::Taken) => 3,
+        let weight = |look: &Result<KeyCheck, _>| match look {
+            Ok(KeyCheck::Taken) => 3,
             Err(_) => 2,
-            Ok(look) => u8::from(*look != Look::Clear),
+            Ok(look) => u8::from(*look != KeyCheck::Clear),
         };
         let look = self.first.take().filter(|first| weight(first) > weight(&look)).unwrap_or(look);
         if part != LookPart::First {

@@ -9,7 +9,7 @@ const ANY: u8 = 0;
 
 /// The usual replies to a series of commands. If anything else comes, the parser reads it.
 #[derive(Debug, Default)]
-pub(crate) struct Usual {
+pub(crate) struct ExpectedReplies {
     pub(crate) text: Vec<u8>,
     /// How many commands have a usual reply.
     commands: usize,
@@ -30,7 +30,7 @@ pub(crate) enum Outcome {
     SameRole,
 }
 
-impl Usual {
+impl ExpectedReplies {
     /// What the replies say, if each of this number of commands has a usual one.
     pub(crate) fn outcome_of(&self, commands: usize) -> Option<Outcome> {
         self.outcome.filter(|_| self.commands == commands)
@@ -111,10 +111,10 @@ pub(crate) enum Match {
     TooFew,
 }
 
-pub(crate) fn compare(usual: &[u8], received: &[u8]) -> Match {
+pub(crate) fn compare(expected: &[u8], received: &[u8]) -> Match {
     let (mut rest, mut from) = (received, 0);
-    for end in memchr::memchr_iter(ANY, usual).chain([usual.len()]) {
-        let part = &usual[from..end];
+    for end in memchr::memchr_iter(ANY, expected).chain([expected.len()]) {
+        let part = &expected[from..end];
         if std::mem::replace(&mut from, end + 1) > 0 {
             rest = &rest[rest.iter().take(20).take_while(|byte| byte.is_ascii_digit()).count()..];
         }
@@ -129,13 +129,13 @@ pub(crate) fn compare(usual: &[u8], received: &[u8]) -> Match {
 
 #[test]
 fn only_the_number_of_subscriptions_may_differ() {
-    let mut usual = Usual::default();
-    usual.subscribed(&["a".into()]);
-    usual.unheard();
+    let mut expected = ExpectedReplies::default();
+    expected.subscribed(&["a".into()]);
+    expected.unheard();
     let replies = b">3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:417\r\n:0\r\n+OK";
     let length = replies.len() - 3;
-    assert_eq!(compare(&usual.text, replies), Match::All(length));
-    assert!((0..length).all(|cut| compare(&usual.text, &replies[..cut]) == Match::TooFew));
+    assert_eq!(compare(&expected.text, replies), Match::All(length));
+    assert!((0..length).all(|cut| compare(&expected.text, &replies[..cut]) == Match::TooFew));
     let heard = [&replies[..length - 3], b"1\r\n"].concat();
-    assert_eq!(compare(&usual.text, &heard), Match::Other);
+    assert_eq!(compare(&expected.text, &heard), Match::Other);
 }

@@ -4,7 +4,7 @@ use super::Time;
 
 /// When a member gives up a lock that the server does not confirm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Terms {
+pub enum HoldTimeouts {
     /// The hold ends at a deadline, and no waiter reaps the member before the grace is over.
     Session {
         /// The time from the latest confirmation to the deadline.
@@ -23,13 +23,13 @@ pub enum Terms {
     },
 }
 
-impl Terms {
+impl HoldTimeouts {
     /// Returns a session with four health checks in each timeout.
     pub fn session(timeout: Time, grace: Time) -> Self {
         Self::Session { timeout, grace, every: timeout / 4 }
     }
 
-    /// Returns these terms with a session timeout that is so much shorter.
+    /// Returns these timeouts with a session timeout that is so much shorter.
     #[must_use]
     pub fn shorter_by(mut self, span: Time) -> Self {
         if let Self::Session { timeout, .. } = &mut self {
@@ -135,7 +135,7 @@ mod tests {
     const UUID: u128 = 0x019b_5555_1234_7abc_bfff_ffff_ffff_ffff;
 
     fn announced(timeout: Time) -> Time {
-        announced_in(Terms::session(timeout, Time::ZERO).announce_in(UUID)).unwrap()
+        announced_in(HoldTimeouts::session(timeout, Time::ZERO).announce_in(UUID)).unwrap()
     }
 
     #[test]
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn a_uuid_announces_nothing_and_keeps_its_time_in_an_announcement() {
         assert_eq!(announced_in(UUID), None);
-        let id = Terms::session(Time::from_secs(4), Time::ZERO).announce_in(UUID);
+        let id = HoldTimeouts::session(Time::from_secs(4), Time::ZERO).announce_in(UUID);
         assert_eq!(id >> 64, UUID >> 64);
     }
 
@@ -166,8 +166,9 @@ mod tests {
     fn an_id_says_whether_its_member_can_have_a_reservation() {
         for millis in (1..30_000).chain([81_910, 81_911, 3_600_000, 8_190_000_000]) {
             let time = Time::from_millis(millis);
-            let terms = Terms::session(time, Time::ZERO);
-            let (with, without) = (terms.announce_in(UUID), terms.announce_unreserved_in(UUID));
+            let timeouts = HoldTimeouts::session(time, Time::ZERO);
+            let (with, without) =
+                (timeouts.announce_in(UUID), timeouts.announce_unreserved_in(UUID));
             assert_eq!([reserved_in(with), reserved_in(without)], [announced_in(with), None]);
             let most = time + (time / 80).max(Time::from_millis(9));
             assert!((time..=most).contains(&announced_in(without).unwrap()), "{millis}");

@@ -1,7 +1,7 @@
-//! The directory: the one full list of a server's connections that all waiters of a client share.
+//! The list cache: the one full list of a server's connections that all waiters of a client share.
 //!
 //! A full list costs the server time and memory for every subscriber of every program. So waiters list members by id.
-//! The directory has the ids of those that have told none, and this file decides when it may be fetched, and on which
+//! The list cache has the ids of those that have told none, and this file decides when it may be fetched, and on which
 //! connection.
 
 use std::sync::Arc;
@@ -16,18 +16,18 @@ const MEMORY: Duration = Duration::from_secs(30);
 /// For how long a connection with held locks leaves a list to the others. A long reply can end its connection.
 const HOLDERS_WAIT: Duration = Duration::from_millis(110);
 
-/// A client's directory for one server. It is called while a connection's mutex is locked.
-pub(crate) trait SharedDirectory: Send + Sync {
-    /// Gives exclusive access to the directory.
-    fn access(&self, access: &mut dyn FnMut(&mut Directory));
+/// A client's list cache for one server. It is called while a connection's mutex is locked.
+pub(crate) trait SharedListCache: Send + Sync {
+    /// Gives exclusive access to the list cache.
+    fn access(&self, access: &mut dyn FnMut(&mut ClientListCache));
     /// Begins to open a connection without locks, whose session fetches the list. Returns `false` if that fails.
     fn fetch_separately(self: Arc<Self>) -> bool;
 }
 
-impl dyn SharedDirectory {
-    pub(super) fn with<R: Default>(&self, access: impl FnOnce(&mut Directory) -> R) -> R {
+impl dyn SharedListCache {
+    pub(super) fn with<R: Default>(&self, access: impl FnOnce(&mut ClientListCache) -> R) -> R {
         let (mut access, mut result) = (Some(access), None);
-        self.access(&mut |directory| result = access.take().map(|access| access(directory)));
+        self.access(&mut |list_cache| result = access.take().map(|access| access(list_cache)));
         result.unwrap_or_default()
     }
 }
@@ -53,7 +53,7 @@ struct Fetch {
 }
 
 /// One full list.
-pub(super) struct Edition {
+pub(super) struct CachedClientList {
     fetch: Fetch,
     /// Rises with each list, from 1.
     pub(super) number: u64,
@@ -61,7 +61,7 @@ pub(super) struct Edition {
     pub(super) list: Result<ClientList, String>,
 }
 
-impl Edition {
+impl CachedClientList {
     pub(super) fn asked_at(&self) -> Instant {
         self.fetch.since
     }
@@ -81,11 +81,11 @@ impl Edition {
 
 /// The latest list, and the time for the next one.
 #[derive(Default)]
-pub(crate) struct Directory {
+pub(crate) struct ClientListCache {
     /// Whether the server has shown that it cannot list connections by id.
     pub(super) lacks_ids: bool,
     pub(super) sweeps: Sweeps,
-    latest: Option<Arc<Edition>>,
+    latest: Option<Arc<CachedClientList>>,
     fetch: Option<Fetch>,
     limit: ListLimit<Instant>,
     /// The earliest time to which a waiter has put off its list. It outlasts that waiter, unless the silent members answer.
@@ -97,12 +97,12 @@ pub(crate) struct Directory {
     offered_at: Option<Instant>,
 }
 
-impl Directory {
-    pub(super) fn latest(&self, now: Instant) -> Option<Arc<Edition>> {
-        self.latest.clone().filter(|edition| now < edition.asked_at() + MEMORY)
+impl ClientListCache {
+    pub(super) fn latest(&self, now: Instant) -> Option<Arc<CachedClientList>> {
+        self.latest.clone().filter(|cached_list| now < cached_list.asked_at() + MEMORY)
     }
 
-    /// Whether a new directory would behave in the same way.
+    /// Whether a new list cache would behave in the same way.
     pub(crate) fn is_unused(&self, now: Instant) -> bool {
         self.limit.is_unused_for(MEMORY, now) && self.planned_at.is_none_or(|at| at + MEMORY <= now)
     }
@@ -148,8 +148,8 @@ impl Directory {
         let Some(fetch) = self.fetch.take() else { return };
         self.limit.note_reply(now.saturating_duration_since(fetch.since), now);
         self.planned_at = None;
-        let number = self.latest.as_ref().map_or(0, |edition| edition.number) + 1;
-        self.latest = Some(Arc::new(Edition { fetch, number, list }));
+        let number = self.latest.as_ref().map_or(0, |cached_list| cached_list.number) + 1;
+        self.latest = Some(Arc::new(CachedClientList { fetch, number, list }));
     }
 
     /// Notes that the connection has ended without a reply. Before its login it has cost the server no list.
@@ -167,19 +167,19 @@ impl Directory {
 mod tests {
     use super::*;
 
-    fn begin(directory: &mut Directory, holds: bool, now: Instant) -> Option<Via> {
+    fn begin(list_cache: &mut ClientListCache, holds: bool, now: Instant) -> Option<Via> {
         let demand = Demand { name: String::new() };
-        directory.begin_fetch(demand, holds, Mutation::default(), now)
+        list_cache.begin_fetch(demand, holds, Mutation::default(), now)
     }
 
     fn lists_in_a_minute(each_takes: Duration) -> usize {
-        let (mut directory, start) = (Directory::default(), Instant::now());
+        let (mut list_cache, start) = (ClientListCache::default(), Instant::now());
         let (mut now, mut lists) = (start, 0);
         while now < start + Duration::from_secs(60) {
-            if begin(&mut directory, false, now).is_some() {
+            if begin(&mut list_cache, false, now).is_some() {
                 now += each_takes;
-                assert_eq!(begin(&mut directory, false, now), None);
-                directory.store(Ok(ClientList::default()), now);
+                assert_eq!(begin(&mut list_cache, false, now), None);
+                list_cache.store(Ok(ClientList::default()), now);
                 lists += 1;
             }
             now += Duration::from_millis(10);
@@ -195,15 +195,15 @@ mod tests {
 
     #[test]
     fn without_a_separate_connection_one_that_holds_nothing_goes_first() {
-        let (mut directory, now) = (Directory::default(), Instant::now());
-        assert_eq!(begin(&mut directory, true, now), Some(Via::Separate));
-        directory.abandon_fetch(false);
-        assert_eq!(begin(&mut directory, true, now), None);
-        assert_eq!(begin(&mut directory, false, now), Some(Via::Waiter));
-        directory.abandon_fetch(true);
-        assert_eq!(begin(&mut directory, true, now), None);
-        assert_eq!(begin(&mut directory, true, now + HOLDERS_WAIT), Some(Via::Waiter));
-        directory.abandon_fetch(true);
-        assert_eq!(begin(&mut directory, true, now + MEMORY), Some(Via::Separate));
+        let (mut list_cache, now) = (ClientListCache::default(), Instant::now());
+        assert_eq!(begin(&mut list_cache, true, now), Some(Via::Separate));
+        list_cache.abandon_fetch(false);
+        assert_eq!(begin(&mut list_cache, true, now), None);
+        assert_eq!(begin(&mut list_cache, false, now), Some(Via::Waiter));
+        list_cache.abandon_fetch(true);
+        assert_eq!(begin(&mut list_cache, true, now), None);
+        assert_eq!(begin(&mut list_cache, true, now + HOLDERS_WAIT), Some(Via::Waiter));
+        list_cache.abandon_fetch(true);
+        assert_eq!(begin(&mut list_cache, true, now + MEMORY), Some(Via::Separate));
     }
 }

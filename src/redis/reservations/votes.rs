@@ -59,7 +59,7 @@ impl Quorum {
 
 /// The answers of the sentinels of a URL.
 #[derive(Debug, Default)]
-pub struct Ballot {
+pub struct SentinelVotes {
     /// One for each address in the URL.
     votes: Vec<Option<Vote>>,
     /// The answer by which the client has found the master. It decides if the URL names too few for a majority.
@@ -68,7 +68,7 @@ pub struct Ballot {
     mutation: Mutation,
 }
 
-impl Ballot {
+impl SentinelVotes {
     /// For a URL with this number of addresses. With `accepts_minority`, one answer is enough, and for ever.
     pub fn new(named: usize, accepts_minority: bool, mutation: Mutation) -> Self {
         Self { votes: vec![None; named], believed: None, accepts_minority, mutation }
@@ -171,7 +171,8 @@ mod tests {
 
     /// Each answer has the sentinel, the number of all, the master and the epoch. Returns the epoch of master `a`.
     fn epoch_of_a(named: usize, answers: &[(&str, usize, &str, u64)]) -> Option<u64> {
-        let (mut ballot, now) = (Ballot::new(named, false, Mutation::default()), Instant::now());
+        let (mut votes, now) =
+            (SentinelVotes::new(named, false, Mutation::default()), Instant::now());
         for (at, &(sentinel, all, master, epoch)) in answers.iter().enumerate() {
             let vote = Vote {
                 sentinel: sentinel.to_owned(),
@@ -183,12 +184,12 @@ mod tests {
                 named_for: (now, Duration::ZERO),
             };
             if at == 0 {
-                ballot.believe(vote.clone());
+                votes.believe(vote.clone());
             }
-            ballot.record(at, vote);
+            votes.record(at, vote);
         }
-        assert!(ballot.quorum("a", now + VOUCHES_FOR).is_none());
-        ballot.quorum("a", now).map(|quorum| quorum.epoch)
+        assert!(votes.quorum("a", now + VOUCHES_FOR).is_none());
+        votes.quorum("a", now).map(|quorum| quorum.epoch)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A client's directories, one for each server, and the connections without locks that fetch them or try the path.
+//! A client's list caches, one for each server, and the connections without locks that fetch them or try the path.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
-use crate::connection::session::{Directory, SharedDirectory};
+use crate::connection::session::{ClientListCache, SharedListCache};
 use crate::redis::server::Server;
 use crate::redis::transport::Address;
 use crate::runtime::KeepAlive;
@@ -17,12 +17,12 @@ use crate::runtime::KeepAlive;
 /// If connecting takes longer, a waiter's connection fetches the list.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
-/// The directories outlive the connections, because each short attempt may have a new one.
+/// The list caches outlive the connections, because each short attempt may have a new one.
 #[derive(Default)]
-pub(super) struct Directories(Mutex<Vec<Arc<ServerDirectory>>>);
+pub(super) struct ListCaches(Mutex<Vec<Arc<ServerListCache>>>);
 
-struct ServerDirectory {
-    directory: Mutex<Directory>,
+struct ServerListCache {
+    list_cache: Mutex<ClientListCache>,
     path: Mutex<NetworkPath>,
     server: Arc<Server>,
     address: Address,
@@ -30,7 +30,7 @@ struct ServerDirectory {
     counters: Arc<Counters>,
 }
 
-impl Directories {
+impl ListCaches {
     /// The destination of a new connection to this address. Forgets the servers that the client has stopped using.
     pub(super) fn destination(
         &self,
@@ -41,10 +41,10 @@ impl Directories {
     ) -> Destination {
         let (mut all, server, now) = (lock(&self.0), Arc::new(server), Instant::now());
         let known = all.iter().find(|one| one.address.is_same(address)).cloned();
-        all.retain(|one| Arc::strong_count(one) > 1 || !lock(&one.directory).is_unused(now));
-        let directory = known.unwrap_or_else(|| {
-            let new = Arc::new(ServerDirectory {
-                directory: Mutex::default(),
+        all.retain(|one| Arc::strong_count(one) > 1 || !lock(&one.list_cache).is_unused(now));
+        let list_cache = known.unwrap_or_else(|| {
+            let new = Arc::new(ServerListCache {
+                list_cache: Mutex::default(),
                 path: Mutex::default(),
                 server: server.clone(),
                 address: address.clone(),
@@ -54,24 +54,24 @@ impl Directories {
             all.push(new.clone());
             new
         });
-        Destination { server, address: address.clone(), peer: directory.clone(), directory }
+        Destination { server, address: address.clone(), peer: list_cache.clone(), list_cache }
     }
 }
 
-impl SharedDirectory for ServerDirectory {
-    fn access(&self, access: &mut dyn FnMut(&mut Directory)) {
-        access(&mut lock(&self.directory));
+impl SharedListCache for ServerListCache {
+    fn access(&self, access: &mut dyn FnMut(&mut ClientListCache)) {
+        access(&mut lock(&self.list_cache));
     }
 
     fn fetch_separately(self: Arc<Self>) -> bool {
         let Ok(connection) = self.open(CONNECT_LIMIT) else { return false };
-        connection.fetch_directory();
+        connection.fetch_full_list();
         connection.retire();
         true
     }
 }
 
-impl Peer for ServerDirectory {
+impl Peer for ServerListCache {
     fn path(&self) -> &Mutex<NetworkPath> {
         &self.path
     }
@@ -84,12 +84,12 @@ impl Peer for ServerDirectory {
     }
 }
 
-impl ServerDirectory {
+impl ServerListCache {
     /// The caller has the mutex of a waiter's connection. Locking the new one cannot deadlock, because that connection
     /// has no locks, and so never calls another.
     fn open(self: &Arc<Self>, limit: Duration) -> Result<Arc<Connection>> {
         let (server, address) = (self.server.clone(), self.address.clone());
-        let to = Destination { server, address, directory: self.clone(), peer: self.clone() };
+        let to = Destination { server, address, list_cache: self.clone(), peer: self.clone() };
         Connection::open(&KeepAlive::get()?, to, limit, &self.options, None, self.counters.clone())
     }
 }

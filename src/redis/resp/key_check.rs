@@ -18,6 +18,6 @@ impl Commands {
             Mode::Exclusive => self.push(Expect::Looked(LookPart::Whole), &words),
         }
         // With two commands, no reply is usual.
-        self.usual.unreserved();
+        self.expected.unreserved();
     }
 }

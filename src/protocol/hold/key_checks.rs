@@ -3,7 +3,7 @@
 //! It looks behind each join and each ping. A holder that was gone by then shows in the look. One
 //! that was still a member has either removed its entry before its `left`, or causes another ping.
 
-use super::io::Look;
+use super::io::KeyCheck;
 use crate::protocol::{Mode, Time};
 
 /// The shortest time between two looks. Only one writer looks, but there can be many readers.
@@ -16,31 +16,31 @@ const LONGEST_GAP: Time = Time::from_millis(250);
 
 /// What one member knows of the entries that exclude it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Lookout {
+pub(super) struct PendingKeyChecks {
     /// How many looks are under way.
     open: u32,
-    pub(super) latest: Look,
+    pub(super) latest: KeyCheck,
     /// When the latest answer has come.
     pub(super) answered_at: Time,
     /// Whether it has looked since its latest join.
     pub(super) has_looked: bool,
 }
 
-impl Lookout {
+impl PendingKeyChecks {
     pub(super) const NEW: Self =
-        Self { open: 0, latest: Look::Clear, answered_at: Time::ZERO, has_looked: false };
+        Self { open: 0, latest: KeyCheck::Clear, answered_at: Time::ZERO, has_looked: false };
 
     pub(super) fn sent(&mut self) {
         self.open += 1;
     }
 
-    pub(super) fn answered(&mut self, look: Look, now: Time) {
+    pub(super) fn answered(&mut self, look: KeyCheck, now: Time) {
         self.open = self.open.saturating_sub(1);
         (self.latest, self.answered_at) = (look, now);
     }
 
     /// Returns the latest answer, unless another one is on its way.
-    pub(super) fn result(&self) -> Option<Look> {
+    pub(super) fn result(&self) -> Option<KeyCheck> {
         (self.open == 0).then_some(self.latest)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::demand::{Demand, PLAIN};
+use super::config::{PLAIN, SemaphoreConfig};
 use crate::base::error::{Error, Result, Status};
 use crate::connection::session::{Counts, Question, Response};
 use crate::lock::driver::{Limit, Mailbox, Parts};
@@ -11,7 +11,7 @@ use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 /// The time before a count that the server has refused is repeated.
 const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 
-/// What a census covers, beside the queue and the own number of permits.
+/// What a count covers, beside the queue and the own number of permits.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope {
     /// The members of the slots.
@@ -22,9 +22,9 @@ pub(super) struct Scope {
     pub(super) sizes: bool,
 }
 
-/// What a census has found.
+/// What a count has found.
 #[derive(Default)]
-pub(super) struct Census {
+pub(super) struct SlotCount {
     /// The slots that look free.
     pub(super) free: Vec<usize>,
     pub(super) has_queue: bool,
@@ -35,17 +35,22 @@ pub(super) struct Census {
     pub(super) other_size: Option<u32>,
 }
 
-impl Census {
+impl SlotCount {
     /// Refuses an acquire that needs no more than this count to be refused.
-    pub(super) fn refuse_again(&self, demand: &Demand, limit: Limit, now: Instant) -> Result<()> {
-        if self.free.len() < demand.take() && demand.repeats_refusal(limit, now) {
+    pub(super) fn refuse_again(
+        &self,
+        config: &SemaphoreConfig,
+        limit: Limit,
+        now: Instant,
+    ) -> Result<()> {
+        if self.free.len() < config.take() && config.repeats_refusal(limit, now) {
             return Err(Error::new(Status::Locked, "other holders have them"));
         }
         Ok(())
     }
 }
 
-/// A census on its way. It uses the connection of a part, and is repeated if that gets another one.
+/// A count on its way. It uses the connection of a part, and is repeated if that gets another one.
 pub(super) struct Counting {
     part: usize,
     scope: Scope,
@@ -56,7 +61,7 @@ pub(super) struct Counting {
     answer_by: Option<Instant>,
     rests_until: Option<Instant>,
     /// The result of the first round trip, while the second one asks which slots have the entries.
-    partial: Option<Census>,
+    partial: Option<SlotCount>,
 }
 
 impl Counting {
@@ -80,16 +85,16 @@ impl Counting {
     /// Goes on. Fails if the server has had its time, and the limit of the acquire is over too.
     pub(super) fn advance(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
-    ) -> Result<Option<Census>> {
+    ) -> Result<Option<SlotCount>> {
         let now = parts.now();
         match self.mailbox.as_ref().and_then(Mailbox::take) {
             Some(Response::Counts(counts)) => {
                 (self.mailbox, self.answer_by) = (None, None);
-                if let Some(census) = self.read(demand, counts)? {
-                    return Ok(Some(census));
+                if let Some(count) = self.read(config, counts)? {
+                    return Ok(Some(count));
                 }
             }
             // While a cluster moves a hash slot, it refuses commands with several keys. The locks themselves find the entries.
@@ -106,10 +111,10 @@ impl Counting {
             && self.mailbox.as_ref().is_none_or(|asked| asked.connection != connection)
             && self.rests_until.is_none_or(|time| parts.is_due(time))
         {
-            let question = self.question(demand);
+            let question = self.question(config);
             self.mailbox.insert(Mailbox::new(parts, connection)).ask(
                 parts,
-                &demand.plain,
+                &config.plain,
                 question,
             );
         }
@@ -118,7 +123,7 @@ impl Counting {
         {
             self.postpone();
         }
-        let answer_by = *self.answer_by.get_or_insert(now + demand.patience());
+        let answer_by = *self.answer_by.get_or_insert(now + config.patience());
         let is_late = match limit {
             Limit::Once => parts.is_due(answer_by),
             Limit::Until(end) => parts.is_due(answer_by) && parts.is_due(end),
@@ -130,13 +135,13 @@ impl Counting {
         Ok(None)
     }
 
-    fn question(&self, demand: &Demand) -> Question {
-        let (plain, slots) = (&*demand.plain, (0..demand.shape.slots()).map(Role::Slot));
+    fn question(&self, config: &SemaphoreConfig) -> Question {
+        let (plain, slots) = (&*config.plain, (0..config.shape.slots()).map(Role::Slot));
         let (mut channels, mut keys) = (Vec::new(), Vec::new());
         let is_of_crowd = self.is_of_crowd;
-        if let Some(census) = &self.partial {
+        if let Some(count) = &self.partial {
             keys.extend(
-                census.free.iter().map(|slot| vec![Role::Slot(*slot as u32).key_under(plain)]),
+                count.free.iter().map(|slot| vec![Role::Slot(*slot as u32).key_under(plain)]),
             );
             return Question::Count { channels, keys, is_of_crowd };
         }
@@ -148,7 +153,7 @@ impl Counting {
         }
         channels.push(plain.line().to_string());
         channels
-            .extend([Role::Plain, Role::Size(demand.shape)].map(|role| role.channel_under(plain)));
+            .extend([Role::Plain, Role::Size(config.shape)].map(|role| role.channel_under(plain)));
         if self.scope.slots {
             channels.extend(slots.clone().map(|slot| slot.channel_under(plain)));
         }
@@ -161,15 +166,15 @@ impl Counting {
     /// Reads the answer to [`question`](Self::question). `None` if another one is needed.
     fn read(
         &mut self,
-        demand: &Demand,
+        config: &SemaphoreConfig,
         Counts { followed, existing }: Counts,
-    ) -> Result<Option<Census>> {
-        if let Some(mut census) = self.partial.take() {
+    ) -> Result<Option<SlotCount>> {
+        if let Some(mut count) = self.partial.take() {
             let mut entries = existing.into_iter();
-            census.free.retain(|_| entries.next() == Some(0));
-            return Ok(Some(census));
+            count.free.retain(|_| entries.next() == Some(0));
+            return Ok(Some(count));
         }
-        let (mut census, mut followed) = (Census::default(), followed.into_iter());
+        let (mut count, mut followed) = (SlotCount::default(), followed.into_iter());
         let mut next = || {
             followed.next().ok_or_else(|| {
                 Error::new(Status::Server, "the server has not counted all channels")
@@ -177,28 +182,28 @@ impl Counting {
         };
         if self.scope.sizes {
             for size in 1..=MAX_PERMITS {
-                if next()? && size != demand.shape.slots() {
-                    census.other_size.get_or_insert(size);
+                if next()? && size != config.shape.slots() {
+                    count.other_size.get_or_insert(size);
                 }
             }
         }
         let (line, plain) = (next()?, next()?);
-        (census.has_queue, census.has_own_size) = (line || plain, next()?);
+        (count.has_queue, count.has_own_size) = (line || plain, next()?);
         if self.scope.slots {
-            for slot in 0..demand.permits() {
-                let is_used = next()? || plain && demand.shape.holds_plain_with(slot as u32);
-                census.free.extend((!is_used).then_some(slot));
+            for slot in 0..config.permits() {
+                let is_used = next()? || plain && config.shape.holds_plain_with(slot as u32);
+                count.free.extend((!is_used).then_some(slot));
             }
-            census.has_members = census.free.len() < demand.permits();
+            count.has_members = count.free.len() < config.permits();
         }
         match existing[..] {
-            [entries] if entries == demand.permits() => census.free.clear(),
-            [entries] if entries > 0 && !census.free.is_empty() => {
-                self.partial = Some(census);
+            [entries] if entries == config.permits() => count.free.clear(),
+            [entries] if entries > 0 && !count.free.is_empty() => {
+                self.partial = Some(count);
                 return Ok(None);
             }
             _ => {}
         }
-        Ok(Some(census))
+        Ok(Some(count))
     }
 }

@@ -19,7 +19,7 @@ pub(super) const SIZE: usize = 3;
 pub(super) const SLOTS: usize = 4;
 
 /// The settings of a semaphore, or of a job's places.
-pub(super) struct Demand {
+pub(super) struct SemaphoreConfig {
     pub(super) name: String,
     pub(super) shape: Shape,
     pub(super) plain: Arc<Names>,
@@ -27,7 +27,7 @@ pub(super) struct Demand {
     pub(super) refusals: Arc<Refusals>,
 }
 
-impl Demand {
+impl SemaphoreConfig {
     pub(super) fn new(
         name: &str,
         shape: Shape,
