@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# `./dev package released`: runs the C, C++, Go and Ruby tests of the last release against today's library, headers and
-# bindings. A failure means that a program written for that release may no longer work.
+# `./dev package released`: runs the C, C++, Go and Ruby tests of the last two releases against today's library, headers and
+# bindings. A failure means that a program written for such a release may no longer work.
 
 # What is taken from the release. The tests in Rust compile the others, and start their servers.
 RELEASED_PATHS=(tests/{c,cpp,programs,support} tests/{cluster,sentinel}/c.rs examples bindings/ruby/test 'bindings/go/*_test.go')
@@ -12,32 +12,34 @@ leave_out() {
     sed -i -E "s/^fn $2\b/#[ignore] &/; s/^( *def )($2)\b/\1left_out_\2/; /^func $2\b/,/^}/d" "$1"
 }
 
-# released_tree FOLDER: puts today's sources and the tests of the release together. Today's files keep their times, so
+# released_tree FOLDER REVISION: puts today's sources and the tests of the release together. Today's files keep their times, so
 # cargo compiles the library again only after a change.
 released_tree() {
     local file name suite
     rm -rf "$1" && mkdir -p "$1" &&
         git ls-files -z -- "${RELEASED_PATHS[@]/#/:!}" | tar --null -T - -c | tar -x -C "$1" &&
-        git archive "$RUST_API" -- "${RELEASED_PATHS[@]}" | tar -x --touch -C "$1" || return
+        git archive "$2" -- "${RELEASED_PATHS[@]}" | tar -x --touch -C "$1" || return
     # These suites have one C program each, which is not worth a build of the whole suite.
     for suite in cluster sentinel; do
         echo "#[path = \"../$suite/c.rs\"] mod c_$suite;" >>"$1/tests/programs/main.rs"
     done
-    while read -r file name; do
+    while read -r _ file name; do
         leave_out "$1/$file" "$name" || return
-    done < <(grep -vE '^(#|$)' packaging/test/left-out.txt)
+    done < <(grep "^$2 " packaging/test/left-out.txt)
 }
 
 # released_tests [FILTER...]
 released_tests() {
-    local dir=$PACKING/released
+    local dir=$PACKING/released revision
     # What choose_runner exports must not reach the steps after this one.
     local -x CARGO_PROFILE_DEV_DEBUG PORTALOCK_ASSETS
     choose_runner
     PORTALOCK_ASSETS=$dir/assets
-    prepare "tools that the tests need" need_for_tests &&
-        prepare "the tests of $RUST_API" released_tree "$dir/source" || return
+    prepare "tools that the tests need" need_for_tests || return
     dev.d/link-dependencies "$TARGET/debug" "$dir/target/debug"
-    tests "the tests of $RUST_API with this version" env -C "$dir/source" "CARGO_TARGET_DIR=$dir/target" CARGO_INCREMENTAL=0 \
-        "${RUN[@]}" --test programs -- "$@"
+    for revision in "${BEFORE[@]: -2}"; do
+        prepare "the tests of $revision" released_tree "$dir/source" "$revision" || continue
+        tests "the tests of $revision with this version" env -C "$dir/source" "CARGO_TARGET_DIR=$dir/target" CARGO_INCREMENTAL=0 \
+            "${RUN[@]}" --test programs -- "$@"
+    done
 }
