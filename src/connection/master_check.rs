@@ -1,4 +1,5 @@
 //! Checks to which master a plain URL leads. `src/connection/session/master_check.rs` says when, and what the result proves.
+//! A client runs one check at a time, on a thread. If that cannot start, the holder stays, and a later refusal tries again.
 
 use std::time::{Duration, Instant};
 

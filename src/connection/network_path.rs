@@ -1,5 +1,6 @@
 //! Tells a stale connection from a slow server. A NAT or a load balancer can forget unused connections without a word. The
 //! evidence is a new connection that logs in while an older one still waits for its answer. All times are uptimes.
+//! If an attempt gives up before there is evidence, the older unused connections are replaced on suspicion, at most once in 5 s.
 
 use std::time::Duration;
 

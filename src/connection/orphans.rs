@@ -1,5 +1,6 @@
 //! Removes reservations whose connection has ended before it could do that, and periods whose job has not started. Otherwise
 //! the next holder would have to wait until they expire.
+//! While there is such work, a client has one thread for each server, four at most.
 
 use std::cell::RefCell;
 use std::fmt::Display;

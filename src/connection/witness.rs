@@ -1,4 +1,5 @@
 //! The witness of an eviction: a connection whose end proves that somebody has the right to `CLIENT KILL`.
+//! It needs a thread for 2 s. If that cannot start, the operator gets no answer, and the holder keeps its lock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
 //! Lets a binding count and answer the calls of its program that wait, end or repeat outside the library.
+//! C++, Go and Ruby let threads take turns at one lock object, so the library does not see those threads wait.
 
 use std::time::Duration;
 

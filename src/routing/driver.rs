@@ -1,4 +1,5 @@
 //! Carries out what the router decides: starts its workers and look-ups, and answers its callers.
+//! Each worker is a thread. One listens to a sentinel, or with `reconnect` one to each. A cluster has two while they ask for its slots.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};

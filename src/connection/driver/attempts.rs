@@ -1,4 +1,8 @@
 //! What the locks ask of a connection: to add an attempt, to check its hold, and to end it.
+//!
+//! A release first reads the socket, to learn whether the connection has ended. Its own replies wake no thread: they stay unread
+//! until the next acquire, or for 250 ms. They are read at once if the caller waits for them, if the holder came through the line
+//! (a ping is likely to cross its release), or if the release calls the line by a script's hash, which the server may refuse.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

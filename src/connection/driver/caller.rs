@@ -1,4 +1,7 @@
 //! A thread that waits in an acquire serves its connection itself.
+//!
+//! On a shared connection one caller reads the answers to all joins, so the others take the mutex only to join and to release.
+//! The keep-alive thread takes over after the first answer, or after 40 ms if that caller is suspended.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,5 +1,6 @@
 //! A signal handler or a debugger can suspend a caller while it owns the mutex of a connection. The keep-alive thread serves all
-//! clients of the process, so it must not wait for that caller.
+//! clients of the process, so it must not wait for that caller. After 20 ms it serves the other connections, and the acquires of
+//! this client wait. A caller that is suspended with another mutex (of the timers, a lock object or the allocator) can still stop it.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;

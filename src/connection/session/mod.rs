@@ -4,7 +4,7 @@
 //! production. It has one [`channel`] for each lock. A channel has a [`membership`], which joins, waits or holds, and
 //! the [`request`]s that the membership serves.
 //!
-//! This folder may use `protocol`, `reservations`, `server`, `resp` and `transport`. It starts no thread, locks no mutex and reads
+//! This folder may use `protocol`, and all of `redis` but `memory`. It starts no thread, locks no mutex and reads
 //! no clock. What it needs of its lock objects it asks their [`RequestObserver`].
 //!
 //! Start with `Session::process` in [`reading`]: it writes, reads, and runs the [`timers`]. The calls of the locks are

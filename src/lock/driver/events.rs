@@ -1,5 +1,6 @@
 //! A queue of events that the application fetches. It replaces callbacks for programs with an event loop, and for
 //! languages that cannot run callbacks on foreign threads.
+//! Beyond 4096 events it keeps only the latest result of each kind and the latest loss of each lock, and counts the other events.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeReader, PipeWriter, Read, Write};

@@ -4,7 +4,7 @@
 //! `composite` are the two kinds of `lockable`. Each has a `handle`, through which results and losses reach `callbacks`, or
 //! the queue in `events`, and are counted in its `tally`.
 //!
-//! This folder may use `lock::state`, `connection`, `runtime`, and types of `session`, `transport` and `protocol`. Start with `actions`.
+//! This folder may use `lock::state`, `connection`, `runtime`, and types of `redis::transport` and `protocol`. Start with `actions`.
 
 mod actions;
 mod alarm;

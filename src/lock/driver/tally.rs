@@ -1,4 +1,5 @@
 //! What a lock object adds to the counters of its client: one outcome for each call of the program.
+//! The parts of a composite only tell its tally that they have waited, or are away. Otherwise one call would count several times.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
 //! What a lock object does for its period: it begins it, sends it again, stays a member for it, and gives it back.
+//! A period outlasts connections, so the lock object remembers it: to send it after a return, or remove it if the job never starts.
 
 use std::time::{Duration, Instant};
 

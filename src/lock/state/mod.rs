@@ -1,7 +1,22 @@
 //! The life of one lock object, as a state machine without I/O, mutex or clock. The library and the simulator drive the
-//! same code. `docs/internals/architecture.md` has the diagram.
+//! same code.
 //!
-//! This folder may use types of `session` and `protocol`. Start with `io`, then read `lock`.
+//! ```text
+//!                     +------------------ pause is over ------------------+
+//!                     v                                                   |
+//!  idle --acquire--> resolving --connection--> attempting --failure--> backing off
+//!   ^                                             | grant
+//!   |                                             v         connection ends
+//!   +--- done --- releasing <------release------ held ----------------------> suspended
+//!   |                 | no confirmation           |   <----------------------     |
+//!   |                 v                           |       server confirms         | deadline
+//!   +--- release --- lost <-----------------------+-------------------------------+
+//! ```
+//!
+//! A timeout, a cancel or a lasting error leads from an acquire back to idle. After a close, no grant counts. Only a lock with
+//! `reconnect` is suspended, and it can be released like a held one. A lost lock can be acquired again without a release.
+//!
+//! This folder may use types of `connection::session` and `protocol`. Start with `io`, then read `lock`.
 
 mod acquire;
 mod arrival;

@@ -6,6 +6,7 @@
 //!
 //! [`Line`] knows nothing of the lock channel, and decides only when its contender comes there. The
 //! contender feeds it, takes its outputs, and joins when a method returns [`Come`].
+//! The call is `src/redis/scripts/call.lua`. `src/redis/memory/call.rs` repeats it for `memory://` and the simulator.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};

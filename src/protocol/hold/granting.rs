@@ -1,4 +1,4 @@
-//! The way from the contender's grant to its report: the fencing token, the looks, and a recent confirmation.
+//! The way from the contender's grant to its report: the fencing token, the key checks, and a recent confirmation.
 
 use super::deadline::Deadline;
 use super::io::{End, Evidence, Failure, KeyCheck, Output, Storage};

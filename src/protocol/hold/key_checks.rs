@@ -1,7 +1,8 @@
 //! How a member without a reservation respects the entries of others (section 6).
 //!
-//! It looks behind each join and each ping. A holder that was gone by then shows in the look. One
-//! that was still a member has either removed its entry before its `left`, or causes another ping.
+//! The member checks the lock's keys after each join and each ping, and so finds the entry of a holder that was gone by then. A
+//! holder that was still a member either removes its entry before it publishes `left`, or leaves without that message, which
+//! forces another ping and check. If the server cannot tell whether an entry exists, a hold with a period fails its attempt.
 
 use super::io::KeyCheck;
 use crate::protocol::{Mode, Time};

@@ -1,4 +1,12 @@
 //! The data of a [`Hold`], and what others may ask of it.
+//!
+//! ```text
+//! waiting --grant--> drawing --token--> granted --report--> held --release--> releasing --> ended
+//!                     ^   |                |                ^  |                              ^
+//!       entry is gone |   | an entry is    |   entry stands |  +---- deadline, entry lost ----+
+//!                     |   v in the way     |                |
+//!                    withheld <------------+            returning (on a new connection)
+//! ```
 
 use std::collections::VecDeque;
 

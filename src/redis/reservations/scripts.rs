@@ -1,4 +1,5 @@
 //! The scripts, as they travel to the server.
+//! For a free lock, one `EXISTS` replaces the other reads of `reserve.lua`. That needs `redis.acl_check_cmd`, and so Redis 7.
 
 use crate::base::lua::{Script, lua};
 

@@ -1,7 +1,7 @@
 //! What one connection knows of its master's term, and of the age of that term.
 //!
 //! The term is the replication id, or else the run id, and with sentinels also their epoch. A script may not ask for it. So a claim goes by the
-//! term that was right last time, and counts only if the `INFO` behind it shows the same. Its age runs from the first claim,
+//! term that was right last time, and counts only if the `INFO` after it shows the same. Its age runs from the first claim,
 //! unless the topology proves more.
 
 use std::ops::RangeInclusive;

@@ -2,6 +2,8 @@
 //!
 //! A new parameter belongs into the file that reads its part: `server` (`read_query`), `tls` (`KNOWN`), or `sentinels`
 //! (`read_settings`). `parameters` reads those of all URLs, and lists the names of the others.
+//! `go_redis` (`read`) has the spellings of go-redis. Clusters have no parameters of their own. Add a URL to the tests below, and
+//! describe the parameter in `docs/connecting.md`. Add a secret one to `FIELDS` in `src/bin/portalock/secret.rs`, or the command shows it.
 
 mod cluster;
 mod error;

@@ -1,6 +1,6 @@
 //! A waiter looks in the list cache for members whose ids it does not know.
 //!
-//! It polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but
+//! The waiter polls for a new full list, so no connection has to wake another. An old full list can delay a reap, but
 //! cannot cause one: the second list decides.
 
 use std::sync::Arc;
