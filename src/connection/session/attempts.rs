@@ -73,7 +73,7 @@ impl<T: Transport> Session<T> {
             membership.move_to_shared_connection(id);
         }
         let names = membership.names().clone();
-        self.change(&names, now, |channel, stream, _| channel.add(membership, now, stream));
+        self.change(&names, now, |channel, cx, _| channel.add(membership, cx));
         self.report_grants(now, clock);
         self.write(now);
         Ok(())
@@ -98,7 +98,7 @@ impl<T: Transport> Session<T> {
 
     /// Sends a health check for a held lock.
     pub(crate) fn verify(&mut self, names: &Names, now: Instant) {
-        self.change(names, now, |channel, stream, _| channel.verify(now, stream));
+        self.change(names, now, |channel, cx, _| channel.verify(cx));
         self.write(now);
     }
 
@@ -111,8 +111,8 @@ impl<T: Transport> Session<T> {
         now: Instant,
     ) {
         self.shortened = self.shortened.min(timeouts.certain_for());
-        self.change(names, now, |channel, stream, _| {
-            channel.tell_hold(attempt, hold::Input::Shorten(timeouts), now, stream);
+        self.change(names, now, |channel, cx, _| {
+            channel.tell_hold(attempt, hold::Input::Shorten(timeouts), cx);
         });
         self.write(now);
     }
@@ -169,11 +169,11 @@ impl<T: Transport> Session<T> {
         now: Instant,
         clock: impl Fn() -> Instant,
     ) -> Stopped {
-        let left = self.change(names, now, |channel, stream, ended| {
+        let left = self.change(names, now, |channel, cx, ended| {
             // If the join is on its way, a probe may count it. So the connection has to stay and to answer.
             let may_be_counted =
-                stream.is_logged_in() || stream.is_connected() && stream.has_sent_all();
-            (channel.stop(attempt, stop, now, stream, ended), may_be_counted)
+                cx.stream.is_logged_in() || cx.stream.is_connected() && cx.stream.has_sent_all();
+            (channel.stop(attempt, stop, cx, ended), may_be_counted)
         });
         let Some((stopped, may_be_counted)) = left else {
             return Stopped::Ended;

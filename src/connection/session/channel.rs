@@ -9,6 +9,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::context::Context;
 use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
 use super::list_cache::Demand;
@@ -123,16 +124,11 @@ impl ChannelState {
     }
 
     /// Runs the timers of the holds, and lets go of those that have failed while their connection goes on.
-    pub(super) fn run_timers<T: Transport>(
-        &mut self,
-        now: Instant,
-        stream: &mut RespStream<T>,
-        ended: &mut Ended,
-    ) {
+    pub(super) fn run_timers<T: Transport>(&mut self, cx: &mut Context<T>, ended: &mut Ended) {
         let Some(last) = self.memberships.back_mut() else { return };
-        last.run_timers(None, now, stream);
+        last.run_timers(None, cx);
         if last.usage() != Usage::Plain {
-            self.readers.iter_mut().for_each(|reader| last.run_timers(Some(reader), now, stream));
+            self.readers.iter_mut().for_each(|reader| last.run_timers(Some(reader), cx));
         }
         if last.usage() == Usage::Reserving || last.phase() != Phase::Held {
             return;
@@ -142,8 +138,8 @@ impl ChannelState {
         }
         if last.request.hold.has_ended() {
             match self.readers.pop() {
-                Some(next) => ended.push(last.pass_to(next, now, stream)),
-                None => last.handle(now, Input::Stop(Stop::Cancel), stream),
+                Some(next) => ended.push(last.pass_to(next, cx)),
+                None => last.handle(Input::Stop(Stop::Cancel), cx),
             }
         }
     }
@@ -163,27 +159,22 @@ impl ChannelState {
     }
 
     /// Lets a membership join, or wait for its turn.
-    pub(super) fn add<T: Transport>(
-        &mut self,
-        mut new: Box<Membership>,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) {
+    pub(super) fn add<T: Transport>(&mut self, mut new: Box<Membership>, cx: &mut Context<T>) {
         let Some(active) = self.active() else {
             let mut modes = self.memberships.iter().map(|earlier| earlier.wants());
-            new.earlier_mode = modes.find(|mode| stream.is_shared() && *mode != new.wants());
+            new.earlier_mode = modes.find(|mode| cx.stream.is_shared() && *mode != new.wants());
             self.memberships.push_back(new);
-            self.memberships.back_mut().into_iter().for_each(|new| new.join_now(now, stream));
+            self.memberships.back_mut().into_iter().for_each(|new| new.join_now(cx));
             return;
         };
         if new.usage() == Usage::Returning {
             return self.readers.push(new.into_request());
         }
-        active.pass_on_deferral(&new, now);
-        let is_undecided = active.request.is_undecided(now);
+        active.pass_on_deferral(&new, cx.now);
+        let is_undecided = active.request.is_undecided(cx.now);
         active.request.notify(RequestEvent::Met);
         if active.has_rivals() && new.needs_ticket() {
-            new.draw_early(now, stream);
+            new.draw_early(cx);
         }
         let ahead = usize::from(active.phase() != Phase::Held) + self.waiting.len();
         self.waiting.push_back(new);
@@ -192,7 +183,7 @@ impl ChannelState {
             return;
         }
         let before = self.waiting.len();
-        self.admit_readers(now, stream);
+        self.admit_readers(cx);
         if let Some(new) = self.waiting.get_mut(before - 1) {
             new.request.tell_place(ahead, is_undecided);
             self.awaits_verdict |= is_undecided;
@@ -242,7 +233,7 @@ impl ChannelState {
     }
 
     /// Grants the lock to the next readers, if a reader holds it. They hold by that reader's membership.
-    fn admit_readers<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+    fn admit_readers<T: Transport>(&mut self, cx: &mut Context<T>) {
         let Some(holder) = self.memberships.back_mut().filter(|last| last.request.hold.is_held())
         else {
             return;
@@ -253,20 +244,20 @@ impl ChannelState {
             && let Some(next) = self.waiting.pop_front()
         {
             let mut reader = next.into_request();
-            holder.let_in(&mut reader, now, stream);
+            holder.let_in(&mut reader, cx);
             self.readers.push(reader);
         }
     }
 
     /// Lets the next membership join, if no other joins, waits or holds.
-    fn admit_next<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+    fn admit_next<T: Transport>(&mut self, cx: &mut Context<T>) {
         if self.active().is_some() {
             return;
         }
         if let Some(mut next) = self.waiting.pop_front() {
             next.request.notify(RequestEvent::Freed);
             next.request.unqueue();
-            self.add(next, now, stream);
+            self.add(next, cx);
         }
     }
 
@@ -276,21 +267,20 @@ impl ChannelState {
         &mut self,
         attempt: AttemptId,
         (stop, asks): (Stop, bool),
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) -> Stopped {
         if let Some(at) = self.waiting.iter().position(|next| next.attempt() == attempt) {
             let is_undecided = self.has_undecided && self.first_readers().nth(at).is_some();
             let is_unanswered = is_undecided && self.joined(attempt).is_none()
                 || self.waiting[at].request.has_untold_place();
-            self.waiting[at].withdraw_commands(stream);
+            self.waiting[at].withdraw_commands(cx.stream);
             ended.extend(self.waiting.remove(at).map(|next| next.into_request()));
-            self.admit_readers(now, stream);
+            self.admit_readers(cx);
             return if is_unanswered { Stopped::Joining } else { Stopped::Waiting };
         }
         if let Some(at) = self.readers.iter().position(|reader| reader.attempt() == attempt) {
-            return self.stop_reader(at, (stop, asks), now, stream, ended);
+            return self.stop_reader(at, (stop, asks), cx, ended);
         }
         let Some(at) = self.position(attempt) else {
             return Stopped::Ended;
@@ -305,7 +295,7 @@ impl ChannelState {
                 Stopped::Waiting
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
-            Phase::Held if !self.memberships[at].request.hold.is_held() => ungranted(stream),
+            Phase::Held if !self.memberships[at].request.hold.is_held() => ungranted(cx.stream),
             Phase::Held if stop != Stop::Release => return Stopped::Held,
             Phase::Held if asks => Stopped::Unproven,
             Phase::Held => Stopped::Held,
@@ -314,20 +304,20 @@ impl ChannelState {
         let membership = &mut self.memberships[at];
         match successor {
             Some(next) => {
-                let before = membership.pass_to(next, now, stream);
-                self.end_request(before, asks, now, stream, ended);
+                let before = membership.pass_to(next, cx);
+                self.end_request(before, asks, cx, ended);
             }
-            None if membership.withdraw(stream) => {
+            None if membership.withdraw(cx.stream) => {
                 ended.extend(self.memberships.remove(at).map(|unsent| unsent.into_request()));
             }
-            None => membership.handle(now, Input::Stop(stop), stream),
+            None => membership.handle(Input::Stop(stop), cx),
         }
         if asks {
-            stream.expedite(&Lane::of(&self.names), now);
+            cx.stream.expedite(&Lane::of(&self.names), cx.now);
         }
         self.remove_gone(ended);
-        self.admit_next(now, stream);
-        self.admit_readers(now, stream);
+        self.admit_next(cx);
+        self.admit_readers(cx);
         stopped
     }
 
@@ -335,8 +325,7 @@ impl ChannelState {
         &mut self,
         at: usize,
         (stop, asks): (Stop, bool),
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) -> Stopped {
         let is_held = self.readers[at].hold.is_held();
@@ -345,13 +334,13 @@ impl ChannelState {
         }
         let mut reader = self.readers.swap_remove(at);
         if let Some(membership) = self.memberships.back_mut() {
-            membership.let_go(&mut reader, now, stream);
+            membership.let_go(&mut reader, cx);
         }
-        self.end_request(reader, asks, now, stream, ended);
+        self.end_request(reader, asks, cx, ended);
         match is_held {
             true if asks => Stopped::Unproven,
             true => Stopped::Held,
-            false => ungranted(stream),
+            false => ungranted(cx.stream),
         }
     }
 
@@ -360,16 +349,15 @@ impl ChannelState {
         &mut self,
         mut request: Request,
         asks: bool,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) {
         // If the connection ends before the server has removed a reservation, another one has to do that.
         let waits = asks && request.hold.is_releasing() || request.hold.may_have_entry();
         match self.memberships.back().filter(|_| waits) {
             Some(membership) => {
-                membership.ask_alive(now, stream);
-                self.released.push((stream.timeline.time(now), request));
+                membership.ask_alive(cx);
+                self.released.push((cx.stream.timeline.time(cx.now), request));
             }
             None => {
                 request.depart();
@@ -409,20 +397,19 @@ impl ChannelState {
         &mut self,
         serial: u64,
         answer: Answer,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) {
         if answer == Answer::Alive {
-            let time = stream.timeline.time(now);
+            let time = cx.stream.timeline.time(cx.now);
             self.readers.iter_mut().for_each(|reader| reader.hold.handle(time, hold::Input::Alive));
-            self.confirm_released(stream.answered_from(), ended);
+            self.confirm_released(cx.stream.answered_from(), ended);
         }
         let is_own = |membership: &&mut Box<Membership>| membership.serial() == serial;
         let Some(membership) = self.memberships.iter_mut().find(is_own) else {
             let waiting = self.waiting.iter_mut().find(is_own);
             if let (Some(next), Answer::Ticket(ticket)) = (waiting, answer) {
-                next.drawn_early(ticket, now, stream);
+                next.drawn_early(ticket, cx);
             }
             return;
         };
@@ -437,24 +424,24 @@ impl ChannelState {
             Answer::Claimed(id, verdict) => {
                 let reader = readers.find(|reader| has_entry(reader, id));
                 if reader.is_some() || has_entry(&membership.request, id) {
-                    membership.claimed(reader, verdict, now, stream);
+                    membership.claimed(reader, verdict, cx);
                 }
                 return;
             }
             Answer::Period { hold, is_stored } => {
                 let reader = readers.find(|reader| reader.attempt().hold == hold);
                 if reader.is_some() || membership.attempt().hold == hold {
-                    membership.tell(reader, hold::Input::PeriodStored(is_stored), now, stream);
+                    membership.tell(reader, hold::Input::PeriodStored(is_stored), cx);
                 }
                 return;
             }
             _ => {}
         }
-        if let Some(input) = membership.take_answer(answer, now, stream) {
-            membership.handle(now, input, stream);
+        if let Some(input) = membership.take_answer(answer, cx) {
+            membership.handle(input, cx);
         }
         self.remove_gone(ended);
-        self.admit_next(now, stream);
+        self.admit_next(cx);
     }
 
     /// Handles a message. A leave and the next join are in the same stream. So until the server confirms the leave, all
@@ -463,14 +450,13 @@ impl ChannelState {
         &mut self,
         (channel, payload): (&[u8], &[u8]),
         legacy: u32,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let may_have_both_modes = self.may_have_both_modes();
         let Some(membership) = self.memberships.front_mut() else {
             return;
         };
-        if membership.remove_note(channel, payload, now, stream) {
+        if membership.remove_note(channel, payload, cx) {
             return;
         }
         if membership.is_rival(channel, payload) && membership.phase() == Phase::Held {
@@ -485,7 +471,7 @@ impl ChannelState {
                 return;
             }
             if matches!(input, Input::Ping(_)) && wire::is_return(payload) {
-                membership.meet_returned(self.readers.is_empty(), now, stream);
+                membership.meet_returned(self.readers.is_empty(), cx);
             }
             if let Input::Event(_) = input {
                 let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
@@ -493,43 +479,43 @@ impl ChannelState {
             }
             membership.meet_sender(&input, payload);
             membership.learn_client(&input, payload);
-            membership.handle_message(channel, now, input, stream);
+            membership.handle_message(channel, input, cx);
         }
-        if let Some(sent) = membership.take_verified(now, stream) {
+        if let Some(sent) = membership.take_verified(cx) {
             for request in std::iter::once(&membership.request).chain(&self.readers) {
                 if request.hold.is_held() {
-                    request.observer.confirm(stream.confirmation.confirmed());
+                    request.observer.confirm(cx.stream.confirmation.confirmed());
                 }
                 request.notify(RequestEvent::Verified(sent));
             }
         }
         // A member of another process that came first may have given up.
-        self.admit_readers(now, stream);
+        self.admit_readers(cx);
     }
 
     /// Runs the timers that are due.
-    pub(super) fn fire_timers<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+    pub(super) fn fire_timers<T: Transport>(&mut self, cx: &mut Context<T>) {
         let Some(membership) = self.memberships.back_mut() else {
             return;
         };
-        while let Some((_, timer)) = membership.next_timer().filter(|(at, _)| *at <= now) {
-            membership.handle(now, Input::Timer(timer), stream);
+        while let Some((_, timer)) = membership.next_timer().filter(|(at, _)| *at <= cx.now) {
+            membership.handle(Input::Timer(timer), cx);
         }
-        membership.look_for_cached_list(now, stream);
+        membership.look_for_cached_list(cx);
         // The holder may have forgotten a member that has gone.
-        self.admit_readers(now, stream);
+        self.admit_readers(cx);
     }
 
     /// Sends a health check for a held lock.
-    pub(super) fn verify<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+    pub(super) fn verify<T: Transport>(&mut self, cx: &mut Context<T>) {
         let Some(last) = self.active() else { return };
         if last.usage() == Usage::Plain {
-            return last.handle(now, Input::Verify, stream);
+            return last.handle(Input::Verify, cx);
         }
         let Some(last) = self.memberships.back_mut() else { return };
-        last.tell(None, hold::Input::Verify, now, stream);
+        last.tell(None, hold::Input::Verify, cx);
         for reader in &mut self.readers {
-            last.tell(Some(reader), hold::Input::Verify, now, stream);
+            last.tell(Some(reader), hold::Input::Verify, cx);
         }
     }
 
@@ -538,13 +524,12 @@ impl ChannelState {
         &mut self,
         attempt: AttemptId,
         input: hold::Input,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let Some(last) = self.memberships.back_mut() else { return };
         let reader = self.readers.iter_mut().find(|reader| reader.attempt() == attempt);
         if reader.is_some() || last.attempt() == attempt {
-            last.tell(reader, input, now, stream);
+            last.tell(reader, input, cx);
         }
     }
 
@@ -555,15 +540,15 @@ impl ChannelState {
     }
 
     /// Reports the grants.
-    pub(super) fn report_grants<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+    pub(super) fn report_grants<T: Transport>(&mut self, cx: &mut Context<T>) {
         let Some(membership) = self.memberships.back_mut() else {
             return;
         };
-        membership.report_grant(None, now, stream);
+        membership.report_grant(None, cx);
         for reader in &mut self.readers {
-            membership.report_grant(Some(reader), now, stream);
+            membership.report_grant(Some(reader), cx);
         }
-        self.admit_readers(now, stream);
+        self.admit_readers(cx);
     }
 
     /// The reason why the connection has to end, if there is one.
@@ -590,8 +575,7 @@ impl ChannelState {
         &mut self,
         serial: Option<u64>,
         (reason, error): (LossReason, &Error),
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) {
         let mut serials = self.memberships.iter().map(|membership| membership.serial());
@@ -607,7 +591,7 @@ impl ChannelState {
                 ended.push(request);
             }
         }
-        self.memberships[at].revoke(reason, error, now, stream);
+        self.memberships[at].revoke(reason, error, cx);
         self.remove_gone(ended);
     }
 
@@ -617,8 +601,7 @@ impl ChannelState {
         &mut self,
         (serial, purpose): (u64, Purpose),
         why: &Error,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) {
         let mut memberships = self.memberships.iter();
@@ -632,9 +615,9 @@ impl ChannelState {
             return;
         }
         let (waiting, released) = (take(&mut self.waiting), take(&mut self.released));
-        self.revoke(Some(serial), (LossReason::Protocol, why), now, stream, ended);
+        self.revoke(Some(serial), (LossReason::Protocol, why), cx, ended);
         (self.waiting, self.released) = (waiting, released);
-        self.admit_next(now, stream);
+        self.admit_next(cx);
     }
 
     /// Handles a leave that the server has refused. What the lock has sent since then has relied on that leave, so it must not
@@ -642,15 +625,14 @@ impl ChannelState {
     pub(super) fn leave_refused<T: Transport>(
         &mut self,
         leave: &RefusedLeave,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         ended: &mut Ended,
     ) {
         if self.stake() != Stake::Hold
             && let Some(active) = self.active()
         {
             let (serial, released) = (active.serial(), take(&mut self.released));
-            self.revoke(Some(serial), (LossReason::Protocol, &leave.why), now, stream, ended);
+            self.revoke(Some(serial), (LossReason::Protocol, &leave.why), cx, ended);
             self.released = released;
         }
         let mut memberships = self.memberships.iter_mut();

@@ -14,6 +14,7 @@ mod attempts;
 mod busy_locks;
 mod channel;
 mod channels;
+mod context;
 mod events;
 mod fault;
 mod fetching;

@@ -69,7 +69,7 @@ impl<T: Transport> Session<T> {
         let may_grant = all && !self.stream.as_ref().is_ok_and(RespStream::delays_grants);
         if may_grant && self.channels.has_grants() {
             while let Some(names) = self.channels.next_granted() {
-                self.change(&names, now, |channel, stream, _| channel.report_grants(now, stream));
+                self.change(&names, now, |channel, cx, _| channel.report_grants(cx));
                 self.end_if_reapable(now);
             }
         }
@@ -160,8 +160,8 @@ impl<T: Transport> Session<T> {
             }
             return;
         }
-        self.change(&owner.names, now, |channel, stream, ended| {
-            channel.answered(owner.serial, answer, now, stream, ended);
+        self.change(&owner.names, now, |channel, cx, ended| {
+            channel.answered(owner.serial, answer, cx, ended);
         });
     }
 
@@ -177,8 +177,8 @@ impl<T: Transport> Session<T> {
             if payload == eviction::REQUEST.as_bytes() {
                 return self.asked_to_evict(&names, channel);
             }
-            self.change(&names, now, |state, stream, _| {
-                state.received((channel, payload), number, now, stream);
+            self.change(&names, now, |state, cx, _| {
+                state.received((channel, payload), number, cx);
             });
         }
     }
@@ -199,8 +199,8 @@ impl<T: Transport> Session<T> {
     /// Handles a command that the server has refused to one lock. The other locks of the connection stay.
     fn refused(&mut self, owner: &Owner, purpose: Purpose, why: Error, now: Instant) {
         let why = ConnectionError::Refused(why).describe(&self.server, true);
-        self.change(&owner.names, now, |channel, stream, ended| {
-            channel.refused((owner.serial, purpose), &why, now, stream, ended);
+        self.change(&owner.names, now, |channel, cx, ended| {
+            channel.refused((owner.serial, purpose), &why, cx, ended);
         });
     }
 
@@ -220,8 +220,8 @@ impl<T: Transport> Session<T> {
         if Inquiries::owns(&leave.owner) {
             return self.inquiry_answered(&leave.owner, Err(leave.why));
         }
-        self.change(&leave.owner.names, now, |channel, stream, ended| {
-            channel.leave_refused(&leave, now, stream, ended);
+        self.change(&leave.owner.names, now, |channel, cx, ended| {
+            channel.leave_refused(&leave, cx, ended);
         });
     }
 
@@ -241,8 +241,6 @@ impl<T: Transport> Session<T> {
         now: Instant,
     ) {
         self.forget_check_by(names);
-        self.change(names, now, |channel, stream, ended| {
-            channel.revoke(serial, why, now, stream, ended)
-        });
+        self.change(names, now, |channel, cx, ended| channel.revoke(serial, why, cx, ended));
     }
 }

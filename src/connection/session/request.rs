@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::context::Context;
 use super::events::{AttemptId, Obstacle, RequestEvent, RequestObserver};
 use super::fault::Fault;
 use super::usage::Comeback;
@@ -14,7 +15,6 @@ use crate::protocol::hold::{self, End, Ending, Failure, KeyCheck, Output};
 use crate::protocol::wire::{self, HolderInfo};
 use crate::protocol::{Answer, Claim, Contender, Entry, Hold, Mode, Names, Phase, State, Tokens};
 use crate::redis::resp::{ClaimArguments, Commands, ListedEntry};
-use crate::redis::server::RespStream;
 use crate::redis::transport::Transport;
 
 const UNCONFIRMED: &str = "the server has not renewed the reservation within the session timeout";
@@ -281,22 +281,23 @@ impl Request {
         &mut self,
         member: &Member<'_>,
         commands: &mut Commands,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) -> Option<Fault> {
         let (names, id, mode) = (member.names, member.contender.id(), member.contender.wants());
         while let Some(output) = self.hold.next_output() {
             match output {
-                Output::CheckKeys if stream.reservations.key_check_support.is_allowed(now) => {
-                    stream.reservations.key_check_support.ask(commands, names, mode)
+                Output::CheckKeys
+                    if cx.stream.reservations.key_check_support.is_allowed(cx.now) =>
+                {
+                    cx.stream.reservations.key_check_support.ask(commands, names, mode)
                 }
                 Output::CheckKeys => {
                     self.hold.handle(
-                        stream.timeline.time(now),
+                        cx.stream.timeline.time(cx.now),
                         hold::Input::Looked(KeyCheck::Forbidden),
                     );
                 }
-                Output::Claim(claim) => self.claim(claim, member, commands, now, stream),
+                Output::Claim(claim) => self.claim(claim, member, commands, cx),
                 Output::Unreserve => self.unreserve(member, commands),
                 Output::DrawToken => {
                     if let Some(tokens) = &self.tokens {
@@ -305,29 +306,29 @@ impl Request {
                 }
                 Output::AskAlive => {
                     if member.needs_role {
-                        stream.ask_role(names, now);
+                        cx.stream.ask_role(names, cx.now);
                     }
                     commands.alive();
                 }
                 Output::StorePeriod(span) => {
-                    let pong = wire::as_period(self.pong(member, now, stream.database()));
-                    stream.reservations.ask_memory_policy(commands);
+                    let pong = wire::as_period(self.pong(member, cx.now, cx.stream.database()));
+                    cx.stream.reservations.ask_memory_policy(commands);
                     commands.begin_period(self.attempt.hold, names, mode, span, &pong);
                 }
                 Output::TrimPeriod => commands.trim_period(names, mode),
-                Output::GiveUpConnection => stream.confirmation.give_up(),
+                Output::GiveUpConnection => cx.stream.confirmation.give_up(),
                 Output::Blocked => {
                     self.listing.get_or_insert_default().owed += 2;
                     commands.list_reservations(names);
                 }
                 Output::Withheld => self.notify(RequestEvent::Queued(0)),
-                Output::Deferred(wait) => self.defer(now + wait),
+                Output::Deferred(wait) => self.defer(cx.now + wait),
                 Output::Confirmed(at) if self.reserved.is_some() => {
                     self.notify(RequestEvent::Renewed(at));
                 }
                 Output::Confirmed(at) => self.observer.confirm(at),
                 Output::Granted(token) => {
-                    self.begin_hold(now);
+                    self.begin_hold(cx.now);
                     self.notify(RequestEvent::Granted { id, token });
                 }
                 Output::Returned => {
@@ -335,14 +336,14 @@ impl Request {
                     self.notify(RequestEvent::Back(id));
                 }
                 Output::Verified(at) => {
-                    self.notify(RequestEvent::Verified(stream.timeline.instant(at)));
+                    self.notify(RequestEvent::Verified(cx.stream.timeline.instant(at)));
                 }
                 Output::Period(storage) => self.notify(RequestEvent::Period(storage)),
                 Output::Failed(why) => return self.fail(why, member),
                 Output::Ended(ending) => self.report_ending(ending, None),
             }
         }
-        self.timer = self.hold.next_timer().map(|at| stream.timeline.instant(at));
+        self.timer = self.hold.next_timer().map(|at| cx.stream.timeline.instant(at));
         None
     }
 
@@ -380,17 +381,16 @@ impl Request {
         claim: Claim,
         member: &Member<'_>,
         commands: &mut Commands,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        let pong = &self.pong(member, now, stream.database());
+        let pong = &self.pong(member, cx.now, cx.stream.database());
         let Some(Reserved { entry, comeback, .. }) = self.reserved.as_deref_mut() else { return };
-        let claims = &mut stream.reservations;
+        let claims = &mut cx.stream.reservations;
         claims.extend(entry);
         let (names, pause) = (member.names, self.observer.pause(entry));
         claims.term.mutation = member.contender.mutation();
         claims.ask_memory_policy(commands);
-        claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, now);
+        claims.claim(commands, &ClaimArguments { names, entry, claim, pong, pause }, cx.now);
         // A server that has refused a claim has refused the token behind it, too.
         if let Some((token, kind)) = comeback.and_then(|comeback| comeback.token) {
             commands.restore_token(names, token, kind);

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::channel::ChannelState;
 use super::channels::Channels;
+use super::context::Context;
 use super::inquiries::Inquiries;
 use super::leftovers::Leftovers;
 use super::linger::Lingering;
@@ -332,12 +333,13 @@ impl<T: Transport> Session<T> {
         &mut self,
         names: &Names,
         now: Instant,
-        change: impl FnOnce(&mut ChannelState, &mut RespStream<T>, &mut Ended) -> R,
+        change: impl FnOnce(&mut ChannelState, &mut Context<T>, &mut Ended) -> R,
     ) -> Option<R> {
         let stream = self.stream.as_mut().ok()?;
         let change = |channel: &mut ChannelState, ended: &mut _| {
-            let result = change(channel, stream, ended);
-            channel.run_timers(now, stream, ended);
+            let cx = &mut Context { now, stream };
+            let result = change(channel, cx, ended);
+            channel.run_timers(cx, ended);
             (result, channel.take_demand())
         };
         let ((result, demand), fault) = self.channels.change(names, now, change)?;

@@ -35,8 +35,8 @@ impl<T: Transport> Session<T> {
         span: Duration,
         now: Instant,
     ) {
-        self.change(names, now, |channel, stream, _| {
-            channel.tell_hold(attempt, hold::Input::BeginPeriod(span), now, stream)
+        self.change(names, now, |channel, cx, _| {
+            channel.tell_hold(attempt, hold::Input::BeginPeriod(span), cx)
         });
         self.write(now);
     }
@@ -49,8 +49,8 @@ impl<T: Transport> Session<T> {
         holder: HolderId,
         now: Instant,
     ) {
-        self.change(names, now, |channel, stream, _| {
-            channel.tell_hold(attempt, hold::Input::PeriodUnused, now, stream)
+        self.change(names, now, |channel, cx, _| {
+            channel.tell_hold(attempt, hold::Input::PeriodUnused, cx)
         });
         let Ok(stream) = &mut self.stream else { return };
         let mut commands = Commands::of(names);

@@ -73,7 +73,7 @@ impl<T: Transport> Session<T> {
             return self.abort(LossReason::Unresponsive, &self.no_answer());
         }
         while let Some(names) = self.channels.take_due(now) {
-            self.change(&names, now, |channel, stream, _| channel.fire_timers(now, stream));
+            self.change(&names, now, |channel, cx, _| channel.fire_timers(cx));
         }
         self.end_if_superseded();
         let Ok(stream) = &mut self.stream else { return };

@@ -5,6 +5,7 @@ use std::time::Instant;
 use super::{Membership, priority};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
+use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::fault::Fault;
 use crate::connection::session::master_check::RefusingMaster;
@@ -15,7 +16,6 @@ use crate::protocol::{
     Asker, MemberId, Mutant, Ping, Time, Verdict, announced_in, reserved_in, wire,
 };
 use crate::redis::resp::Commands;
-use crate::redis::server::RespStream;
 use crate::redis::transport::Transport;
 
 impl Membership {
@@ -24,12 +24,11 @@ impl Membership {
         &mut self,
         mut other: Option<&mut Request>,
         input: Input,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let request = other.as_deref_mut().unwrap_or(&mut self.request);
-        request.hold.handle(stream.timeline.time(now), input);
-        self.send_outputs(other, now, stream);
+        request.hold.handle(cx.stream.timeline.time(cx.now), input);
+        self.send_outputs(other, cx);
     }
 
     /// Does the same for its own request, as a part of these commands.
@@ -37,39 +36,36 @@ impl Membership {
         &mut self,
         commands: &mut Commands,
         input: Input,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         if input == Input::Promoted {
-            self.request.begin_hold(now);
+            self.request.begin_hold(cx.now);
         }
-        self.request.hold.handle(stream.timeline.time(now), input);
-        self.add_outputs(None, commands, now, stream);
+        self.request.hold.handle(cx.stream.timeline.time(cx.now), input);
+        self.add_outputs(None, commands, cx);
     }
 
     pub(super) fn send_outputs<T: Transport>(
         &mut self,
         other: Option<&mut Request>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        let mut commands = stream.commands(&self.owner.names);
+        let mut commands = cx.stream.commands(&self.owner.names);
         let priority = priority::of_hold(&other.as_deref().unwrap_or(&self.request).hold);
-        self.add_outputs(other, &mut commands, now, stream);
-        stream.queue_as(priority, &mut commands, now, &self.owner);
-        stream.keep(commands);
+        self.add_outputs(other, &mut commands, cx);
+        cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
     }
 
     fn add_outputs<T: Transport>(
         &mut self,
         other: Option<&mut Request>,
         commands: &mut Commands,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let Self { owner, contender, needs_role, request, .. } = self;
         let member = Member { names: &owner.names, contender, needs_role: *needs_role };
-        if let Some(fault) = other.unwrap_or(request).carry_out(&member, commands, now, stream) {
+        if let Some(fault) = other.unwrap_or(request).carry_out(&member, commands, cx) {
             self.fault = Some(fault);
         }
     }
@@ -78,12 +74,11 @@ impl Membership {
     pub(in crate::connection::session) fn run_timers<T: Transport>(
         &mut self,
         mut other: Option<&mut Request>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        let time = stream.timeline.time(now);
+        let time = cx.stream.timeline.time(cx.now);
         while let Some(timer) = other.as_deref().unwrap_or(&self.request).hold.timer_due(time) {
-            self.tell(other.as_deref_mut(), Input::Timer(timer), now, stream);
+            self.tell(other.as_deref_mut(), Input::Timer(timer), cx);
         }
     }
 
@@ -91,19 +86,18 @@ impl Membership {
     pub(in crate::connection::session) fn report_grant<T: Transport>(
         &mut self,
         other: Option<&mut Request>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         if !other.as_deref().unwrap_or(&self.request).hold.has_grant() {
             return;
         }
         let recently = self.contender.timing().count_every;
         let evidence = Evidence {
-            confirmed: stream.confirmation.confirmed(),
-            is_reapable: stream.confirmation.is_reapable(),
-            is_master: !self.needs_role || stream.knows_role_within(recently, now),
+            confirmed: cx.stream.confirmation.confirmed(),
+            is_reapable: cx.stream.confirmation.is_reapable(),
+            is_master: !self.needs_role || cx.stream.knows_role_within(recently, cx.now),
         };
-        self.tell(other, Input::CaughtUp(evidence), now, stream);
+        self.tell(other, Input::CaughtUp(evidence), cx);
         self.needs_role &= !self.request.hold.is_held();
     }
 
@@ -111,53 +105,49 @@ impl Membership {
     pub(in crate::connection::session) fn let_in<T: Transport>(
         &mut self,
         reader: &mut Request,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        reader.begin_hold(now);
+        reader.begin_hold(cx.now);
         reader.hold.promote();
-        self.send_outputs(Some(reader), now, stream);
-        self.report_grant(Some(reader), now, stream);
+        self.send_outputs(Some(reader), cx);
+        self.report_grant(Some(reader), cx);
     }
 
     /// Lets a request leave that has held beside its own, or before it.
     pub(in crate::connection::session) fn let_go<T: Transport>(
         &mut self,
         request: &mut Request,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         self.request.hold.outlast(&request.hold);
-        self.tell(Some(request), Input::Leaves, now, stream);
+        self.tell(Some(request), Input::Leaves, cx);
     }
 
     /// Serves another request from now on. Returns the previous one.
     pub(in crate::connection::session) fn pass_to<T: Transport>(
         &mut self,
         next: Request,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) -> Request {
         let mut before = std::mem::replace(&mut self.request, next);
-        self.let_go(&mut before, now, stream);
+        self.let_go(&mut before, cx);
         self.request.notify(RequestEvent::Freed);
         if !self.request.hold.is_held() && !self.request.hold.is_returning() {
-            self.request.begin_hold(now);
+            self.request.begin_hold(cx.now);
         }
         self.request.hold.succeed(&before.hold);
-        self.send_outputs(None, now, stream);
+        self.send_outputs(None, cx);
         before
     }
 
     pub(super) fn looked<T: Transport>(
         &mut self,
         look: Result<KeyCheck, Box<Error>>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let found = *look.as_ref().unwrap_or(&KeyCheck::Unknown);
         self.request.refusal = look.err();
-        self.tell(None, Input::Looked(found), now, stream);
+        self.tell(None, Input::Looked(found), cx);
     }
 
     /// Handles the answer to a claim of a request.
@@ -165,13 +155,12 @@ impl Membership {
         &mut self,
         mut other: Option<&mut Request>,
         verdict: Result<Verdict, Box<Error>>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let request = other.as_deref_mut().unwrap_or(&mut self.request);
         request.refusal = verdict.clone().err();
         match verdict {
-            Ok(Verdict::Kept) => request.confirm_in(stream.reservations.term.confirmed()),
+            Ok(Verdict::Kept) => request.confirm_in(cx.stream.reservations.term.confirmed()),
             Ok(Verdict::Taken) => request.meet_holder(),
             _ => {}
         }
@@ -181,17 +170,17 @@ impl Membership {
             let observer = request.observer.clone();
             let session = self.timeouts().certain_for();
             if is_holder
-                && let Some(since) = stream.reservations.lacks_replicas_since()
+                && let Some(since) = cx.stream.reservations.lacks_replicas_since()
                 && let Some((replication_id, during)) =
-                    stream.reservations.term.id_at_plain_url(since)
-                && observer.is_replaced(&RefusingMaster { replication_id, during }, session, now)
+                    cx.stream.reservations.term.id_at_plain_url(since)
+                && observer.is_replaced(&RefusingMaster { replication_id, during }, session, cx.now)
             {
                 self.fail(Fault::of_hold(LossReason::Protocol, refusal.to_string()));
             }
         }
-        self.tell(other, Input::Claimed(verdict.unwrap_or(Verdict::Refused)), now, stream);
+        self.tell(other, Input::Claimed(verdict.unwrap_or(Verdict::Refused)), cx);
         if let Some(ahead) = self.request.take_untold_place() {
-            self.request.tell_place(ahead, self.request.is_undecided(now));
+            self.request.tell_place(ahead, self.request.is_undecided(cx.now));
         }
     }
 

@@ -6,6 +6,7 @@ use super::priority::Trigger;
 use super::{Membership, databases};
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
+use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::usage::Usage;
 use crate::protocol::hold::{self, End, KeyCheck};
@@ -20,24 +21,20 @@ use crate::redis::transport::Transport;
 
 impl Membership {
     /// Joins the lock channel. No other membership of this process is on it any more.
-    pub(in crate::connection::session) fn join_now<T: Transport>(
-        &mut self,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) {
-        self.contender.joins_at(self.time(now));
-        self.tell_phase(now, stream);
-        if self.usage == Usage::Reserving && stream.is_ready_for(&self.owner.names) {
-            self.tell(None, hold::Input::Starts, now, stream);
-            self.carry_out(Trigger::Other, now, stream);
+    pub(in crate::connection::session) fn join_now<T: Transport>(&mut self, cx: &mut Context<T>) {
+        self.contender.joins_at(self.time(cx.now));
+        self.tell_phase(cx);
+        if self.usage == Usage::Reserving && cx.stream.is_ready_for(&self.owner.names) {
+            self.tell(None, hold::Input::Starts, cx);
+            self.carry_out(Trigger::Other, cx);
             // The entry keeps others waiting, so the join must not stay behind.
-            return stream.expedite(&Lane::of(&self.owner.names), now);
+            return cx.stream.expedite(&Lane::of(&self.owner.names), cx.now);
         }
         if self.usage == Usage::Reserving && self.phase() == Phase::Joining {
             self.request.put_off_claim(true);
         }
         let trigger = if self.usage == Usage::Returning { Trigger::Other } else { Trigger::Start };
-        self.carry_out(trigger, now, stream);
+        self.carry_out(trigger, cx);
     }
 
     /// Takes back what it has queued to begin its attempt. Returns `false` if that is on its way.
@@ -63,26 +60,24 @@ impl Membership {
     /// Passes an input to the contender and carries out its outputs.
     pub(in crate::connection::session) fn handle<T: Transport>(
         &mut self,
-        now: Instant,
         input: Input,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         let trigger = if let Input::Timer(_) = input { Trigger::Timer } else { Trigger::Other };
-        self.feed(now, input);
-        self.carry_out(trigger, now, stream);
+        self.feed(cx.now, input);
+        self.carry_out(trigger, cx);
     }
 
     /// Does the same for a message on this channel. Reap scans ping only the lock channel.
     pub(in crate::connection::session) fn handle_message<T: Transport>(
         &mut self,
         channel: &[u8],
-        now: Instant,
         input: Input,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        self.feed(now, input);
+        self.feed(cx.now, input);
         let is_scanned = channel == self.owner.names.channel().as_bytes();
-        self.carry_out(if is_scanned { Trigger::LockChannel } else { Trigger::Other }, now, stream);
+        self.carry_out(if is_scanned { Trigger::LockChannel } else { Trigger::Other }, cx);
     }
 
     pub(super) fn feed(&mut self, now: Instant, input: Input) {
@@ -126,70 +121,60 @@ impl Membership {
         &mut self,
         reason: LossReason,
         error: &Error,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         self.request.end(End::Disconnected, reason, error);
-        self.handle(now, Input::Stop(Stop::Cancel), stream);
+        self.handle(Input::Stop(Stop::Cancel), cx);
     }
 
     /// Passes on the ticket from [`draw_early`](Self::draw_early). The membership still waits for its turn to join.
     pub(in crate::connection::session) fn drawn_early<T: Transport>(
         &mut self,
         ticket: Option<Ticket>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        self.keep_counter(ticket, now, stream);
-        self.contender.handle(self.time(now), Input::Drawn(ticket));
+        self.keep_counter(ticket, cx);
+        self.contender.handle(self.time(cx.now), Input::Drawn(ticket));
     }
 
-    fn keep_counter<T: Transport>(
-        &self,
-        drawn: Option<Ticket>,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) {
+    fn keep_counter<T: Transport>(&self, drawn: Option<Ticket>, cx: &mut Context<T>) {
         let Some(drawn) = drawn else { return };
-        self.send(Priority::Urgent, now, stream, |commands| {
-            commands.keep_counter(&self.owner.names, drawn)
-        });
+        self.send(Priority::Urgent, cx, |commands| commands.keep_counter(&self.owner.names, drawn));
     }
 
     /// The input for the contender that an answer of the server stands for, if there is one.
     pub(in crate::connection::session) fn take_answer<T: Transport>(
         &mut self,
         answer: resp::Answer,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) -> Option<Input> {
         use resp::Answer;
         // These steps lie between the contender's grant and that of the hold.
         if matches!(answer, Answer::Looked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_))
             && self.phase() == Phase::Held
         {
-            self.joined = Some(now);
+            self.joined = Some(cx.now);
         }
         // Other members may only wait for the end of a pause. A member that is alone claims with its grant.
         if let Answer::Joined { members, line, .. } = answer
             && self.request.put_off_claim(false)
             && (members > 1 || line > 0)
         {
-            self.tell(None, hold::Input::Starts, now, stream);
+            self.tell(None, hold::Input::Starts, cx);
         }
         Some(match answer {
             // In a cluster, the slot has just moved away. With two connections, the other one reports that.
             Answer::Joined { members: 0, .. } if self.owner.names.slot().is_some() => return None,
             Answer::Joined { members: 2.., .. } if self.usage == Usage::Returning => {
-                self.ask_for_rivals(now, stream);
+                self.ask_for_rivals(cx);
                 return None;
             }
             Answer::Free { writers } => {
-                self.looked(Ok(KeyCheck::Clear), now, stream);
+                self.looked(Ok(KeyCheck::Clear), cx);
                 Input::Joined { members: 1, writers, line: 0 }
             }
             Answer::Looked(look) => {
-                self.looked(look, now, stream);
+                self.looked(look, cx);
                 return None;
             }
             Answer::Joined { members, writers, line, other_readers } => {
@@ -197,7 +182,7 @@ impl Membership {
                 Input::Joined { members, writers, line }
             }
             Answer::Ticket(ticket) => {
-                self.keep_counter(ticket, now, stream);
+                self.keep_counter(ticket, cx);
                 Input::Drawn(ticket)
             }
             Answer::Called(front) => Input::Called(front),
@@ -213,13 +198,13 @@ impl Membership {
                 Input::ExactRefused { number }
             }
             Answer::NotAtomic(number) => Input::ExactRefused { number },
-            Answer::Clients(list) => return self.listed(list, now, stream),
+            Answer::Clients(list) => return self.listed(list, cx),
             Answer::NoListById => return self.not_listed_by_id(),
             Answer::Followed(followed) => return self.followed(&followed),
             Answer::Noted { is_old } => return self.noted(is_old),
             Answer::Left => Input::Unsubscribed,
             Answer::Token(token) => {
-                self.tell(None, hold::Input::Token(token), now, stream);
+                self.tell(None, hold::Input::Token(token), cx);
                 return None;
             }
             Answer::Killed(count) => {
@@ -227,12 +212,12 @@ impl Membership {
                 return None;
             }
             Answer::Entries(entries) => {
-                self.request.listed(&entries.unwrap_or_default(), self.wants(), now);
+                self.request.listed(&entries.unwrap_or_default(), self.wants(), cx.now);
                 return None;
             }
             Answer::Alive => {
-                self.contender.liveness_check_sent(Some(self.time(now)));
-                self.tell(None, hold::Input::Alive, now, stream);
+                self.contender.liveness_check_sent(Some(self.time(cx.now)));
+                self.tell(None, hold::Input::Alive, cx);
                 return None;
             }
             Answer::Met(announced) => {

@@ -6,12 +6,13 @@ use std::time::Instant;
 
 use super::Membership;
 use super::scan_state::{ListById, Presence};
+use crate::connection::session::context::Context;
 use crate::protocol::client_list::{ClientList, Listed};
 use crate::protocol::{
     Asker, Event, Input, MemberId, Mutant, Names, Phase, Ping, Record, Standing, State, wire,
 };
 use crate::redis::resp::{Commands, rule};
-use crate::redis::server::{Priority, RespStream};
+use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 impl Membership {
@@ -86,8 +87,7 @@ impl Membership {
     pub(super) fn listed<T: Transport>(
         &mut self,
         reply: Result<String, String>,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) -> Option<Input> {
         let ListById { number, clients } = self.reaping().lists.pop_front()?;
         let Ok(text) = reply.inspect_err(|words| self.report_refusal(rule::LIST, words)) else {
@@ -109,9 +109,7 @@ impl Membership {
         if !members.iter().any(|one| one.suspect.is_shared()) {
             return self.end_list(number, Some(members));
         }
-        self.send(Priority::Urgent, now, stream, |commands| {
-            self.count_presence(&members, commands)
-        });
+        self.send(Priority::Urgent, cx, |commands| self.count_presence(&members, commands));
         self.reaping().counts.push_back(Presence::Listed(number, members));
         None
     }

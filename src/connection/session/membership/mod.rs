@@ -24,12 +24,13 @@ use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
 use super::usage::Usage;
+use crate::connection::session::context::Context;
 use crate::protocol::{
     Contender, Deadline, HoldTimeouts, HolderId, Mode, Mutation, Name, Names, Phase,
     SharedConnectionId, Time, Timer,
 };
 use crate::redis::resp::{Commands, Owner};
-use crate::redis::server::{Priority, RespStream};
+use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 /// After how much silence the system closes a connection without health checks.
@@ -224,23 +225,19 @@ impl Membership {
     }
 
     /// When the verification was sent that has just come back, if one has.
-    pub(super) fn take_verified<T: Transport>(
-        &mut self,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) -> Option<Instant> {
+    pub(super) fn take_verified<T: Transport>(&mut self, cx: &mut Context<T>) -> Option<Instant> {
         let sent = self.verified.take()?;
-        stream.note_returned(sent, now);
+        cx.stream.note_returned(sent, cx.now);
         // Behind an old ping, the message confirms nothing. The loss follows after this read.
-        let deadline = Deadline::after(stream.confirmation.confirmed(), self.timeouts);
-        let is_over =
-            stream.confirmation.is_reapable() || deadline.has_passed(stream.timeline.time(now));
+        let deadline = Deadline::after(cx.stream.confirmation.confirmed(), self.timeouts);
+        let is_over = cx.stream.confirmation.is_reapable()
+            || deadline.has_passed(cx.stream.timeline.time(cx.now));
         (!(self.timeouts.is_session() && is_over)).then_some(sent)
     }
 
     /// Asks the server for a sign of life.
-    pub(super) fn ask_alive<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
-        self.send(Priority::Urgent, now, stream, Commands::alive);
+    pub(super) fn ask_alive<T: Transport>(&self, cx: &mut Context<T>) {
+        self.send(Priority::Urgent, cx, Commands::alive);
     }
 
     /// Tells whether a ticket is of use while it waits for the other memberships of this process. Readers never go into
@@ -251,8 +248,8 @@ impl Membership {
 
     /// Draws its ticket now, although it joins only after the other memberships of this process. So its place in the
     /// line depends on the time at which it came.
-    pub(super) fn draw_early<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
-        self.send(Priority::Join, now, stream, |commands| commands.draw_ticket(&self.owner.names));
+    pub(super) fn draw_early<T: Transport>(&self, cx: &mut Context<T>) {
+        self.send(Priority::Join, cx, |commands| commands.draw_ticket(&self.owner.names));
     }
 
     pub(super) fn into_request(self) -> Request {
@@ -270,14 +267,13 @@ impl Membership {
     fn send<T: Transport>(
         &self,
         priority: Priority,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
         write: impl FnOnce(&mut Commands),
     ) {
-        let mut commands = stream.commands(&self.owner.names);
+        let mut commands = cx.stream.commands(&self.owner.names);
         write(&mut commands);
-        stream.queue_as(priority, &mut commands, now, &self.owner);
-        stream.keep(commands);
+        cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
     }
 
     /// The channel for the answers to ping `number`.

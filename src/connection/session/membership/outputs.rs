@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::Membership;
 use super::priority::{self, Trigger};
+use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::fault::Fault;
 use crate::protocol::{
@@ -11,22 +12,17 @@ use crate::protocol::{
     hold, wire,
 };
 use crate::redis::resp::{Commands, Members};
-use crate::redis::server::{Count, Priority, RespStream};
+use crate::redis::server::{Count, Priority};
 use crate::redis::transport::Transport;
 
 impl Membership {
     /// Carries out all outputs of the contender.
-    pub(super) fn carry_out<T: Transport>(
-        &mut self,
-        trigger: Trigger,
-        now: Instant,
-        stream: &mut RespStream<T>,
-    ) {
-        self.tell_phase(now, stream);
-        let Some(first) = self.next_output(now) else { return };
-        (self.database, self.client_id) = (stream.database(), stream.client_id());
-        let mut commands = stream.commands(&self.owner.names);
-        if self.contender.is_standby(self.time(now)) {
+    pub(super) fn carry_out<T: Transport>(&mut self, trigger: Trigger, cx: &mut Context<T>) {
+        self.tell_phase(cx);
+        let Some(first) = self.next_output(cx.now) else { return };
+        (self.database, self.client_id) = (cx.stream.database(), cx.stream.client_id());
+        let mut commands = cx.stream.commands(&self.owner.names);
+        if self.contender.is_standby(self.time(cx.now)) {
             self.put_off_role(&mut commands);
         }
         let mut next = Some(first);
@@ -35,7 +31,7 @@ impl Membership {
             has_joined |= matches!(output, Output::Join { .. });
             priority = priority.min(priority::of_output(&output, trigger));
             match output {
-                Output::AskAlive if !stream.has_room() => {
+                Output::AskAlive if !cx.stream.has_room() => {
                     // The time in the send queue is no silence of the members. The reply to the `PING` marks its end.
                     self.ask_alive_channel(&mut commands);
                     commands.alive();
@@ -43,9 +39,9 @@ impl Membership {
                 }
                 Output::Count(audience)
                     if self.contender.is_resolved()
-                        || self.contender.is_scanning() && stream.is_shared() =>
+                        || self.contender.is_scanning() && cx.stream.is_shared() =>
                 {
-                    stream.counting.add(Count {
+                    cx.stream.counting.add(Count {
                         owner: self.owner.clone(),
                         audience,
                         role_age: commands.role_age,
@@ -53,26 +49,26 @@ impl Membership {
                 }
                 output => {
                     if let Some(input) = hold::Input::before(&output, self.phase()) {
-                        self.tell_within(&mut commands, input, now, stream);
+                        self.tell_within(&mut commands, input, cx);
                     }
                     let after = hold::Input::after(&output);
                     // A ping that comes after a refused leave has its look after the entry, too. Without a pong its sender
                     // would reap the connection.
                     let is_silent = !self.is_leave_refused
-                        && self.request.hold.is_silent(stream.timeline.time(now));
-                    self.perform(output, trigger, is_silent, now, &mut commands);
+                        && self.request.hold.is_silent(cx.stream.timeline.time(cx.now));
+                    self.perform(output, trigger, is_silent, cx.now, &mut commands);
                     if let Some(input) = after {
-                        self.tell_within(&mut commands, input, now, stream);
+                        self.tell_within(&mut commands, input, cx);
                     }
                 }
             }
-            next = self.next_output(now);
+            next = self.next_output(cx.now);
         }
-        if has_joined && stream.needs_echo_test() {
+        if has_joined && cx.stream.needs_echo_test() {
             commands.test_echo(self.presence_channel());
         }
-        stream.queue_as(priority, &mut commands, now, &self.owner);
-        stream.keep(commands);
+        cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
     }
 
     /// The next output of the contender. Members that an earlier output has found lead to more.
@@ -86,9 +82,9 @@ impl Membership {
     }
 
     /// Tells the hold the phase of the contender.
-    pub(super) fn tell_phase<T: Transport>(&mut self, now: Instant, stream: &mut RespStream<T>) {
+    pub(super) fn tell_phase<T: Transport>(&mut self, cx: &mut Context<T>) {
         if self.request.hold.phase() != self.phase() {
-            self.tell(None, hold::Input::Phase(self.phase()), now, stream);
+            self.tell(None, hold::Input::Phase(self.phase()), cx);
         }
     }
 

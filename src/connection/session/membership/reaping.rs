@@ -1,15 +1,16 @@
 //! The commands of a reap scan beside its lists, and their replies.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Membership;
 use super::listing::present;
 use super::scan_state::{Presence, Reaping};
+use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::protocol::wire;
 use crate::protocol::{Input, KnownBy, Mutant, Suspect};
 use crate::redis::resp::{Commands, rule};
-use crate::redis::server::{Priority, RespStream};
+use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 impl Membership {
@@ -55,14 +56,13 @@ impl Membership {
         &self,
         channel: &[u8],
         payload: &[u8],
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) -> bool {
         let is_noted =
             payload == wire::NOTED && channel == self.presence_channel().to_string().as_bytes();
         if is_noted && !self.mutation().is(Mutant::KeepNote) {
             let (id, silence) = (self.connection_id(), Some(self.timeouts.reap_after()));
-            self.send(Priority::Vital, now, stream, |commands| {
+            self.send(Priority::Vital, cx, |commands| {
                 commands.remove_note(&self.owner.names, id, silence)
             });
         }

@@ -1,20 +1,19 @@
 //! A holder that returns, and the members that it meets.
 
-use std::time::Instant;
-
 use super::Membership;
+use crate::connection::session::context::Context;
 use crate::connection::session::usage::Usage;
 use crate::protocol::hold::Input;
 use crate::protocol::{MemberId, Mode, Mutant, ReplyTo, Standing, State, wire};
-use crate::redis::server::{Priority, RespStream};
+use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 impl Membership {
     /// Lets a holder that returns ask who else is there. Members that do not see reservations may have taken the lock.
-    pub(super) fn ask_for_rivals<T: Transport>(&self, now: Instant, stream: &mut RespStream<T>) {
+    pub(super) fn ask_for_rivals<T: Transport>(&self, cx: &mut Context<T>) {
         let (names, reply_to) = (&self.owner.names, ReplyTo::Token(self.contender.reply_to(0)));
         let ping = wire::write_return(names, reply_to);
-        self.send(Priority::Vital, now, stream, |commands| match self.wants() {
+        self.send(Priority::Vital, cx, |commands| match self.wants() {
             Mode::Exclusive => commands.ask_members(names.channel(), &ping),
             Mode::Shared => commands.ping_writers(0, names, self.response(0), &ping),
         });
@@ -25,13 +24,12 @@ impl Membership {
     pub(in crate::connection::session) fn meet_returned<T: Transport>(
         &mut self,
         is_alone: bool,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
         if self.usage != Usage::Returning && !self.mutation().is(Mutant::IgnoreReturn) {
             let yields = is_alone && self.request.hold.is_withheld();
             if yields {
-                self.tell(None, Input::Yields, now, stream);
+                self.tell(None, Input::Yields, cx);
             }
             if self.wants() == Mode::Exclusive {
                 self.request.meet_holder();

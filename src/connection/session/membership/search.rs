@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 use super::Membership;
 use super::priority::Trigger;
 use super::scan_state::{Presence, Search};
+use crate::connection::session::context::Context;
 use crate::connection::session::list_cache::{
     CachedClientList, ClientListCache, Demand, SharedListCache,
 };
 use crate::protocol::client_list::Listed;
 use crate::protocol::{Input, Mutant, Phase};
 use crate::redis::resp::{Commands, rule};
-use crate::redis::server::{Priority, RespStream};
+use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 /// The time after a full list without news doubles this often, from one second. A subscriber without a member's name is
@@ -62,22 +63,21 @@ impl Membership {
     /// Looks whether the demanded full list has come, if it is time for that.
     pub(in crate::connection::session) fn look_for_cached_list<T: Transport>(
         &mut self,
-        now: Instant,
-        stream: &mut RespStream<T>,
+        cx: &mut Context<T>,
     ) {
-        if self.next_look().is_none_or(|at| now < at) {
+        if self.next_look().is_none_or(|at| cx.now < at) {
             return;
         }
-        let mut commands = stream.commands(&self.owner.names);
+        let mut commands = cx.stream.commands(&self.owner.names);
         let search = &mut self.reaping().search;
         search.next_look = None;
         match search.relists_since {
-            Some(since) => self.relist(since, now, &mut commands),
-            None => self.find_members(now, &mut commands),
+            Some(since) => self.relist(since, cx.now, &mut commands),
+            None => self.find_members(cx.now, &mut commands),
         }
-        stream.queue_as(Priority::Urgent, &mut commands, now, &self.owner);
-        stream.keep(commands);
-        self.carry_out(Trigger::Other, now, stream);
+        cx.stream.queue_as(Priority::Urgent, &mut commands, cx.now, &self.owner);
+        cx.stream.keep(commands);
+        self.carry_out(Trigger::Other, cx);
     }
 
     pub(super) fn find_members(&mut self, now: Instant, commands: &mut Commands) {
