@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Result, Status};
+use crate::base::first_time::warn_once;
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::lock::driver::{
     AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Operation, Tally, WaitReason,
@@ -45,11 +45,8 @@ impl Lock {
         }
         let timeouts = core.handle().options.timeouts();
         if timeouts.believed_for().is_none_or(|believed| believed > timeouts.reap_after()) {
-            static IS_SAID: AtomicBool = AtomicBool::new(false);
-            if !IS_SAID.swap(true, Ordering::Relaxed) {
-                log::warn!(channel; "with these options a holder that is cut off may find out only after the next \
-                                     grant: set session_timeout");
-            }
+            warn_once!(channel; "with these options a holder that is cut off may find out only after the next \
+                                 grant: set session_timeout");
         }
         let has_period = !core.handle().options.hold_at_least.is_zero();
         if has_period {

@@ -17,3 +17,13 @@ impl FirstTime {
         }
     }
 }
+
+/// Like `log::warn!`, but each place in the code warns only once in a process.
+macro_rules! warn_once {
+    ($($arguments:tt)+) => {{
+        use $crate::base::first_time::FirstTime;
+        static WARNING: FirstTime = FirstTime::new();
+        WARNING.call_once(|| log::warn!($($arguments)+));
+    }};
+}
+pub(crate) use warn_once;

@@ -15,7 +15,7 @@ use super::process_holds::ProcessHold;
 use super::tally::Tally;
 use super::wait_reason::WaitReason;
 use crate::base::error::{Error, Status};
-use crate::base::first_time::FirstTime;
+use crate::base::first_time::warn_once;
 use crate::base::mutex::lock;
 use crate::connection::session::{
     AttemptId, Eviction, RefusingMaster, RequestEvent, RequestObserver,
@@ -431,12 +431,11 @@ pub(super) fn now() -> Now {
 }
 
 fn warn_of_invisible_period() {
-    static SAID: FirstTime = FirstTime::new();
-    SAID.call_once(|| log::warn!(
+    warn_once!(
         target: "portalock::setup",
         "this client cannot see periods, so a job can run again during a period whose holder has exited: allow \
          +exists, or use redis-cluster:// for a cluster"
-    ));
+    );
 }
 
 fn log(notice: &Notice, channel: &str, id: Option<HolderId>, pause_hint: &str) {

@@ -3,7 +3,7 @@
 use redis::{ServerError, Value};
 
 use crate::base::error::{Error, Result, Status};
-use crate::base::first_time::FirstTime;
+use crate::base::first_time::warn_once;
 use crate::redis::resp::{Expect, refusal, rule};
 
 /// What has become of the names of a connection's members.
@@ -53,13 +53,10 @@ impl Naming {
 
 /// Warns once in a process.
 fn warn(answer: &str) {
-    static SAID: FirstTime = FirstTime::new();
-    SAID.call_once(|| {
-        log::warn!(
-            target: "portalock::setup", answer;
-            "the server refuses CLIENT SETNAME, so a holder that stalls cannot be disconnected, and none can be \
-             evicted (missing rule: {})",
-            rule::NAME
-        );
-    });
+    warn_once!(
+        target: "portalock::setup", answer;
+        "the server refuses CLIENT SETNAME, so a holder that stalls cannot be disconnected, and none can be \
+         evicted (missing rule: {})",
+        rule::NAME
+    );
 }

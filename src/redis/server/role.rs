@@ -15,7 +15,7 @@ use super::cluster_node::NodeCheck;
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::server::Server;
 use crate::base::error::{Error, Result, Status};
-use crate::base::first_time::FirstTime;
+use crate::base::first_time::warn_once;
 use crate::protocol::Names;
 use crate::redis::resp::{
     Commands, Expect, NodeQuestions, RoleQuestion, hello, refusal, reply, rule, text_of, writer,
@@ -189,7 +189,6 @@ impl RoleWatch {
 
     /// Handles a reply without a role. Warns once in a process.
     fn note_refusal(&mut self, question: RoleQuestion, reply: &Value) {
-        static SAID: FirstTime = FirstTime::new();
         // The login of RESP2 asks both ways, `ROLE` last, and one answer is enough.
         let has_other_way =
             self.question.map_or(question == RoleQuestion::Hello2, |its| its != question);
@@ -213,14 +212,12 @@ impl RoleWatch {
             }
             _ => "a reply without a role".to_owned(),
         };
-        SAID.call_once(|| {
-            log::warn!(
-                target: "portalock::setup", answer = answer.as_str();
-                "the server does not report its role, so a replica may go unnoticed (missing rule: {}, or {} \
-                 without HELLO)",
-                rule::HELLO, rule::ROLE
-            );
-        });
+        warn_once!(
+            target: "portalock::setup", answer = answer.as_str();
+            "the server does not report its role, so a replica may go unnoticed (missing rule: {}, or {} \
+             without HELLO)",
+            rule::HELLO, rule::ROLE
+        );
     }
 }
 

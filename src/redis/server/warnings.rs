@@ -4,7 +4,7 @@
 use redis::{ServerError, Value};
 
 use crate::base::error::Status;
-use crate::base::first_time::FirstTime;
+use crate::base::first_time::warn_once;
 use crate::redis::resp::{Expect, hello, refusal, rule, script};
 
 /// Warns if the library goes on without the refused command, and the user should know.
@@ -24,11 +24,8 @@ pub(super) fn warn_of_refusal(expect: Expect, error: &ServerError, in_cluster: b
 }
 
 pub(super) fn warn_if_untested(hello: &Value) {
-    static SAID: FirstTime = FirstTime::new();
     if let Some(name) = hello::untested_name(hello) {
-        SAID.call_once(|| {
-            log::warn!(target: "portalock::setup", server = name.as_str(); "locks are untested on this kind of server");
-        });
+        warn_once!(target: "portalock::setup", server = name.as_str(); "locks are untested on this kind of server");
     }
 }
 
@@ -38,31 +35,22 @@ pub(super) fn warn_of_refused_login(status: Status) {
 }
 
 fn warn_without_reaping(command: &str, error: &ServerError) {
-    static SAID: FirstTime = FirstTime::new();
-    SAID.call_once(|| {
-        let answer = refusal::shown(error);
-        log::warn!(command, answer = answer.as_str(); "the server refuses a command, so silent clients cannot be \
-                                                       disconnected");
-    });
+    let answer = refusal::shown(error);
+    warn_once!(command, answer = answer.as_str(); "the server refuses a command, so silent clients cannot be \
+                                                   disconnected");
 }
 
 fn warn_without_notes(error: &ServerError) {
-    static SAID: FirstTime = FirstTime::new();
-    SAID.call_once(|| {
-        let answer = refusal::shown(error);
-        log::warn!(
-            target: "portalock::setup", answer = answer.as_str();
-            "short acquires cannot get past a dead host without the rules {} {} {} {}",
-            rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
-        );
-    });
+    let answer = refusal::shown(error);
+    warn_once!(
+        target: "portalock::setup", answer = answer.as_str();
+        "short acquires cannot get past a dead host without the rules {} {} {} {}",
+        rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
+    );
 }
 
 fn warn_without_period(error: &ServerError, in_cluster: bool) {
-    static SAID: FirstTime = FirstTime::new();
-    SAID.call_once(|| {
-        let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
-        let why = script::failure("the period", error, keys, in_cluster);
-        log::warn!(target: "portalock::setup", "the period ends with this process or its connection, because {why}");
-    });
+    let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
+    let why = script::failure("the period", error, keys, in_cluster);
+    warn_once!(target: "portalock::setup", "the period ends with this process or its connection, because {why}");
 }
