@@ -10,6 +10,7 @@ use super::driver::Connection;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
+use crate::base::pruning::push_weak;
 use crate::redis::resp::Login;
 use crate::redis::transport::Tls;
 use crate::routing::{LoginFile, Target};
@@ -85,12 +86,7 @@ impl Credentials {
 
     /// Keeps the login of a new connection up to date. `revision` is from before it was opened.
     pub(super) fn add(&self, connection: &Arc<Connection>, revision: u32) {
-        let mut connections = lock(&self.connections);
-        if connections.len() == connections.capacity() {
-            connections.retain(|other| other.strong_count() > 0);
-        }
-        connections.push(Arc::downgrade(connection));
-        drop(connections);
+        push_weak(&mut lock(&self.connections), Arc::downgrade(connection));
         if self.target.login().revision() != revision {
             connection.log_in_again();
         }

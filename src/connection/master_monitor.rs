@@ -10,6 +10,7 @@ use super::driver::Connection;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
+use crate::base::pruning::push_weak;
 use crate::connection::session::RequestObserver;
 use crate::routing::router::SentinelRoutes;
 use crate::routing::{SentinelListener, Target};
@@ -56,12 +57,7 @@ impl MasterMonitor {
 
     /// Tells this lock whenever the sentinels have a lower `down-after-milliseconds`.
     pub(super) fn add_follower(&self, follower: Weak<dyn RequestObserver>) {
-        let locks = &mut lock(&self.followers).locks;
-        if locks.len() == locks.capacity() {
-            locks.retain(|lock| lock.strong_count() > 0);
-            locks.reserve(locks.len());
-        }
-        locks.push(follower);
+        push_weak(&mut lock(&self.followers).locks, follower);
     }
 
     fn tell_followers(&self) {

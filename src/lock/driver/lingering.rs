@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use super::lock_core::LockCore;
 use crate::base::mutex::lock;
+use crate::base::pruning::push_weak;
 
 /// How many such locks have connections of their own. All further ones share.
 const OWN_CONNECTIONS: usize = 8;
@@ -24,24 +25,15 @@ impl Lingering {
     /// Tells whether this number of further locks can have connections of their own.
     pub(crate) fn has_room_for(&self, locks: usize) -> bool {
         let own = &mut lock(&self.0).with_own_connection;
-        own.retain(is_alive);
+        own.retain(|core| core.strong_count() > 0);
         own.len() + locks <= OWN_CONNECTIONS
     }
 
     pub(crate) fn add(&self, core: &Arc<LockCore>) {
         let Locks { with_own_connection, sharing } = &mut *lock(&self.0);
         let list = if core.pool.is_shared() { sharing } else { with_own_connection };
-        if list.len() == list.capacity() {
-            list.retain(is_alive);
-            // Otherwise a list that stays almost full would be searched for each lock.
-            list.reserve(list.len());
-        }
-        list.push(Arc::downgrade(core));
+        push_weak(list, Arc::downgrade(core));
     }
-}
-
-fn is_alive(core: &Weak<LockCore>) -> bool {
-    core.strong_count() > 0
 }
 
 impl Drop for Lingering {

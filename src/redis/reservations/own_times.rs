@@ -1,8 +1,10 @@
 //! The reservation times of a client's own lock objects. They need not meet on the lock channel.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use crate::base::pruning::prune_if_full;
 
 /// The reservation time of one or more lock objects. It counts as long as one of them has it.
 pub type OwnTime = Arc<Duration>;
@@ -10,17 +12,12 @@ pub type OwnTime = Arc<Duration>;
 /// The times by the name of their lock.
 #[derive(Debug, Default)]
 pub(super) struct OwnTimes {
-    by_name: BTreeMap<String, Vec<Weak<Duration>>>,
-    /// With this number of names, those without an object are removed.
-    sweep_at: usize,
+    by_name: HashMap<String, Vec<Weak<Duration>>>,
 }
 
 impl OwnTimes {
     pub(super) fn add(&mut self, name: &str, life: Duration) -> OwnTime {
-        if self.by_name.len() >= self.sweep_at {
-            self.by_name.retain(|_, times| times.iter().any(|time| time.strong_count() > 0));
-            self.sweep_at = self.by_name.len() * 2 + 64;
-        }
+        prune_if_full(&mut self.by_name, |times| times.iter().any(|time| time.strong_count() > 0));
         let times = self.by_name.entry(name.to_owned()).or_default();
         times.retain(|time| time.strong_count() > 0);
         let known = times.iter().filter_map(Weak::upgrade).find(|time| **time == life);

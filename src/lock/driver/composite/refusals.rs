@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use crate::base::mutex::lock;
+use crate::base::pruning::prune_if_full;
 
 /// What was refused.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -24,12 +25,7 @@ impl Refusals {
     /// Notes a refusal, unless an earlier one still counts. So the costly question is repeated at that time.
     pub(crate) fn note(&self, what: Refused, now: Instant, until: Instant) {
         let mut all = lock(&self.0);
-        if all.len() == all.capacity() {
-            all.retain(|_, end| now < *end);
-            // Otherwise a table that stays almost full would be searched each time.
-            let length = all.len();
-            all.reserve(length);
-        }
+        prune_if_full(&mut all, |end| now < *end);
         let end = all.entry(what).or_insert(until);
         if *end <= now {
             *end = until;
