@@ -40,6 +40,9 @@ mod runtime;
 pub mod simulation;
 
 pub use api::*;
+// For the command's own retries.
+#[doc(hidden)]
+pub use base::backoff::Backoff;
 pub use doctor::{Finding, Severity};
 pub use observe::{
     Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Pause, Period, Permits,

@@ -3,6 +3,7 @@
 //! From the other layers this one imports only plain values of the protocol. Start with [`error`].
 //! [`options`] has the settings and their ranges, and [`fork`] says what happens in a forked child.
 
+pub(crate) mod backoff;
 pub(crate) mod descriptors;
 pub(crate) mod error;
 pub(crate) mod first_time;

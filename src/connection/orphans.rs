@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::connector::{Connector, Via};
+use crate::base::backoff::Backoff;
 use crate::base::error::{Error, Result, Status};
 use crate::base::mutex::lock;
 use crate::connection::session::Orphan;
@@ -21,7 +22,7 @@ use crate::runtime::spawn_when_possible;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// How long the server has for a try. The time doubles up to the second value, for servers that are far away.
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
+const PATIENCE: Backoff = Backoff::from_millis(250, 2_000);
 
 /// How many entries one connection removes.
 const AT_ONCE: usize = 256;
@@ -43,7 +44,7 @@ struct Queue {
     /// The slots of the server that its thread has turned to last.
     slots: Vec<RangeInclusive<u16>>,
     waiting: Vec<Removal>,
-    patience: Duration,
+    patience: Backoff,
 }
 
 struct Removal {
@@ -76,12 +77,12 @@ impl Orphans {
         let mut queues = lock(&self.queues);
         let is_own = |queue: &Queue| removal.is_in(&queue.slots);
         let own = queues.iter().position(|queue| queue.as_ref().is_some_and(is_own));
-        let patience = |at: &usize| queues[*at].as_ref().map(|queue| queue.patience);
+        let patience = |at: &usize| queues[*at].as_ref().map(|queue| queue.patience.delay);
         let at = own.or_else(|| (0..THREADS).min_by_key(patience)).unwrap_or(0);
         let queue = queues[at].get_or_insert_with(|| {
             let orphans = self.clone();
             spawn_when_possible("portalock-free", move || orphans.run(at));
-            Queue { slots: self.slots_beside(&removal), waiting: Vec::new(), patience: PATIENCE.0 }
+            Queue { slots: self.slots_beside(&removal), waiting: Vec::new(), patience: PATIENCE }
         });
         queue.waiting.push(removal);
     }
@@ -120,7 +121,7 @@ impl Orphans {
             }
             if !later.is_empty() {
                 if let Some(queue) = &mut lock(&self.queues)[at] {
-                    queue.patience = (patience * 2).min(PATIENCE.1);
+                    queue.patience.advance();
                     queue.waiting.extend(later);
                 }
                 std::thread::sleep(PAUSE);
@@ -134,7 +135,10 @@ impl Orphans {
         queues[at].take_if(|queue| queue.waiting.is_empty());
         let Queue { slots, waiting, patience } = queues[at].as_mut()?;
         *slots = self.slots_beside(waiting.first()?);
-        Some((waiting.extract_if(.., |one| one.is_in(slots)).take(AT_ONCE).collect(), *patience))
+        Some((
+            waiting.extract_if(.., |one| one.is_in(slots)).take(AT_ONCE).collect(),
+            patience.delay,
+        ))
     }
 
     /// Returns the outcome for each entry. A slot that is moving must not hold up the others of its node.

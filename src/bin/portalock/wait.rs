@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::{Client, Error, Member, Permits, Shape, Status};
+use portalock::{Backoff, Client, Error, Member, Permits, Shape, Status};
 
 use crate::arguments::Wait;
 use crate::failure::Outcome;
@@ -10,7 +10,7 @@ use crate::output::{quote, say};
 use crate::{exit, pause};
 
 /// The first and the longest pause between two checks. The first ones are short, so that a short wait ends soon.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const PAUSE: Backoff = Backoff::from_millis(50, 1_000);
 /// How long members have to answer, if the time limit allows it.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long members have to answer when the time limit is reached.
@@ -23,7 +23,7 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     let begun = Instant::now();
     let limit = arguments.limit();
     let left = || limit.map(|limit| limit.saturating_sub(begun.elapsed()));
-    let mut pause = PAUSE.0;
+    let mut pauses = PAUSE;
     let mut reached_at = None;
     // Unknown subscribers are reported once for each silence, not with each check.
     let mut is_silent = false;
@@ -59,8 +59,8 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
             Ok(_) => reached_at = Some(Instant::now()),
             Err(_) => {}
         }
+        let pause = pauses.advance();
         std::thread::sleep(left().map_or(pause, |left| left.min(pause)));
-        pause = (pause * 2).min(PAUSE.1);
     }
 }
 

@@ -3,12 +3,13 @@
 
 use std::time::{Duration, Instant};
 
+use crate::base::backoff::Backoff;
 use crate::base::error::{Error, Status};
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::protocol::hold::ASK_IN_PAUSE;
 
 /// The first and the longest pause between two attempts. The pause doubles each time.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+const BACKOFF: Backoff = Backoff::from_millis(10, 250);
 
 /// How much later than the server has said an acquire comes back. Their clocks do not run at the same speed.
 const DEFER_SLACK: Duration = Duration::from_millis(100);
@@ -35,7 +36,7 @@ pub(super) struct RetryPolicy {
     timed_from: Instant,
     /// When the current attempt began.
     begun: Instant,
-    pause: Duration,
+    pause: Backoff,
     /// The error of the previous attempt.
     before: Option<Error>,
 }
@@ -100,7 +101,7 @@ impl RetryPolicy {
             pauses: 0,
             timed_from: now,
             begun: now,
-            pause: BACKOFF.0,
+            pause: BACKOFF,
             before: None,
         }
     }
@@ -196,8 +197,7 @@ impl RetryPolicy {
         if at_once {
             return Next::Retry(now);
         }
-        let rested = now + self.pause;
-        self.pause = (self.pause * 2).min(BACKOFF.1);
+        let rested = now + self.pause.advance();
         Next::Retry(rested)
     }
 

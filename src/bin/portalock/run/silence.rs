@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use portalock::Client;
+use portalock::{Backoff, Client};
 
 use crate::arguments::Run;
 use crate::news;
@@ -13,8 +13,8 @@ use crate::output::{quote, say};
 
 /// How long members have to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The time before the first look of a wait. It doubles up to the second, so that a standby costs little.
-const GAPS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(600));
+/// The times between the looks of a wait. They grow, so that a standby costs little.
+const GAPS: Backoff = Backoff::from_millis(30_000, 600_000);
 
 /// Whether the user has been told during this wait.
 static TOLD: AtomicBool = AtomicBool::new(false);
@@ -43,12 +43,13 @@ pub fn look(client: &Client, wanted: &Wanted) {
 /// The looks during a wait.
 pub struct Looks {
     pub next: Instant,
-    gap: Duration,
+    gap: Backoff,
 }
 
 impl Looks {
     pub fn new() -> Self {
-        Self { next: Instant::now() + GAPS.0, gap: GAPS.0 }
+        let mut gap = GAPS;
+        Self { next: Instant::now() + gap.advance(), gap }
     }
 
     /// Looks if that is due, on a thread of its own: signals and the grant must not wait for it.
@@ -56,8 +57,7 @@ impl Looks {
         if Instant::now() < self.next {
             return;
         }
-        self.gap = (self.gap * 2).min(GAPS.1);
-        self.next = Instant::now() + self.gap;
+        self.next = Instant::now() + self.gap.advance();
         let (client, wanted) = (client.clone(), Wanted::of(arguments));
         // Without a thread, the next look tries again.
         let _ = news::start(move || look(&client, &wanted));

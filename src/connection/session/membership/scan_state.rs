@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use crate::base::backoff::Backoff;
 use crate::connection::session::list_cache::Demand;
 use crate::protocol::Suspect;
 use crate::protocol::client_list::{Account, Listed};
@@ -52,8 +53,8 @@ pub(super) struct Search {
     pub(super) refused_sweep: Option<u64>,
     /// The demand that the session has yet to pass on.
     pub(super) demand: Option<Demand>,
-    /// How many demanded full lists in a row have had no news.
-    pub(super) misses: u32,
+    /// The time between demands. `None` until a demanded full list has had no news.
+    pub(super) gap: Option<Backoff>,
     /// The earliest time for the next demand, after such a full list.
     pub(super) next_demand: Option<Instant>,
     /// Since when the scan waits for a full list as its second list.

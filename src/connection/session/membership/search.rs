@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::Membership;
 use super::priority::Trigger;
 use super::scan_state::{Presence, Search};
+use crate::base::backoff::Backoff;
 use crate::connection::session::context::Context;
 use crate::connection::session::list_cache::{
     CachedClientList, ClientListCache, Demand, SharedListCache,
@@ -19,9 +20,9 @@ use crate::redis::resp::{Commands, rule};
 use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
-/// The time after a full list without news doubles this often, from one second. A subscriber without a member's name is
+/// The time after a full list without news. A subscriber without a member's name is
 /// never found.
-const MOST_DOUBLINGS: u32 = 4;
+const AFTER_MISS: Backoff = Backoff::from_millis(1_000, 16_000);
 /// So many shared connections go on the first list without a sweep, which saves a short attempt a second scan.
 const FEW_SHARED: usize = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -88,8 +89,7 @@ impl Membership {
         if let Some(cached_list) = self.next_cached_list(now) {
             if demanded_at.is_some_and(|at| at <= cached_list.asked_at()) {
                 let search = &mut self.reaping().search;
-                let gap = Duration::from_secs(1 << search.misses.min(MOST_DOUBLINGS));
-                (search.misses, search.next_demand) = (search.misses + 1, Some(now + gap));
+                search.next_demand = Some(now + search.gap.get_or_insert(AFTER_MISS).advance());
             }
             let list = self.others_of(&cached_list);
             if list.iter().filter(|one| one.suspect.is_shared()).count() > FEW_SHARED {
@@ -156,7 +156,7 @@ impl Membership {
                 || uses_ids && self.clients.values().any(|client| *client == one.suspect.client)
         };
         if !list.iter().all(is_known) {
-            (search.has_news, search.misses, search.next_demand) = (true, 0, None);
+            (search.has_news, search.gap, search.next_demand) = (true, None, None);
         }
         search.found = list;
     }

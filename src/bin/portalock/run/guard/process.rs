@@ -2,9 +2,9 @@
 
 use std::io;
 use std::os::fd::AsFd;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use portalock::StoredEntry;
+use portalock::{Backoff, StoredEntry};
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, setpgid, setsid, wait,
 };
@@ -17,8 +17,8 @@ use crate::run::spawn::{Setup, spawn};
 use crate::run::tree::{self, LOOK_EVERY, Process, Tree};
 use crate::signals::{Notice, Signals};
 
-/// The longest pause between two tries to kill the job. A process of another user outlasts all of them.
-const KILL_EVERY: Duration = Duration::from_secs(10);
+/// The pauses between the tries to kill the job. A process of another user outlasts all of them.
+const KILL_EVERY: Backoff = Backoff::from_millis(1, 10_000);
 
 /// Starts the command when portalock says so, and guards it until portalock has ended. Returns the reservations that a
 /// killed portalock has left, if nothing of the job is left.
@@ -203,11 +203,10 @@ impl Guarding<'_> {
     fn end_job(&mut self, on_lost: OnLost) {
         match on_lost {
             OnLost::Kill => {
-                let mut pause = Duration::from_millis(1);
+                let mut pause = KILL_EVERY;
                 while self.command != Command::AllEnded {
                     self.job.kill();
-                    std::thread::sleep(pause);
-                    pause = KILL_EVERY.min(pause * 2);
+                    std::thread::sleep(pause.advance());
                     self.collect();
                 }
             }
