@@ -14,7 +14,7 @@ use crate::connection::{Pool, Via};
 use crate::lock::driver::{
     Composite, Event, EventQueue, Events, Handle, Lingering, LockCore, Plan, Refusals,
 };
-use crate::lock::state::{pause_hint, worth_another};
+use crate::lock::state::pause_hint;
 use crate::protocol::Names;
 use crate::redis::resp::Login;
 use crate::redis::server::BlockingConnection;
@@ -254,7 +254,7 @@ impl Client {
                 continue;
             }
             let error = match outcome {
-                Err(error) if hops > 0 && worth_another(error.status()) => error,
+                Err(error) if hops > 0 && error.status().is_of_connection() => error,
                 outcome => return outcome,
             };
             hops -= 1;

@@ -56,6 +56,11 @@ pub enum Status {
 }
 
 impl Status {
+    /// Whether the connection has failed, or has led to the wrong node of a cluster. Another address or a new connection may work.
+    pub(crate) fn is_of_connection(self) -> bool {
+        matches!(self, Self::Refused | Self::Unreachable | Self::Unresponsive | Self::Disconnected)
+    }
+
     /// After these, the same call can succeed later without any change by the caller.
     pub(crate) const RETRYABLE: &[Self] = &[
         Self::Timeout,

@@ -92,7 +92,7 @@ impl Connector {
             });
             let is_final = outcome.is_ok() || is_reached.get() && !is_background;
             if let Err(error) = &outcome
-                && (is_of_connection(error) || is_background && error.is_retryable())
+                && (error.status().is_of_connection() || is_background && error.is_retryable())
             {
                 self.note_failure(address, !is_final);
             }
@@ -128,7 +128,7 @@ impl Connector {
             // The server may have closed its connections, or may be a master no more.
             Err(error) => {
                 self.idle.close_blocking(|other| *other.blocking.address() == address);
-                if is_of_connection(error) {
+                if error.status().is_of_connection() {
                     self.note_failure(&address, false);
                 }
                 if Instant::now() < until {
@@ -164,10 +164,4 @@ impl Connector {
         }
         self.target.doubt(None, Some(address));
     }
-}
-
-/// Whether the connection has failed, or has led to the wrong node of a cluster.
-fn is_of_connection(error: &Error) -> bool {
-    use Status::*;
-    matches!(error.status(), Refused | Unreachable | Unresponsive | Disconnected)
 }

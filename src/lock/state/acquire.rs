@@ -8,7 +8,7 @@ use super::errors::{cancelled_error, orphan_error, pause_error};
 use super::io::{Action, Call, Input, Notice, Remedy};
 use super::join::{Expected, Join, Purpose};
 use super::removals::Removals;
-use super::retry::{Next, RetryPolicy, is_passing, worth_another};
+use super::retry::{Next, RetryPolicy, is_passing};
 use super::settings::Settings;
 use super::silence::Silence;
 use crate::base::error::{Error, Result, Status};
@@ -399,7 +399,7 @@ impl<C: Clone> Acquire<C> {
     fn conclude(&mut self, cx: &Context<'_>) -> Action<C> {
         let attempt = self.attempt();
         if let Some(error) = attempt.and_then(|attempt| attempt.failure.clone()) {
-            let has_alternative = self.has_alternative && worth_another(error.status());
+            let has_alternative = self.has_alternative && error.status().is_of_connection();
             return self.fail(error, has_alternative);
         }
         let is_answered = attempt.is_some_and(|attempt| attempt.is_answered(cx.now));

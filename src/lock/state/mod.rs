@@ -45,5 +45,5 @@ pub use join::Join;
 pub use lock::Machine;
 pub use release::Release;
 pub(crate) use retry::THIS_PROCESS;
-pub(crate) use retry::{MOST_PAUSES, is_passing, worth_another};
+pub(crate) use retry::{MOST_PAUSES, is_passing};
 pub use settings::Settings;

@@ -279,12 +279,6 @@ pub fn is_passing(status: Status) -> bool {
     matches!(status, Refused | Unreachable | Unresponsive | Server | Disconnected | TooManyFiles)
 }
 
-/// Whether an attempt with another address or a new connection can succeed.
-pub fn worth_another(status: Status) -> bool {
-    use Status::*;
-    matches!(status, Refused | Unreachable | Unresponsive | Disconnected)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
