@@ -46,4 +46,4 @@ pub use tokens::Tokens;
 pub type Time = std::time::Duration;
 
 /// The name under which earlier releases export this type.
-pub type Terms = HoldTimeouts;
+pub use timeouts::HoldTimeouts as Terms;

@@ -24,7 +24,7 @@ pub use reservation::{ASK_IN_PAUSE, reservation_life};
 pub use state::Hold;
 
 /// The name under which earlier releases export this type.
-pub type Look = KeyCheck;
+pub use io::KeyCheck as Look;
 
 use self::state::{Proof, State};
 use super::{Mutant, Time};
