@@ -23,7 +23,7 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug)]
 pub enum Guard {
     /// Nothing. They look for the entries of others.
-    Looks,
+    ChecksKeys,
     Reservation,
     Period,
     Both,

@@ -122,7 +122,7 @@ fn a_pattern_subscriber_is_safe_without_exact_counts() {
     assert_eq!(
         stuck.property(),
         Some(Property::Progress),
-        "the limitation is gone: update section 6 of docs/internals/protocol.md"
+        "the limitation is gone: update section 7 of docs/internals/protocol.md"
     );
 }
 

@@ -42,7 +42,7 @@ impl Guard {
 }
 
 pub fn looked(who: u8, look: KeyCheck) -> Message {
-    Message::new(Kind::Looked, who).count(code(&LOOKS, &look))
+    Message::new(Kind::KeysChecked, who).count(code(&LOOKS, &look))
 }
 
 pub fn claimed(who: u8, verdict: Verdict) -> Message {
@@ -56,7 +56,7 @@ fn code<T: PartialEq>(all: &[T], one: &T) -> u8 {
 /// Returns the input for a message, if it is for the hold.
 pub fn input(message: Message) -> Option<Input> {
     match message.kind {
-        Kind::Looked => Some(Input::Looked(LOOKS[usize::from(message.n)])),
+        Kind::KeysChecked => Some(Input::KeysChecked(LOOKS[usize::from(message.n)])),
         Kind::Claimed => Some(Input::Claimed(VERDICTS[usize::from(message.n)])),
         _ => None,
     }

@@ -6,14 +6,18 @@ use crate::cases::holds;
 
 #[test]
 fn no_grant_counts_while_a_holder_with_a_reservation_may_be_at_work() {
-    for guards in [[Reservation, Looks], [Looks, Reservation], [Reservation, Reservation]] {
+    for guards in [[Reservation, ChecksKeys], [ChecksKeys, Reservation], [Reservation, Reservation]]
+    {
         let case = |members: [&str; 2]| Case::new(&members).guarded(&guards);
         holds(case(["W", "W"]).crashes(1).timeouts(1).premature(1), 5_000);
         holds(case(["W", "R"]).crashes(1).timeouts(1), 5_000);
         holds(case(["W", "W"]).crashes(1).reaped(), 500);
         holds(case(["W", "W"]).crashes(1).two_streams(), 500);
     }
-    holds(Case::new(&["WW", "W"]).guarded(&[Reservation, Looks]).timeouts(1).one_pipeline(), 5_000);
+    holds(
+        Case::new(&["WW", "W"]).guarded(&[Reservation, ChecksKeys]).timeouts(1).one_pipeline(),
+        5_000,
+    );
 }
 
 #[test]
@@ -29,6 +33,6 @@ fn no_grant_counts_in_a_period() {
 #[test]
 fn three_members_respect_entries() {
     let case = |guards| Case::new(&["W", "W", "W"]).guarded(guards).one_pipeline();
-    holds(case(&[Both, Looks, Reservation]).crashes(1), 100_000);
+    holds(case(&[Both, ChecksKeys, Reservation]).crashes(1), 100_000);
     holds(case(&[Period, Period, Period]).on_channel(0), 10_000);
 }

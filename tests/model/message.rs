@@ -109,7 +109,7 @@ pub enum Kind {
     Claim,
     Unreserve,
     StorePeriod,
-    Looked,
+    KeysChecked,
     Claimed,
 }
 
@@ -161,7 +161,7 @@ const KINDS: [Kind; 49] = [
     Kind::Claim,
     Kind::Unreserve,
     Kind::StorePeriod,
-    Kind::Looked,
+    Kind::KeysChecked,
     Kind::Claimed,
 ];
 
@@ -187,7 +187,7 @@ impl Kind {
                 | Self::Found
                 | Self::Drawn
                 | Self::Called
-                | Self::Looked
+                | Self::KeysChecked
                 | Self::Claimed
         )
     }

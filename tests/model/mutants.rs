@@ -165,11 +165,11 @@ fn the_faults_of_a_hold_are_found() {
     use crate::case::Guard::*;
     use Property::{Exclusion, Progress};
     let case = |guards: [_; 2]| Case::new(&["W", "W"]).guarded(&guards);
-    breaks(Exclusion, Mutant::GrantUnreserved, case([Reservation, Looks]).crashes(1));
+    breaks(Exclusion, Mutant::GrantUnreserved, case([Reservation, ChecksKeys]).crashes(1));
     breaks(Exclusion, Mutant::NoLookAtJoin, case([Period, Period]));
     breaks(Exclusion, Mutant::NoLookAtPing, case([Period, Period]));
     breaks(Exclusion, Mutant::LeaveAloud, case([Period, Period]));
-    breaks(Exclusion, Mutant::LeaveAloud, case([Reservation, Looks]).timeouts(1));
+    breaks(Exclusion, Mutant::LeaveAloud, case([Reservation, ChecksKeys]).timeouts(1));
     breaks(Exclusion, Mutant::UnknownIsFree, case([Period, Period]).refused_looks(1));
-    breaks(Progress, Mutant::KeepEntry, case([Reservation, Looks]));
+    breaks(Progress, Mutant::KeepEntry, case([Reservation, ChecksKeys]));
 }

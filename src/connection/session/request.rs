@@ -33,7 +33,7 @@ pub(crate) struct Request {
     tokens: Option<Box<Tokens>>,
     /// `None` without the option `reconnect`.
     reserved: Option<Box<Reserved>>,
-    /// The error for the latest claim or look.
+    /// The error for the latest claim or key check.
     pub(super) refusal: Option<Box<Error>>,
     listing: Option<Box<Listing>>,
 }
@@ -294,7 +294,7 @@ impl Request {
                 Output::CheckKeys => {
                     self.hold.handle(
                         cx.stream.timeline.time(cx.now),
-                        hold::Input::Looked(KeyCheck::Forbidden),
+                        hold::Input::KeysChecked(KeyCheck::Forbidden),
                     );
                 }
                 Output::Claim(claim) => self.claim(claim, member, commands, cx),

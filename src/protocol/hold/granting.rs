@@ -8,7 +8,9 @@ use crate::protocol::{Mutant, Phase, Time};
 impl Hold {
     /// Takes the contender over from a hold that has left it.
     pub fn succeed(&mut self, before: &Self) {
-        if let (Guard::Looks(own), Guard::Looks(key_checks)) = (&mut self.guard, before.guard) {
+        if let (Guard::ChecksKeys(own), Guard::ChecksKeys(key_checks)) =
+            (&mut self.guard, before.guard)
+        {
             *own = key_checks;
         }
         self.outlast(before);
@@ -23,12 +25,12 @@ impl Hold {
     }
 
     pub(super) fn joined(&mut self, is_first: bool, seated: bool) {
-        if let Guard::Looks(key_checks) = &mut self.guard {
-            key_checks.has_looked = false;
+        if let Guard::ChecksKeys(key_checks) = &mut self.guard {
+            key_checks.has_checked = false;
         }
-        // A writer with a seat is seldom alone. It looks behind its ping, or else behind its grant.
+        // A writer with a seat is seldom alone. It checks the keys after its ping, or else after its grant.
         if !seated {
-            self.look(Mutant::NoLookAtJoin);
+            self.check_keys(Mutant::NoLookAtJoin);
         }
         // A token that is drawn together with the join costs no round trip.
         if is_first && self.needs_token() && self.state == (State::Waiting { has_drawn: false }) {
@@ -38,9 +40,9 @@ impl Hold {
     }
 
     /// Looks for entries, unless its own claim would meet them.
-    pub(super) fn look(&mut self, unless: Mutant) {
-        let Guard::Looks(key_checks) = &mut self.guard else { return };
-        key_checks.has_looked = true;
+    pub(super) fn check_keys(&mut self, unless: Mutant) {
+        let Guard::ChecksKeys(key_checks) = &mut self.guard else { return };
+        key_checks.has_checked = true;
         if !self.mutation.is(unless) {
             key_checks.sent();
             self.emit(Output::CheckKeys);
@@ -49,8 +51,8 @@ impl Hold {
 
     /// Takes the grant of its own contender.
     pub(super) fn promoted(&mut self) {
-        if matches!(self.guard, Guard::Looks(key_checks) if !key_checks.has_looked) {
-            self.look(Mutant::NoLookAtJoin);
+        if matches!(self.guard, Guard::ChecksKeys(key_checks) if !key_checks.has_checked) {
+            self.check_keys(Mutant::NoLookAtJoin);
         }
         self.promote();
     }
@@ -91,13 +93,15 @@ impl Hold {
         }
     }
 
-    pub(super) fn looked(&mut self, look: KeyCheck, now: Time) {
-        let again_at = self.next_look(self.blocked_since.unwrap_or(now), now);
+    pub(super) fn keys_checked(&mut self, check: KeyCheck, now: Time) {
+        let again_at = self.next_key_check(self.blocked_since.unwrap_or(now), now);
         match &mut self.guard {
-            Guard::Reserves(reserving) => return reserving.reservation.looked(look, again_at),
-            Guard::Looks(key_checks) => key_checks.answered(look, now),
+            Guard::Reserves(reserving) => {
+                return reserving.reservation.keys_checked(check, again_at);
+            }
+            Guard::ChecksKeys(key_checks) => key_checks.answered(check, now),
         }
-        if look == KeyCheck::Void
+        if check == KeyCheck::Void
             && matches!(
                 self.state,
                 State::Waiting { .. } | State::Drawing | State::Withheld | State::Granted(..)
@@ -108,7 +112,7 @@ impl Hold {
         if self.phase != Phase::Held {
             return;
         }
-        if look == KeyCheck::Taken {
+        if check == KeyCheck::Taken {
             self.blocked_since.get_or_insert(now);
             self.withhold(Output::Blocked);
         } else if self.is_blocked() && !self.is_withheld() {
@@ -119,7 +123,7 @@ impl Hold {
 
     /// Ends the attempt if the server cannot tell whether a period runs. So the program learns why it waits.
     fn fail_if_unknown(&mut self) {
-        let is_unknown = matches!(self.guard, Guard::Looks(key_checks) if key_checks.result() == Some(KeyCheck::Unknown));
+        let is_unknown = matches!(self.guard, Guard::ChecksKeys(key_checks) if key_checks.result() == Some(KeyCheck::Unknown));
         let is_unreported =
             matches!(self.state, State::Drawing | State::Withheld | State::Granted(..));
         if is_unknown && is_unreported && !self.accepts(KeyCheck::Unknown) {
@@ -178,7 +182,7 @@ impl Hold {
     pub(super) fn period_answered(&mut self, is_stored: bool) {
         let storage = match self.guard {
             _ if !is_stored => Storage::Refused,
-            Guard::Looks(key_checks) if key_checks.latest == KeyCheck::Forbidden => {
+            Guard::ChecksKeys(key_checks) if key_checks.latest == KeyCheck::Forbidden => {
                 Storage::Invisible
             }
             _ => Storage::Stored,

@@ -115,7 +115,7 @@ pub enum Input {
     /// The program has released the lock or given up. The commands of the leave come next.
     Leaves,
     /// The reply to [`Output::CheckKeys`].
-    Looked(KeyCheck),
+    KeysChecked(KeyCheck),
     /// The reply to [`Output::Claim`].
     Claimed(Verdict),
     /// The reply to [`Output::DrawToken`].
@@ -170,7 +170,7 @@ pub struct Evidence {
     pub is_master: bool,
 }
 
-/// What a look has found.
+/// What a key check has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KeyCheck {
     /// No entry excludes the member.
@@ -220,7 +220,7 @@ pub enum Verdict {
 pub enum Timer {
     /// The deadline of a hold with a reservation. The health checks of the connection watch that of any other.
     Deadline,
-    /// Send the next claim, or the next look.
+    /// Send the next claim, or the next key check.
     Ask,
 }
 

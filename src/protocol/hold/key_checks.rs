@@ -7,37 +7,37 @@
 use super::io::KeyCheck;
 use crate::protocol::{Mode, Time};
 
-/// The shortest time between two looks. Only one writer looks, but there can be many readers.
+/// The shortest time between two key checks. Only one writer checks the keys, but there can be many readers.
 const WRITER_GAP: Time = Time::from_millis(22);
 const READER_GAP: Time = Time::from_millis(200);
 
-/// After which part of the time that it has waited for an entry a member looks again, and the longest such time.
+/// After which part of the time that it has waited for an entry a member checks the keys again, and the longest such time.
 const WAIT_PART: u32 = 8;
 const LONGEST_GAP: Time = Time::from_millis(250);
 
 /// What one member knows of the entries that exclude it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct PendingKeyChecks {
-    /// How many looks are under way.
+    /// How many key checks are under way.
     open: u32,
     pub(super) latest: KeyCheck,
     /// When the latest answer has come.
     pub(super) answered_at: Time,
-    /// Whether it has looked since its latest join.
-    pub(super) has_looked: bool,
+    /// Whether it has checked the keys since its latest join.
+    pub(super) has_checked: bool,
 }
 
 impl PendingKeyChecks {
     pub(super) const NEW: Self =
-        Self { open: 0, latest: KeyCheck::Clear, answered_at: Time::ZERO, has_looked: false };
+        Self { open: 0, latest: KeyCheck::Clear, answered_at: Time::ZERO, has_checked: false };
 
     pub(super) fn sent(&mut self) {
         self.open += 1;
     }
 
-    pub(super) fn answered(&mut self, look: KeyCheck, now: Time) {
+    pub(super) fn answered(&mut self, check: KeyCheck, now: Time) {
         self.open = self.open.saturating_sub(1);
-        (self.latest, self.answered_at) = (look, now);
+        (self.latest, self.answered_at) = (check, now);
     }
 
     /// Returns the latest answer, unless another one is on its way.
@@ -48,7 +48,12 @@ impl PendingKeyChecks {
 
 /// Returns when a member asks again whose grant has waited for an entry from `since` until the answer at `answered`. A holder
 /// that is away is soon back or gone, but a period can last for days.
-pub(super) fn next_look(mode: Mode, check_interval: Time, since: Time, answered: Time) -> Time {
+pub(super) fn next_key_check(
+    mode: Mode,
+    check_interval: Time,
+    since: Time,
+    answered: Time,
+) -> Time {
     let least = if mode == Mode::Exclusive { WRITER_GAP } else { READER_GAP };
     let gap = (answered.saturating_sub(since) / WAIT_PART).clamp(least, LONGEST_GAP);
     answered + gap.min(check_interval.max(WRITER_GAP))

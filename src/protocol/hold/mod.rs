@@ -39,11 +39,11 @@ impl Hold {
             }
             Input::Starts => self.claim_early(now),
             Input::Joined { is_first, seated } => self.joined(is_first, seated),
-            Input::Pinged => self.look(Mutant::NoLookAtPing),
+            Input::Pinged => self.check_keys(Mutant::NoLookAtPing),
             Input::Promoted => self.promoted(),
             Input::Yields => self.withhold(Output::Withheld),
             Input::Leaves => self.leave(),
-            Input::Looked(look) => self.looked(look, now),
+            Input::KeysChecked(check) => self.keys_checked(check, now),
             Input::Claimed(verdict) => self.claimed(verdict, now),
             Input::Token(token) => self.take_token(token),
             Input::Alive => {

@@ -25,7 +25,7 @@ pub(super) enum Reservation {
     Ready(Time),
     /// The contender has granted the lock, and there is no entry yet.
     Wanted(Turn),
-    /// Another entry excludes it. It waits with looks, which cost the server a tenth of a claim.
+    /// Another entry excludes it. It waits with key checks, which cost the server a tenth of a claim.
     Blocked(Turn),
     /// The server had the entry after this time.
     Kept { confirmed: Time, renewal: Turn },
@@ -35,7 +35,7 @@ pub(super) enum Reservation {
     Ended,
 }
 
-/// The next claim or look.
+/// The next claim or key check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Turn {
     DueAt(Time),
@@ -99,10 +99,10 @@ impl Reservation {
         }
     }
 
-    /// Handles the answer to a look. Only a claim decides, so any doubt leads to one.
-    pub(super) fn looked(&mut self, look: KeyCheck, again_at: Time) {
+    /// Handles the answer to a key check. Only a claim decides, so any doubt leads to one.
+    pub(super) fn keys_checked(&mut self, check: KeyCheck, again_at: Time) {
         if let Self::Blocked(Turn::SentAt(_)) = self {
-            *self = match look {
+            *self = match check {
                 KeyCheck::Taken => Self::Blocked(Turn::DueAt(again_at)),
                 KeyCheck::Clear | KeyCheck::Unknown | KeyCheck::Forbidden | KeyCheck::Void => {
                     Self::Wanted(AT_ONCE)

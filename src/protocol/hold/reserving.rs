@@ -30,11 +30,11 @@ impl Hold {
         }
     }
 
-    /// Sends the claim or the look that is due.
+    /// Sends the claim or the key check that is due.
     pub(super) fn ask(&mut self, now: Time) {
         let question = match &mut self.guard {
             Guard::Reserves(reserving) => reserving.reservation.ask(now),
-            Guard::Looks(key_checks) => {
+            Guard::ChecksKeys(key_checks) => {
                 key_checks.sent();
                 Some(Question::CheckKeys)
             }
@@ -102,7 +102,9 @@ impl Hold {
             }
             Verdict::Taken | Verdict::Gone | Verdict::Refused => {
                 let since = *self.blocked_since.get_or_insert(now);
-                self.set_reservation(Reservation::Blocked(Turn::DueAt(self.next_look(since, now))));
+                self.set_reservation(Reservation::Blocked(Turn::DueAt(
+                    self.next_key_check(since, now),
+                )));
                 self.withhold(Output::Blocked);
             }
         }

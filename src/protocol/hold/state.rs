@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use super::deadline::Deadline;
 use super::io::{KeyCheck, Output, Rules, Timer};
-use super::key_checks::{PendingKeyChecks, next_look};
+use super::key_checks::{PendingKeyChecks, next_key_check};
 use super::reservation::{AT_ONCE, Reservation};
 use crate::protocol::{Mode, Mutant, Mutation, Phase, Time};
 
@@ -69,7 +69,7 @@ pub(super) enum Proof {
 /// How it respects the entries of other holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Guard {
-    Looks(PendingKeyChecks),
+    ChecksKeys(PendingKeyChecks),
     Reserves(Reserving),
 }
 
@@ -105,7 +105,7 @@ impl Hold {
         let guard = if rules.reserves {
             Guard::reserving(Reservation::Idle)
         } else {
-            Guard::Looks(PendingKeyChecks::NEW)
+            Guard::ChecksKeys(PendingKeyChecks::NEW)
         };
         Self {
             rules,
@@ -148,11 +148,11 @@ impl Hold {
         match (timer, self.guard) {
             (Timer::Deadline, _) => self.deadline().map(Deadline::at),
             (Timer::Ask, Guard::Reserves(Reserving { reservation, .. })) => reservation.due(),
-            (Timer::Ask, Guard::Looks(key_checks)) => {
+            (Timer::Ask, Guard::ChecksKeys(key_checks)) => {
                 let is_blocked =
                     self.phase == Phase::Held && key_checks.result() == Some(KeyCheck::Taken);
                 // An answer from before the grant is asked for again at once.
-                let at = |since| self.next_look(since, key_checks.answered_at);
+                let at = |since| self.next_key_check(since, key_checks.answered_at);
                 is_blocked.then(|| self.blocked_since.map_or(Time::ZERO, at))
             }
         }
@@ -179,7 +179,9 @@ impl Hold {
     /// Tells whether the contender's grant does not count yet. Other members take it for a holder all the same.
     pub fn is_withheld(&self) -> bool {
         let counts = match self.guard {
-            Guard::Looks(key_checks) => key_checks.result().is_some_and(|look| self.accepts(look)),
+            Guard::ChecksKeys(key_checks) => {
+                key_checks.result().is_some_and(|check| self.accepts(check))
+            }
             Guard::Reserves(Reserving { reservation, .. }) => reservation.confirmed().is_some(),
         };
         self.phase == Phase::Held && !counts && !self.mutation.is(Mutant::GrantUnreserved)
@@ -228,20 +230,20 @@ impl Hold {
     }
 
     /// Tells whether the member must send neither `left` nor a pong, because it leaves an entry behind. Others have to miss
-    /// it, and so to ping and to look again.
+    /// it, and so to ping and to check the keys again.
     pub fn is_silent(&self, now: Time) -> bool {
         let leaves_reservation = self.rules.reserves && self.has_ended();
         let leaves_period = self.phase != Phase::Held && Some(now) < self.period_ends;
         (leaves_reservation || leaves_period) && !self.mutation.is(Mutant::LeaveAloud)
     }
 
-    /// Tells whether this other hold can have the contender's grant too, without a look of its own.
+    /// Tells whether this other hold can have the contender's grant too, without a key check of its own.
     pub fn vouches_for(&self, other: &Self) -> bool {
-        !matches!(self.guard, Guard::Looks(PendingKeyChecks { latest: KeyCheck::Unknown, .. }))
+        !matches!(self.guard, Guard::ChecksKeys(PendingKeyChecks { latest: KeyCheck::Unknown, .. }))
             || other.accepts(KeyCheck::Unknown)
     }
 
-    /// Tells whether this other hold can follow without a join. It would not see a period that has begun since the last look.
+    /// Tells whether this other hold can follow without a join. It would not see a period that has begun since the last key check.
     /// And its own period would name the same member, so a late removal of the earlier one could hit it.
     pub fn can_pass_to(&self, other: &Self) -> bool {
         self.vouches_for(other)
@@ -250,8 +252,8 @@ impl Hold {
 
     /// Tells whether this answer lets a grant count. A lock without periods needs no keys, and has to work while the server
     /// cannot show them.
-    pub(super) fn accepts(&self, look: KeyCheck) -> bool {
-        match look {
+    pub(super) fn accepts(&self, check: KeyCheck) -> bool {
+        match check {
             KeyCheck::Clear | KeyCheck::Forbidden => true,
             KeyCheck::Taken | KeyCheck::Void => false,
             KeyCheck::Unknown => !self.rules.has_periods || self.mutation.is(Mutant::UnknownIsFree),
@@ -270,8 +272,8 @@ impl Hold {
         Some(Deadline::after(self.reservation()?.confirmed()?, self.rules.timeouts))
     }
 
-    pub(super) fn next_look(&self, since: Time, answered: Time) -> Time {
-        next_look(self.rules.mode, self.rules.check_interval, since, answered)
+    pub(super) fn next_key_check(&self, since: Time, answered: Time) -> Time {
+        next_key_check(self.rules.mode, self.rules.check_interval, since, answered)
     }
 
     pub(super) fn emit(&mut self, output: Output) {

@@ -79,7 +79,7 @@ pub(crate) enum Expect {
     /// To `INFO memory`.
     MemoryPolicy,
     /// Whether a reservation excludes the member.
-    Looked(LookPart),
+    KeysChecked(KeyCheckPart),
     /// The reservations of one mode.
     Entries,
     /// The list of connections.
@@ -138,9 +138,9 @@ impl Expect {
     }
 }
 
-/// One command of a look.
+/// One command of a key check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LookPart {
+pub(crate) enum KeyCheckPart {
     /// It is the only one.
     Whole,
     First,
@@ -271,8 +271,8 @@ pub(crate) enum Answer {
     /// Whether the server has stored the period of the hold with this number.
     Period { hold: u64, is_stored: bool },
     /// Whether an entry excludes the member, or why the server cannot tell now.
-    Looked(Result<KeyCheck, Box<Error>>),
-    /// The connection has joined, and is alone. The look behind the join has found no reservation.
+    KeysChecked(Result<KeyCheck, Box<Error>>),
+    /// The connection has joined, and is alone. The key check behind the join has found no reservation.
     Free { writers: u64 },
     /// The reservations and the period of one mode, or why the server cannot tell now. None if the user may not ask.
     Entries(Result<Vec<ListedEntry>, Box<Error>>),

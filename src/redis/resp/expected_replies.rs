@@ -53,7 +53,7 @@ impl ExpectedReplies {
         self.text.extend_from_slice(b":0\r\n");
     }
 
-    /// A look finds no reservation.
+    /// A key check finds no reservation.
     pub(super) fn unreserved(&mut self) {
         self.unheard();
         self.outcome = match self.outcome {

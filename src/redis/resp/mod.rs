@@ -29,8 +29,8 @@ pub(crate) mod script;
 pub(crate) mod writer;
 
 pub(crate) use answer::{
-    Answer, ClaimPart, Expect, ListedEntry, LookPart, Members, Reply, RoleQuestion, Side, field,
-    text_of,
+    Answer, ClaimPart, Expect, KeyCheckPart, ListedEntry, Members, Reply, RoleQuestion, Side,
+    field, text_of,
 };
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use commands::{Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, WRITERS_PING};

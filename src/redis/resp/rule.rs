@@ -104,7 +104,7 @@ fn command_rule(expect: Expect) -> Option<&'static str> {
         | Expect::Unreserved(_)
         | Expect::Period(_)
         | Expect::MemoryPolicy
-        | Expect::Looked(_)
+        | Expect::KeysChecked(_)
         | Expect::Entries
         | Expect::Alive
         | Expect::Hello

@@ -7,12 +7,12 @@ use redis::Value;
 use crate::base::error::Error;
 use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Mode, Names};
-use crate::redis::resp::{Answer, Commands, Expect, LookPart, refusal, rule};
+use crate::redis::resp::{Answer, Commands, Expect, KeyCheckPart, refusal, rule};
 
-/// How long a connection does not look after the server has forbidden the command.
+/// How long a connection does not check keys after the server has forbidden the command.
 const BLIND_FOR: Duration = Duration::from_secs(60);
 
-/// How a connection looks.
+/// How a connection checks the keys.
 #[derive(Debug, Default)]
 pub(crate) struct KeyCheckSupport {
     blind_until: Option<Instant>,
@@ -23,17 +23,17 @@ pub(crate) struct KeyCheckSupport {
 }
 
 impl KeyCheckSupport {
-    /// Whether a look is worth sending.
+    /// Whether a key check is worth sending.
     pub(crate) fn is_allowed(&self, now: Instant) -> bool {
         self.blind_until.is_none_or(|until| until <= now)
     }
 
-    /// Adds a look for a member that wants this mode.
+    /// Adds a key check for a member that wants this mode.
     pub(crate) fn ask(&self, commands: &mut Commands, names: &Names, wants: Mode) {
-        commands.look(names, wants, self.is_split);
+        commands.check_keys(names, wants, self.is_split);
     }
 
-    /// Turns the answer to a command into that to its look. All other answers pass.
+    /// Turns the answer to a command into that to its key check. All other answers pass.
     pub(super) fn read(
         &mut self,
         expect: Expect,
@@ -41,14 +41,14 @@ impl KeyCheckSupport {
         answer: Answer,
         now: Instant,
     ) -> Answer {
-        let (part, look) = match (expect, answer) {
-            (Expect::Looked(part), Answer::Looked(look)) => (part, look),
+        let (part, check) = match (expect, answer) {
+            (Expect::KeysChecked(part), Answer::KeysChecked(check)) => (part, check),
             (_, answer) => return answer,
         };
-        if let (Value::ServerError(error), Ok(KeyCheck::Forbidden)) = (reply, &look) {
+        if let (Value::ServerError(error), Ok(KeyCheck::Forbidden)) = (reply, &check) {
             if error.code() == "CROSSSLOT" {
                 self.is_split = true;
-                return Answer::Looked(Ok(KeyCheck::Void));
+                return Answer::KeysChecked(Ok(KeyCheck::Void));
             }
             let answer = refusal::shown(error);
             log::debug!(answer = answer.as_str(); "this client cannot see reservations");
@@ -57,16 +57,17 @@ impl KeyCheckSupport {
                 self.blind_until = Some(now + BLIND_FOR);
             }
         }
-        let weight = |look: &Result<KeyCheck, _>| match look {
+        let weight = |check: &Result<KeyCheck, _>| match check {
             Ok(KeyCheck::Taken) => 3,
             Err(_) => 2,
-            Ok(look) => u8::from(*look != KeyCheck::Clear),
+            Ok(check) => u8::from(*check != KeyCheck::Clear),
         };
-        let look = self.first.take().filter(|first| weight(first) > weight(&look)).unwrap_or(look);
-        if part != LookPart::First {
-            return Answer::Looked(look);
+        let check =
+            self.first.take().filter(|first| weight(first) > weight(&check)).unwrap_or(check);
+        if part != KeyCheckPart::First {
+            return Answer::KeysChecked(check);
         }
-        self.first = Some(look);
+        self.first = Some(check);
         Answer::Nothing
     }
 }

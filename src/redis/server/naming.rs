@@ -13,7 +13,7 @@ pub(super) enum Naming {
     Unnamed,
     /// It has had a name, and may still have it.
     Named,
-    /// The server has refused the name with these words. The look behind the join shows whether the user may do more than observe.
+    /// The server has refused the name with these words. The key check behind the join shows whether the user may do more than observe.
     Refused(String),
 }
 
@@ -25,11 +25,13 @@ impl Naming {
             (Expect::Named, None, _) => *self = Self::Named,
             (Expect::Named, Some(error), _) => return self.refused(error),
             // The documented user for observers differs from one that locks by these two commands.
-            (Expect::Looked(_), Some(error), Self::Refused(why)) if error.code() == "NOPERM" => {
+            (Expect::KeysChecked(_), Some(error), Self::Refused(why))
+                if error.code() == "NOPERM" =>
+            {
                 let text = format!("the server says: {why} (missing rule: {})", rule::NAME);
                 return Err(Error::new(Status::Denied, text));
             }
-            (Expect::Looked(_) | Expect::Claimed { .. }, _, Self::Refused(why)) => warn(why),
+            (Expect::KeysChecked(_) | Expect::Claimed { .. }, _, Self::Refused(why)) => warn(why),
             _ => {}
         }
         Ok(())

@@ -140,14 +140,14 @@ impl Membership {
         before
     }
 
-    pub(super) fn looked<T: Transport>(
+    pub(super) fn keys_checked<T: Transport>(
         &mut self,
-        look: Result<KeyCheck, Box<Error>>,
+        check: Result<KeyCheck, Box<Error>>,
         cx: &mut Context<T>,
     ) {
-        let found = *look.as_ref().unwrap_or(&KeyCheck::Unknown);
-        self.request.refusal = look.err();
-        self.tell(None, Input::Looked(found), cx);
+        let found = *check.as_ref().unwrap_or(&KeyCheck::Unknown);
+        self.request.refusal = check.err();
+        self.tell(None, Input::KeysChecked(found), cx);
     }
 
     /// Handles the answer to a claim of a request.

@@ -150,8 +150,10 @@ impl Membership {
     ) -> Option<Input> {
         use resp::Answer;
         // These steps lie between the contender's grant and that of the hold.
-        if matches!(answer, Answer::Looked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_))
-            && self.phase() == Phase::Held
+        if matches!(
+            answer,
+            Answer::KeysChecked(Ok(KeyCheck::Clear)) | Answer::Alive | Answer::Token(_)
+        ) && self.phase() == Phase::Held
         {
             self.joined = Some(cx.now);
         }
@@ -170,11 +172,11 @@ impl Membership {
                 return None;
             }
             Answer::Free { writers } => {
-                self.looked(Ok(KeyCheck::Clear), cx);
+                self.keys_checked(Ok(KeyCheck::Clear), cx);
                 Input::Joined { members: 1, writers, line: 0 }
             }
-            Answer::Looked(look) => {
-                self.looked(look, cx);
+            Answer::KeysChecked(check) => {
+                self.keys_checked(check, cx);
                 return None;
             }
             Answer::Joined { members, writers, line, other_readers } => {

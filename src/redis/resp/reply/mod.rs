@@ -5,7 +5,7 @@ mod counts;
 use redis::{ServerErrorKind, Value};
 
 pub(crate) use self::counts::COUNT_LIMIT;
-use super::answer::{Answer, Expect, LookPart, Members, Reply, text_of};
+use super::answer::{Answer, Expect, KeyCheckPart, Members, Reply, text_of};
 use super::hello::Product;
 use super::login::Login;
 use super::{listing, refusal, rule, script};
@@ -107,9 +107,9 @@ pub(crate) fn read(
             text_of(value).and_then(|text| text.parse().ok()).ok_or(Refusal::Nonsense)?,
         ),
         Expect::Unreserved(id) => Answer::Unreserved(id, Ok(())),
-        Expect::Looked(_) => {
+        Expect::KeysChecked(_) => {
             let keys = integer(value).ok_or(Refusal::Nonsense)?;
-            Answer::Looked(Ok(if keys > 0 { KeyCheck::Taken } else { KeyCheck::Clear }))
+            Answer::KeysChecked(Ok(if keys > 0 { KeyCheck::Taken } else { KeyCheck::Clear }))
         }
         Expect::Entries => Answer::Entries(Ok(listing::entries(value))),
         Expect::Period(hold) => Answer::Period { hold, is_stored: true },
@@ -236,24 +236,28 @@ fn read_error(
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
         // At a URL for one node, channels work without the cluster. A writer has never needed keys there.
-        Expect::Looked(LookPart::First | LookPart::Second) if code == "CLUSTERDOWN" => {
-            Ok(Answer::Looked(Err(Box::new(failure(expect, status, error, false)))))
+        Expect::KeysChecked(KeyCheckPart::First | KeyCheckPart::Second)
+            if code == "CLUSTERDOWN" =>
+        {
+            Ok(Answer::KeysChecked(Err(Box::new(failure(expect, status, error, false)))))
         }
         // The slot has just moved.
-        Expect::Looked(_) if code == "MOVED" && setting.in_cluster => {
-            Ok(Answer::Looked(Err(Box::new(Error::new(Status::Server, refusal::shown(error))))))
-        }
-        Expect::Looked(_) if refusal::is_forbidden(error) => {
-            Ok(Answer::Looked(Ok(KeyCheck::Forbidden)))
+        Expect::KeysChecked(_) if code == "MOVED" && setting.in_cluster => Ok(Answer::KeysChecked(
+            Err(Box::new(Error::new(Status::Server, refusal::shown(error)))),
+        )),
+        Expect::KeysChecked(_) if refusal::is_forbidden(error) => {
+            Ok(Answer::KeysChecked(Ok(KeyCheck::Forbidden)))
         }
         Expect::Entries if refusal::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
         // A node that is moving the slot still has one of the keys.
-        Expect::Looked(_) if code == "TRYAGAIN" => Ok(Answer::Looked(Ok(KeyCheck::Taken))),
+        Expect::KeysChecked(_) if code == "TRYAGAIN" => {
+            Ok(Answer::KeysChecked(Ok(KeyCheck::Taken)))
+        }
         // The keys may be at the slot's next node, or in the data that is being loaded.
-        Expect::Looked(_) | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
+        Expect::KeysChecked(_) | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
             let why = Box::new(failure(expect, status, error, setting.in_cluster));
             Ok(if expect != Expect::Entries {
-                Answer::Looked(Err(why))
+                Answer::KeysChecked(Err(why))
             } else {
                 Answer::Entries(Err(why))
             })
