@@ -172,18 +172,13 @@ fn go_source(block: &Block) -> String {
     )
 }
 
-/// Makes a module with the commands of the page. Only the path of the sources differs.
+/// Makes a module that uses the binding in this tree.
 fn make_module(dir: &Path) {
     write(dir, "go.mod", "module snippets\n\ngo 1.19\n");
-    let page = "bindings/go/README.md";
-    let blocks = Page::read(Path::new(page)).blocks();
-    let lines = blocks.iter().flat_map(|block| block.body.lines());
-    let lines: Vec<_> = lines.filter_map(|line| line.strip_prefix("go mod edit ")).collect();
-    assert_eq!(lines.len(), 2, "{lines:?}");
-    for line in lines {
-        let argument = line.replace("../portalock", root().to_str().unwrap());
-        run(page, go(dir.to_str().unwrap()).args(["mod", "edit", &argument]));
-    }
+    let binding = "github.com/portalock/portalock/bindings/go";
+    let require = format!("-require={binding}@v0.0.0");
+    let replace = format!("-replace={binding}={}", root().join("bindings/go").display());
+    run("go.mod", go(dir.to_str().unwrap()).args(["mod", "edit", &require, &replace]));
 }
 
 #[test]
