@@ -7,6 +7,7 @@
 #[macro_use]
 mod support;
 
+mod acl;
 mod attempts;
 mod blocked;
 mod campaign;

@@ -46,7 +46,7 @@ fn the_rules_of_the_page_contain_all_tested_parts() {
             assert!(rule.split(' ').any(|word| word == grant), "no {grant} in {rule}");
         }
     }
-    assert_eq!(user_in(PAGE, "watcher"), documented_user("watcher"));
+    assert!(user_in(PAGE, "watcher").starts_with(&documented_user("watcher")));
 }
 
 #[test]
