@@ -678,7 +678,7 @@ typedef int32_t pl_stat;
 #define PL_LOST 5
 
 /**
- * Another thread cancelled the acquire.
+ * Another thread cancelled the acquire or the query.
  */
 #define PL_CANCELLED 6
 
@@ -964,12 +964,44 @@ pl_status pl_client_ping(const struct pl_client *client,
  * @param error       receives the error; may be `NULL`
  * @retval PL_OK       no release is on its way
  * @retval PL_TIMEOUT  the server has not answered in time, or other threads keep a connection busy
+ * @retval PL_CANCELLED  `pl_client_cancel` has ended the wait
  * @retval PL_INVALID  an argument is not valid
  * @retval PL_FORKED   a parent of this process made the client
  */
 pl_status pl_client_flush(const struct pl_client *client,
                           int64_t timeout_ms,
                           struct pl_error **error);
+
+/**
+ * Makes another handle of the same client, whose queries `pl_client_cancel` can end. It shares the connections, events and
+ * statistics, and is cheap enough to make one for each query. The handles can be freed in any order.
+ *
+ * @param client       the client
+ * @param cancellable  receives the handle; free it with `pl_client_free`, which then neither cancels nor ends the events
+ * @param error        receives the error; may be `NULL`
+ * @retval PL_OK       the handle is made
+ * @retval PL_INVALID  an argument is not valid
+ * @retval PL_FORKED   a parent of this process made the client
+ */
+pl_status pl_client_new_cancellable(const struct pl_client *client,
+                                    struct pl_client **cancellable,
+                                    struct pl_error **error);
+
+/**
+ * Ends the running and all later queries on this handle with `PL_CANCELLED`. Does not block. Queries are the calls that ask for
+ * holders, permits or the list of locks, `pl_client_ping` and `pl_client_flush`. Evictions, reaping, locks, elections, watches,
+ * waits for events and other handles are not affected.
+ *
+ * A query notices it within 50 ms. Only a list in a cluster first finishes the look-up of a node's host name.
+ *
+ * @param cancellable  a handle from `pl_client_new_cancellable`
+ * @param error        receives the error; may be `NULL`
+ * @retval PL_OK       the handle is cancelled
+ * @retval PL_INVALID  the handle is not valid, or is from `pl_client_new`
+ * @retval PL_FORKED   a parent of this process made the client
+ */
+pl_status pl_client_cancel(const struct pl_client *cancellable,
+                           struct pl_error **error);
 
 /**
  * Frees a client. Ignores `NULL` and a client that was freed before.

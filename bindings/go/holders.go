@@ -75,7 +75,7 @@ func (k *clientCore) holders(ctx context.Context, name string) ([]Holder, error)
 		return holderList(list), nil
 	}
 	return query[[]Holder]{
-		topic: topic{"holders", name}, pool: k.threads.queries, patience: time.Second, probes: true,
+		topic: topic{"holders", name}, pool: k.threads.queriesFor(ctx), patience: time.Second, probes: true,
 		call: call, clone: cloneSlice[Holder],
 	}.ask(ctx, k)
 }

@@ -65,10 +65,8 @@ func (c *Client) Listing(ctx context.Context, pattern string) (Listing, error) {
 		return Listing{Locks: locks, Truncated: bool(C.pl_locks_truncated(list))}, nil
 	}
 	return query[Listing]{
-		topic: topic{"list", pattern}, pool: c.core.threads.queries, patience: 10 * time.Second, probes: true,
+		topic: topic{"list", pattern}, pool: c.core.threads.queriesFor(ctx), patience: 10 * time.Second, probes: true,
 		call: call, clone: Listing.clone,
-		// With less, the library would count a slow member as silent sooner.
-		minRound: 2 * time.Second,
 	}.ask(ctx, c.core)
 }
 

@@ -16,14 +16,9 @@ const (
 	defaultPatience = 5 * time.Second
 	// A call may take this much longer than its context, so that the context ends first.
 	slack = 100 * time.Millisecond
-
-	// Nothing can interrupt a query in the library. So one with a distant deadline runs in rounds, and a cancellation
-	// frees its thread at the end of the round. The rounds double, because a slow server needs its time in one piece.
-	firstRound = time.Second
-	// They stop doubling here if the server answers, and only members are silent.
-	longestUnclearRound = 4 * time.Second
-	// A shorter rest of the time is added to the round before it. So usual deadlines are not split at all.
-	shortestLastRound = 5 * time.Second
+	// A call is cancelled this long after the deadline of its context. It usually times out before that, and only a
+	// timeout tells the library that the server is silent.
+	overtime = time.Second
 )
 
 // patienceOf returns how long the library may wait for a caller with this context.
@@ -49,10 +44,8 @@ type query[T any] struct {
 	patience time.Duration
 	// True if it waits for members. It then ends early, so that the error for silent ones comes before the context ends.
 	probes bool
-	// The first round, if firstRound is too short for a full answer.
-	minRound time.Duration
-	call     func(handle *C.pl_client, name *C.char, timeout C.int64_t) (T, error)
-	// Copies an answer for another caller. A query without it is neither shared nor run in rounds.
+	call   func(handle *C.pl_client, name *C.char, timeout C.int64_t) (T, error)
+	// Copies an answer for another caller. A query without it is not shared.
 	clone func(T) T
 }
 
@@ -85,34 +78,9 @@ func (q query[T]) timeout(ctx context.Context) time.Duration {
 }
 
 func (q query[T]) run(ctx context.Context, k *clientCore) (none T, _ error) {
-	_, hasDeadline := ctx.Deadline()
-	end := time.Now().Add(q.timeout(ctx))
-	round, isLast := firstRound, false
-	if q.minRound > round {
-		round = q.minRound
-	}
-	limitToRound := func(left time.Duration) time.Duration {
-		if isLast = !hasDeadline || q.clone == nil || left < round+shortestLastRound; isLast {
-			return left
-		}
-		return round
-	}
-	call := func(timeout time.Duration) (any, error) { return q.callOnce(k, timeout) }
-	result := q.pool.run(ctx, q.topic, q.clone != nil, func() time.Duration { return limitToRound(q.timeout(ctx)) }, call)
-	for result != nil && result.timedOut && !isLast {
-		if round < longestUnclearRound || !errors.Is(result.err, ErrUnclear) {
-			round *= 2
-		}
-		// A round with hardly any time would blame a healthy server.
-		turn, stop := context.WithDeadline(ctx, end.Add(-firstRound))
-		next := k.threads.repeats.run(turn, q.topic, true, func() time.Duration { return limitToRound(timeLeft(end)) }, call)
-		stop()
-		if next == nil {
-			sleepUntil(ctx, end)
-			break
-		}
-		result = next
-	}
+	result := q.pool.run(ctx, q.topic, q.clone != nil,
+		func() time.Duration { return q.timeout(ctx) },
+		func(timeout time.Duration) (any, error) { return q.callLibrary(ctx, k, timeout) })
 	switch {
 	case ctx.Err() != nil:
 		return none, contextError(ctx, q.topic.name, nil)
@@ -128,7 +96,7 @@ func (q query[T]) run(ctx context.Context, k *clientCore) (none T, _ error) {
 	}
 }
 
-func (q query[T]) callOnce(k *clientCore, timeout time.Duration) (any, error) {
+func (q query[T]) callLibrary(ctx context.Context, k *clientCore, timeout time.Duration) (any, error) {
 	handle, err := k.use()
 	if err != nil {
 		return nil, err
@@ -138,13 +106,45 @@ func (q query[T]) callOnce(k *clientCore, timeout time.Duration) (any, error) {
 		return nil, err
 	}
 	defer C.free(unsafe.Pointer(name))
-	return q.call(handle, name, milliseconds(timeout))
+	if ctx.Done() == nil {
+		return q.call(handle, name, milliseconds(timeout))
+	}
+	var cancellable *C.pl_client
+	var e *C.pl_error
+	status := C.pl_client_new_cancellable(handle, &cancellable, &e)
+	if err := failure(status, e); err != nil {
+		return nil, err
+	}
+	defer C.pl_client_free(cancellable)
+	stop := cancelWith(ctx, cancellable)
+	defer stop()
+	return q.call(cancellable, name, milliseconds(timeout))
 }
 
-func sleepUntil(ctx context.Context, end time.Time) {
-	sleep, stop := context.WithDeadline(ctx, end)
-	defer stop()
-	<-sleep.Done()
+// cancelWith cancels the queries of the handle when ctx ends. The library lets an eviction go on. After stop, the handle
+// can be freed.
+func cancelWith(ctx context.Context, handle *C.pl_client) (stop func()) {
+	stopping, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		select {
+		case <-stopping:
+			return
+		case <-ctx.Done():
+		}
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			select {
+			case <-stopping:
+				return
+			case <-time.After(overtime):
+			}
+		}
+		C.pl_client_cancel(handle, nil)
+	}()
+	return func() {
+		close(stopping)
+		<-stopped
+	}
 }
 
 // cloneSlice keeps the difference between nil and empty.

@@ -17,6 +17,8 @@ type topic struct{ verb, name string }
 type queryPool struct {
 	threads  threadLimit
 	perTopic int
+	// Further turns, which all topics share. At a slow server, a caller has no time to wait for the call before it.
+	spareTurns threadLimit
 
 	mu     sync.Mutex
 	topics map[topic]*topicQueue
@@ -41,8 +43,10 @@ type queryResult struct {
 	timedOut bool
 }
 
-func newQueryPool(threads, perTopic int) *queryPool {
-	return &queryPool{threads: newLimit(threads), perTopic: perTopic, topics: map[topic]*topicQueue{}}
+func newQueryPool(threads, perTopic, spareTurns int) *queryPool {
+	return &queryPool{
+		threads: newLimit(threads), perTopic: perTopic, spareTurns: newLimit(spareTurns), topics: map[topic]*topicQueue{},
+	}
 }
 
 // run waits for a thread, and makes the call. It returns nil if ctx ends before that.
@@ -60,10 +64,11 @@ func (p *queryPool) run(
 	}
 	queue := p.join(about)
 	defer p.leave(about, queue)
-	if ctx.Err() != nil || !queue.turns.enterUnless(ctx.Done()) {
+	turns := p.awaitTurn(ctx, queue)
+	if turns == nil {
 		return nil
 	}
-	defer queue.turns.leave()
+	defer turns.leave()
 	other, _ := p.latestResults(queue)
 	if sharesTimeout(other) || sharesAnswers && other != nil && other.err == nil && other.begun.After(came) {
 		return other
@@ -80,12 +85,33 @@ func (p *queryPool) run(
 	}
 	result := &queryResult{begun: time.Now(), timeout: timeout()}
 	result.answer, result.err = call(result.timeout)
+	if errors.Is(result.err, ErrCancelled) {
+		// It must not replace a result that others can use.
+		return result
+	}
 	// An unknown host is unreachable too, but fails at once.
 	result.timedOut = isSilence(result.err) && time.Since(result.begun) >= result.timeout/2
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	queue.latest, p.latest = result, result
 	return result
+}
+
+// awaitTurn returns the limit that it has entered, or nil if ctx ends first. It prefers the topic's own turns.
+func (p *queryPool) awaitTurn(ctx context.Context, queue *topicQueue) threadLimit {
+	select {
+	case <-queue.turns:
+		return queue.turns
+	default:
+	}
+	select {
+	case <-queue.turns:
+		return queue.turns
+	case <-p.spareTurns:
+		return p.spareTurns
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 func isSilence(err error) bool {

@@ -142,7 +142,7 @@ func (c *Client) Permits(ctx context.Context, name string) (Permits, error) {
 		return permits, nil
 	}
 	return query[Permits]{
-		topic: topic{"permits", name}, pool: c.core.threads.queries, patience: time.Second, probes: true,
+		topic: topic{"permits", name}, pool: c.core.threads.queriesFor(ctx), patience: time.Second, probes: true,
 		call: call, clone: Permits.clone,
 	}.ask(ctx, c.core)
 }

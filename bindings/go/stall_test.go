@@ -21,6 +21,9 @@ type relay struct {
 	mu sync.Mutex
 	// Locked while the replies on the connections that were accepted under it stall.
 	valve *sync.RWMutex
+	// For how many nanoseconds a new connection gets no replies.
+	delay    atomic.Int64
+	accepted atomic.Int64
 }
 
 type valveWriter struct {
@@ -46,6 +49,7 @@ func (s *server) relay(t *testing.T) *relay {
 			if err != nil {
 				return
 			}
+			r.accepted.Add(1)
 			far, err := net.Dial("unix", s.socket())
 			if err != nil {
 				near.Close()
@@ -55,7 +59,7 @@ func (s *server) relay(t *testing.T) *relay {
 			replies := valveWriter{near, r.valve}
 			r.mu.Unlock()
 			go func() { io.Copy(far, near); far.Close() }()
-			go func() { io.Copy(replies, far); near.Close() }()
+			go func() { time.Sleep(time.Duration(r.delay.Load())); io.Copy(replies, far); near.Close() }()
 		}
 	}()
 	return r
@@ -235,22 +239,78 @@ func TestSlowQueriesHoldUpNoOtherNameAndEndSoonAfterTheirCancellation(t *testing
 	s := start(t)
 	frozenHolder(t, s)
 	client := s.client(t)
-	asking := func() int { return client.core.threads.queries.callers() + client.core.threads.repeats.callers() }
+	asking := client.core.threads.patientQueries.callers
 	requests, hangUp := context.WithTimeout(background, time.Hour)
 	defer hangUp()
 	slow := together(t, count, func(int) error { _, err := client.Holders(requests, "frozen"); return err })
 	eventually(t, "all ask", func() bool { return asking() == count })
 	_, err := client.Holders(within(t, atMost(500*time.Millisecond)), "other")
 	must(t, err)
+	begin(t, func() error { _, err := client.Holders(requests, "other"); return err })(nil)
 	hangUp()
 	slow(context.Canceled)
+	expectFreeThreads(t, asking)
+}
+
+func expectFreeThreads(t *testing.T, asking func() int) {
+	t.Helper()
+	begun := time.Now()
 	eventually(t, "the threads are free", func() bool { return asking() == 0 })
+	if took := time.Since(begun); took > atMost(200*time.Millisecond) {
+		t.Fatal(took)
+	}
+}
+
+func TestACancellationAtAStoppedServerEndsOnlyItsOwnQueries(t *testing.T) {
+	const count = 80
+	s := start(t)
+	client, ctx := s.client(t), within(t, time.Hour)
+	ask := func(ctx context.Context, kind int) (err error) {
+		switch kind % 4 {
+		case 0:
+			_, err = client.Holders(ctx, "free")
+		case 1:
+			_, err = client.Permits(ctx, "free")
+		case 2:
+			_, err = client.List(ctx, "*")
+		case 3:
+			_, err = client.Ping(ctx)
+		}
+		return err
+	}
+	asking := func() int { return client.core.threads.patientQueries.callers() + client.core.threads.pings.callers() }
+	must(t, ask(ctx, 0))
+	s.pause()
+	time.Sleep(100 * time.Millisecond)
+	requests, hangUp := context.WithCancel(ctx)
+	defer hangUp()
+	cancelled := together(t, count, func(i int) error { return ask(requests, i) })
+	eventually(t, "all ask", func() bool { return asking() == count })
+	others := together(t, count, func(i int) error { return ask(ctx, i) })
+	eventually(t, "the others wait", func() bool { return asking() == 2*count })
+	hangUp()
+	cancelled(context.Canceled)
+	expectFreeThreads(t, func() int { return asking() - count })
+	s.resume()
+	others(nil)
+}
+
+func TestSlowAnswersGetTheirTimeInOnePiece(t *testing.T) {
+	const count = 16
+	s := start(t)
+	r := s.relay(t)
+	r.delay.Store(int64(7 * time.Second))
+	client, ctx := r.client(t), within(t, atMost(10*time.Second))
+	together(t, count, func(int) error { _, err := client.Holders(ctx, "free"); return err })(nil)
+	if accepted := r.accepted.Load(); accepted != count {
+		t.Fatal(accepted, "connections")
+	}
 }
 
 func TestAnEvictionWaitsForNoQuery(t *testing.T) {
 	client := start(t).client(t)
 	mutex := lockMany(t, client, 1)[0]
-	for _, pool := range []*queryPool{client.core.threads.queries, client.core.threads.repeats} {
+	for _, pool := range []*queryPool{client.core.threads.queries, client.core.threads.patientQueries} {
 		for len(pool.threads) > 0 {
 			pool.threads.enter()
 		}
@@ -288,7 +348,7 @@ func TestQueriesAboutAFrozenHolderAreUnclearOrWaitForItsAnswer(t *testing.T) {
 }
 
 func TestASharedAnswerIsNotOlderThanItsQuery(t *testing.T) {
-	pool := newQueryPool(2, 2)
+	pool := newQueryPool(2, 2, 0)
 	var clock atomic.Int64
 	together(t, 500, func(i int) error {
 		time.Sleep(time.Duration(i) * 100 * time.Microsecond)

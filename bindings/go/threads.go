@@ -2,6 +2,11 @@
 
 package portalock
 
+import (
+	"context"
+	"time"
+)
+
 // threadLimit limits the calls of one kind that are in the library at a time. The runtime gives a thread of the operating
 // system to each call that blocks there, even on a mutex, and aborts the program if it gets none.
 type threadLimit chan struct{}
@@ -39,14 +44,23 @@ type clientThreads struct {
 	// Calls that do not wait for the server. A semaphore or a set takes far longer to build than one lock.
 	brief, composites threadLimit
 	// Calls that do. The flush of Shutdown counts as a ping.
-	pings, queries, evictions *queryPool
-	// The later rounds of pings and queries, which are known to be slow.
-	repeats *queryPool
+	pings, queries, patientQueries, evictions *queryPool
 }
 
 func newClientThreads() clientThreads {
 	return clientThreads{
 		brief: newLimit(8), composites: newLimit(2),
-		pings: newQueryPool(5, 4), queries: newQueryPool(32, 4), evictions: newQueryPool(16, 4), repeats: newQueryPool(16, 2),
+		pings: newQueryPool(9, 8, 0), evictions: newQueryPool(16, 4, 0),
+		queries: newQueryPool(30, 2, 14), patientQueries: newQueryPool(24, 2, 14),
 	}
+}
+
+// queriesFor keeps queries with a distant deadline apart. During a stall they keep their threads for long, and the others
+// have to fail in their own time.
+func (t *clientThreads) queriesFor(ctx context.Context) *queryPool {
+	const distant = 10 * time.Second
+	if deadline, some := ctx.Deadline(); some && time.Until(deadline) > distant {
+		return t.patientQueries
+	}
+	return t.queries
 }

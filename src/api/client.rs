@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use once_cell::race::OnceBox;
 
 use super::lock::Lock;
+use crate::base::cancellation::{Cancellation, UNCANCELLABLE};
 use crate::base::error::{Error, Result};
 use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
@@ -30,6 +31,8 @@ pub struct Client {
     sharing: Arc<OnceBox<Arc<Pool>>>,
     pub(crate) lingering: Arc<Lingering>,
     pub(crate) refusals: Arc<Refusals>,
+    /// Ends the calls that change nothing at the server.
+    pub(crate) cancellation: Cancellation,
 }
 
 impl Client {
@@ -57,6 +60,7 @@ impl Client {
             sharing: Arc::default(),
             lingering: Arc::default(),
             refusals: Arc::default(),
+            cancellation: UNCANCELLABLE.clone(),
         })
     }
 
@@ -118,13 +122,13 @@ impl Client {
     /// # Errors
     /// The status says why the server cannot be used.
     pub fn ping(&self, timeout: Duration) -> Result<Duration> {
-        self.converse(None, timeout, |blocking| blocking.round_trip())
+        self.query(timeout, |blocking| blocking.round_trip())
     }
 
     /// For the command and the C API: waits until the server has answered what this client has sent.
     #[doc(hidden)]
     pub fn flush(&self, timeout: Duration) -> Result<()> {
-        self.pool.flush(timeout.min(MAX_SPAN))
+        self.pool.flush(timeout.min(MAX_SPAN), &self.cancellation)
     }
 
     /// For the command: the end of a message about a pause, which names `fixed_server` if the URL could have it.
@@ -205,6 +209,11 @@ impl Client {
         Self { events: Arc::default(), ..self.clone() }
     }
 
+    /// Returns the same client, with a cancellation of its own.
+    pub(crate) fn cancellable(&self) -> Self {
+        Self { cancellation: Cancellation::new(), ..self.clone() }
+    }
+
     /// Returns the target of the URL.
     pub(crate) fn target(&self) -> &Arc<Target> {
         self.pool.target()
@@ -222,35 +231,51 @@ impl Client {
     }
 
     /// Runs `talk` over a new connection, to the first address that works. Tries again elsewhere if a cluster
-    /// redirects it or has changed.
+    /// redirects it or has changed. It cannot be cancelled, so an eviction does not stop halfway.
     pub(crate) fn converse<T>(
         &self,
         slot: Option<u16>,
         timeout: Duration,
         talk: impl Fn(&mut BlockingConnection) -> Result<T>,
     ) -> Result<T> {
-        self.converse_via(|until| Via::New { until }, slot, timeout, talk)
+        self.converse_via(
+            |until| Via::New { until, cancellation: &UNCANCELLABLE },
+            slot,
+            timeout,
+            talk,
+        )
     }
 
-    /// Does the same over the connection that `via` names for the deadline.
-    pub(crate) fn converse_via<T>(
+    /// Does the same at any master, and can be cancelled.
+    pub(crate) fn query<T>(
         &self,
-        via: fn(Instant) -> Via<'static>,
+        timeout: Duration,
+        talk: impl Fn(&mut BlockingConnection) -> Result<T>,
+    ) -> Result<T> {
+        let via = |until| Via::New { until, cancellation: &self.cancellation };
+        self.converse_via(via, None, timeout, talk)
+    }
+
+    /// Runs `talk` over the connection that `via` names for the deadline.
+    pub(crate) fn converse_via<'a, T>(
+        &self,
+        via: impl FnOnce(Instant) -> Via<'a>,
         slot: Option<u16>,
         timeout: Duration,
         talk: impl Fn(&mut BlockingConnection) -> Result<T>,
     ) -> Result<T> {
         self.check_process()?;
         let until = Instant::now() + timeout.min(MAX_SPAN);
+        let via = via(until);
         let mut hops = self.pool.hops();
         let mut retry = self.pool.credentials().begin();
         loop {
-            let outcome = self.pool.connector.run(slot, via(until), &talk);
+            let outcome = self.pool.connector.run(slot, via, &talk);
             if let Err(error) = &outcome
                 && let Some(pause) = self.pool.credentials().retry_after(&mut retry, error, false)
                 && Instant::now() + pause * 2 < until
             {
-                std::thread::sleep(pause);
+                via.cancellation().sleep(pause)?;
                 continue;
             }
             let error = match outcome {

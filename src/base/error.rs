@@ -18,7 +18,7 @@ pub enum Status {
     NotHeld = 4,
     /// The lock was held, and was lost before its release.
     Lost = 5,
-    /// Another thread cancelled the acquire.
+    /// Another thread cancelled the acquire or the query.
     Cancelled = 6,
     /// An argument is missing or out of range, or the object was closed before.
     Invalid = 7,

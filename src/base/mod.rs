@@ -4,6 +4,7 @@
 //! [`options`] has the settings and their ranges, and [`fork`] says what happens in a forked child.
 
 pub(crate) mod backoff;
+pub(crate) mod cancellation;
 pub(crate) mod descriptors;
 pub(crate) mod error;
 pub(crate) mod first_time;

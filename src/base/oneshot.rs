@@ -36,6 +36,10 @@ impl<T> Oneshot<T> {
         woken.unwrap_or_else(PoisonError::into_inner).value.take()
     }
 
+    pub(crate) fn has_sender(&self) -> bool {
+        lock(&self.state).has_sender
+    }
+
     pub(crate) fn wait_for(&self, timeout: Duration) -> Option<T> {
         let state = lock(&self.state);
         let woken = self.sender_gone.wait_timeout_while(state, timeout, |state| state.has_sender);

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::idle_connections::{IdleConnections, PooledBlockingConnection};
+use crate::base::cancellation::{Cancellation, UNCANCELLABLE};
 use crate::base::error::{Error, Result, Status};
 use crate::base::stats::Counters;
 use crate::connection::session::MasterCheck;
@@ -21,18 +22,25 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(crate) enum Via<'a> {
     /// One that stays open for the next question. After a success there must be no subscription left, and no answer to wait for.
-    Pooled { until: Instant },
+    Pooled { until: Instant, cancellation: &'a Cancellation },
     /// One that ends with the call.
-    New { until: Instant },
+    New { until: Instant, cancellation: &'a Cancellation },
     /// The same for a thread of the library. Each address has `patience`, and the next one is tried after any error. `login`
     /// replaces that of the client.
     Background { patience: Duration, login: Option<&'a Login> },
 }
 
-impl Via<'_> {
+impl<'a> Via<'a> {
+    pub(crate) fn cancellation(self) -> &'a Cancellation {
+        match self {
+            Self::Pooled { cancellation, .. } | Self::New { cancellation, .. } => cancellation,
+            Self::Background { .. } => &UNCANCELLABLE,
+        }
+    }
+
     fn deadline(self) -> Instant {
         match self {
-            Self::Pooled { until } | Self::New { until } => until,
+            Self::Pooled { until, .. } | Self::New { until, .. } => until,
             Self::Background { patience, .. } => Instant::now() + patience,
         }
     }
@@ -57,6 +65,7 @@ type Talk<'a, T> = &'a dyn Fn(&mut BlockingConnection) -> Result<T>;
 impl Connector {
     /// Runs `talk` with the master of the slot, at the first address that works. Blocks.
     pub(crate) fn run<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Result<T> {
+        via.cancellation().check()?;
         // A client without locks does not listen to its sentinels, and a former master would answer that nobody holds the lock.
         if self.target.sentinels().is_none()
             && let Some(outcome) = self.run_pooled(slot, via, talk)
@@ -83,6 +92,7 @@ impl Connector {
                 let mut blocking = BlockingConnection::open(&server, address, via.deadline())?;
                 let begun = Instant::now();
                 blocking.has_to_connect_by(begun + via.time_left() / shares as u32);
+                blocking.set_cancellation(via.cancellation());
                 let outcome = talk(&mut blocking);
                 is_reached.set(blocking.is_logged_in());
                 if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome) {
@@ -102,6 +112,7 @@ impl Connector {
                 }
                 break;
             }
+            via.cancellation().check()?;
         }
         outcome
     }
@@ -113,7 +124,7 @@ impl Connector {
 
     /// Returns `None` if a new connection has to do the work.
     fn run_pooled<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Option<Result<T>> {
-        let Via::Pooled { until } = via else { return None };
+        let Via::Pooled { until, cancellation } = via else { return None };
         // The network may have dropped the connection in silence. A new one then needs time too.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
         let pooled = self.idle.take_blocking(slot).filter(|pooled| pooled.took < patience)?;
@@ -121,10 +132,12 @@ impl Connector {
         let (server, begun) = (self.target.at(&address), Instant::now());
         let mut blocking = pooled.blocking.resume(&server, until);
         blocking.has_to_connect_by(begun + patience);
+        blocking.set_cancellation(cancellation);
         let outcome = talk(&mut blocking);
         match &outcome {
             Ok(_) => self.give_back(blocking, pooled.login, begun),
-            Err(error) if error.status() == Status::Unclear => {}
+            // These say nothing about the server. Only this connection ends, because it may still get replies.
+            Err(error) if matches!(error.status(), Status::Unclear | Status::Cancelled) => {}
             // The server may have closed its connections, or may be a master no more.
             Err(error) => {
                 self.idle.close_blocking(|other| *other.blocking.address() == address);
@@ -148,9 +161,9 @@ impl Connector {
 
     fn addresses(&self, slot: Option<u16>, via: Via) -> Result<Vec<Address>> {
         let Via::Background { login, .. } = via else {
-            return self.target.route_within(slot, false, via.time_left());
+            return self.target.route_within(slot, false, via.time_left(), via.cancellation());
         };
-        self.target.route_within(slot, false, LOOKUP_PATIENCE).or_else(|error| {
+        self.target.route_within(slot, false, LOOKUP_PATIENCE, &UNCANCELLABLE).or_else(|error| {
             // The nodes may no longer tell their layout to the current login.
             let seeds = login.and(self.target.cluster()).ok_or(error)?;
             Ok(seeds.iter().flat_map(|seed| seed.location.addresses()).flatten().collect())

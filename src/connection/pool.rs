@@ -13,6 +13,7 @@ use super::list_caches::ListCaches;
 use super::master_monitor::MasterMonitor;
 use super::orphans::Orphans;
 use super::shared_connections::SharedConnections;
+use crate::base::cancellation::Cancellation;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
 use crate::base::loss::LossReason;
@@ -130,9 +131,10 @@ impl Pool {
 
     /// Waits until each connection of the client has had all its answers, and no entry waits for its removal. This polls, so that
     /// releases need not wake anybody.
-    pub(crate) fn flush(&self, timeout: Duration) -> Result<()> {
+    pub(crate) fn flush(&self, timeout: Duration, cancellation: &Cancellation) -> Result<()> {
         let (until, mut busy) = (Instant::now() + timeout, self.credentials.connections());
         loop {
+            cancellation.check()?;
             busy.retain(|connection| connection.owes_answers());
             if busy.is_empty() && self.orphans.is_empty() {
                 return Ok(());

@@ -6,6 +6,7 @@ use std::time::Instant;
 use super::finding::{Finding, Severity};
 use super::seen::ServerInfo;
 use super::{ask, certificate, judge, rights};
+use crate::base::cancellation::UNCANCELLABLE;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
@@ -27,7 +28,7 @@ pub(crate) fn examine(
     named: bool,
     until: Instant,
 ) -> Result<Vec<Finding>> {
-    let layout = target.cluster_layout()?;
+    let layout = target.cluster_layout(&UNCANCELLABLE)?;
     let mut examined = Vec::new();
     let mut findings = vec![slots(&layout)];
     findings.extend(replicas(&layout));

@@ -9,6 +9,7 @@ use super::rights::Permission;
 use super::seen::{Reading, number};
 use super::{failover, fixed_server, pause, scripts};
 use crate::api::Client;
+use crate::base::cancellation::UNCANCELLABLE;
 use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{Mode, Names};
@@ -93,7 +94,7 @@ impl Client {
             findings.push(self.converse(unused.slot(), left, run)?);
         }
         if !failover::is_plain(target) {
-            target.route_within(names.slot(), true, timeout)?;
+            target.route_within(names.slot(), true, timeout, &UNCANCELLABLE)?;
             findings.push(failover::of_session(target, options, &holders));
             findings.extend(failover::of_majority(target));
         }

@@ -106,6 +106,7 @@ pub extern "C" fn pl_client_ping(
 /// @param error       receives the error; may be `NULL`
 /// @retval PL_OK       no release is on its way
 /// @retval PL_TIMEOUT  the server has not answered in time, or other threads keep a connection busy
+/// @retval PL_CANCELLED  `pl_client_cancel` has ended the wait
 /// @retval PL_INVALID  an argument is not valid
 /// @retval PL_FORKED   a parent of this process made the client
 #[unsafe(no_mangle)]
@@ -121,6 +122,52 @@ pub extern "C" fn pl_client_flush(
     })
 }
 
+/// Makes another handle of the same client, whose queries `pl_client_cancel` can end. It shares the connections, events and
+/// statistics, and is cheap enough to make one for each query. The handles can be freed in any order.
+///
+/// @param client       the client
+/// @param cancellable  receives the handle; free it with `pl_client_free`, which then neither cancels nor ends the events
+/// @param error        receives the error; may be `NULL`
+/// @retval PL_OK       the handle is made
+/// @retval PL_INVALID  an argument is not valid
+/// @retval PL_FORKED   a parent of this process made the client
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_client_new_cancellable(
+    client: *const pl_client,
+    cancellable: *mut *mut pl_client,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        check_place("cancellable", cancellable)?;
+        let client = get(client)?;
+        client.check_process()?;
+        put("cancellable", cancellable, make(client.cancellable()))
+    })
+}
+
+/// Ends the running and all later queries on this handle with `PL_CANCELLED`. Does not block. Queries are the calls that ask for
+/// holders, permits or the list of locks, `pl_client_ping` and `pl_client_flush`. Evictions, reaping, locks, elections, watches,
+/// waits for events and other handles are not affected.
+///
+/// A query notices it within 50 ms. Only a list in a cluster first finishes the look-up of a node's host name.
+///
+/// @param cancellable  a handle from `pl_client_new_cancellable`
+/// @param error        receives the error; may be `NULL`
+/// @retval PL_OK       the handle is cancelled
+/// @retval PL_INVALID  the handle is not valid, or is from `pl_client_new`
+/// @retval PL_FORKED   a parent of this process made the client
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_client_cancel(
+    cancellable: *const pl_client,
+    error: *mut *mut pl_error,
+) -> pl_status {
+    guard(error, || {
+        let client = get(cancellable)?;
+        client.check_process()?;
+        client.cancellation.cancel()
+    })
+}
+
 /// Frees a client. Ignores `NULL` and a client that was freed before.
 ///
 /// The locks of the client continue to work, and keep the connections that they need. But there are no more
@@ -128,7 +175,10 @@ pub extern "C" fn pl_client_flush(
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_client_free(client: *mut pl_client) {
     complete(|| {
-        if let Some(client) = take(client) {
+        // The events belong to the first handle.
+        if let Some(client) = take(client)
+            && !client.cancellation.is_possible()
+        {
             client.close_events();
         }
     });

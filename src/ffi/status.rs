@@ -21,7 +21,7 @@ pub const PL_ACTIVE: pl_status = 3;
 pub const PL_NOT_HELD: pl_status = 4;
 /// The lock was held, and was lost before its release.
 pub const PL_LOST: pl_status = 5;
-/// Another thread cancelled the acquire.
+/// Another thread cancelled the acquire or the query.
 pub const PL_CANCELLED: pl_status = 6;
 /// An argument is missing or out of range, or a handle was freed before.
 pub const PL_INVALID: pl_status = 7;

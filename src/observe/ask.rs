@@ -38,10 +38,11 @@ impl Client {
         let talk = |blocking: &mut BlockingConnection| {
             ask(&mut Observer::of(blocking, names, unique_id()))
         };
-        self.converse_via(|until| Via::Pooled { until }, names.slot(), timeout, talk)
+        let via = |until| Via::Pooled { until, cancellation: &self.cancellation };
+        self.converse_via(via, names.slot(), timeout, talk)
     }
 
-    /// Does the same on a connection that ends with the call.
+    /// Does the same on a connection that ends with the call. It cannot be cancelled.
     pub(super) fn observe_once<T>(
         &self,
         names: &Names,

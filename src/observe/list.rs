@@ -193,15 +193,18 @@ impl Client {
             self.list_at(&mut Observer::new(connection, unique_id()), pattern, timeout, with_pauses)
         };
         if self.target().cluster().is_none() {
-            return self.converse(None, timeout, list);
+            return self.query(timeout, list);
         }
         let mut all = Listing::default();
-        for node in &self.target().cluster_layout()?.members {
+        for node in &self.target().cluster_layout(&self.cancellation)?.members {
             if let routing::Role::Master(_) = node.role {
                 let of_node = BlockingConnection::connect_and_run(
                     &node.server,
                     timeout,
-                    |mut connection| list(&mut connection),
+                    |mut connection| {
+                        connection.set_cancellation(&self.cancellation);
+                        list(&mut connection)
+                    },
                 )?;
                 all.locks.extend(of_node.locks);
                 all.pauses.extend(of_node.pauses);

@@ -3,6 +3,7 @@
 use super::cluster::{ClusterReport, PATIENCE, hear, is_host};
 use super::router::{SLOTS, SlotRange};
 use super::target::Target;
+use crate::base::cancellation::Cancellation;
 use crate::base::error::{Error, Result, Status};
 use crate::redis::resp::{Commands, Reply, refusal};
 use crate::redis::server::{BlockingConnection, Server};
@@ -53,11 +54,12 @@ pub(crate) struct Dissent {
 impl Target {
     /// Asks for all nodes. If no node reports that the cluster is up, returns the layout of one that reports it down.
     /// Fails if no node answers.
-    pub(crate) fn cluster_layout(&self) -> Result<Layout> {
+    pub(crate) fn cluster_layout(&self, cancellation: &Cancellation) -> Result<Layout> {
         let (mut doubtful, mut failure) = (None, None);
         let nodes = self.router.lock().cluster().map(|cluster| cluster.candidates());
         for server in nodes.iter().flatten().map(|node| self.node(node)) {
             let ask = |mut connection: BlockingConnection| {
+                connection.set_cancellation(cancellation);
                 Ok((hear(&mut connection)?, list(&mut connection)?))
             };
             match BlockingConnection::connect_and_run(&server, PATIENCE, ask) {
@@ -68,6 +70,7 @@ impl Target {
                     }
                     doubtful = doubtful.or(Some(layout));
                 }
+                Err(error) if error.status() == Status::Cancelled => return Err(error),
                 Err(error) => failure = Some(error),
             }
         }

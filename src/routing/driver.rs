@@ -11,6 +11,7 @@ use super::sentinel_poller::SentinelPoller;
 use super::sentinels::SentinelListener;
 use super::shared_router::Caller;
 use super::target::Target;
+use crate::base::cancellation::Cancellation;
 use crate::base::error::Result;
 use crate::base::oneshot::Oneshot;
 use crate::base::threads::spawn_finder;
@@ -36,10 +37,18 @@ impl Target {
         slot: Option<u16>,
         reserves: bool,
         timeout: Duration,
+        cancellation: &Cancellation,
     ) -> Result<Vec<Address>> {
         let (sender, addresses) = Oneshot::with_sender();
         self.route(slot, reserves, |found| sender.send(found));
-        addresses.wait_for(timeout).unwrap_or_else(|| Err(self.not_found_in_time()))
+        let until = Instant::now() + timeout;
+        while addresses.has_sender() && Instant::now() < until {
+            cancellation.check()?;
+            if let Some(found) = addresses.wait_for(cancellation.next_wait(until)) {
+                return found;
+            }
+        }
+        addresses.wait_for(Duration::ZERO).unwrap_or_else(|| Err(self.not_found_in_time()))
     }
 
     /// Keeps asking the sentinels, and tells the listener what they say. Fails if there is no thread for that.

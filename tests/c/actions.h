@@ -466,6 +466,16 @@ static void ping(uint64_t *dice)
     ONE_OF(ALWAYS | MAY(PL_TIMEOUT), pl_client_flush(any_client(dice), soon(dice), &error));
 }
 
+static void cancel_queries(uint64_t *dice)
+{
+    pl_client *cancellable = NULL;
+    ONE_OF(ALWAYS, pl_client_new_cancellable(any_client(dice), &cancellable, &error));
+    ONE_OF(ALWAYS, pl_client_cancel(cancellable, &error));
+    ONE_OF(MAY(PL_INVALID) | MAY(PL_CANCELLED),
+           pl_client_ping(cancellable, soon(dice), NULL, &error));
+    pl_client_free(cancellable);
+}
+
 static void set_credentials(uint64_t *dice)
 {
     /* A user without a password gets in with any. */
@@ -546,6 +556,7 @@ static const struct action {
     {1, "campaign", campaign},
     {1, "watch the leader", watch_leader},
     {2, "ping the server", ping},
+    {1, "cancel queries", cancel_queries},
     {1, "set credentials", set_credentials},
     {3, "read the numbers", read_stats},
     {1, "count callers", count_callers},

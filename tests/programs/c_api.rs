@@ -35,6 +35,11 @@ fn calls_in_random_order_cause_no_crash_or_hang() {
 }
 
 #[test]
+fn a_cancellation_ends_only_the_queries_of_its_handle() {
+    run_program("tests/c/cancel.c");
+}
+
+#[test]
 fn an_event_loop_can_wait_for_locks() {
     run_program("tests/c/events.c");
 }

@@ -7,6 +7,7 @@ use super::connection_error::ConnectionError;
 use super::dial::dial;
 use super::resp_stream::RespStream;
 use super::server::Server;
+use crate::base::cancellation::{Cancellation, UNCANCELLABLE};
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
 use crate::redis::resp::{Answer, Commands, Frame, Owner, Reply};
@@ -25,6 +26,7 @@ pub(crate) struct BlockingConnection<'a> {
     is_unproven: bool,
     /// The lock that the questions are about.
     owner: Option<Owner>,
+    cancellation: Cancellation,
 }
 
 /// A connection that has had all its answers.
@@ -52,6 +54,7 @@ impl IdleBlockingConnection {
             connected_by: until,
             is_unproven,
             owner: None,
+            cancellation: UNCANCELLABLE.clone(),
         }
     }
 }
@@ -92,6 +95,7 @@ impl<'a> BlockingConnection<'a> {
             let attempt = || talk(Self::open(server, &address, until)?);
             match server.access.try_in(attempt) {
                 Ok(result) => return Ok(result),
+                Err(error) if error.status() == Status::Cancelled => return Err(error),
                 Err(error) => failure = Some(server.name_in(&error)),
             }
         }
@@ -132,6 +136,11 @@ impl<'a> BlockingConnection<'a> {
     /// Sets the deadline of all commands together.
     pub(crate) fn set_deadline(&mut self, until: Instant) {
         self.until = until;
+    }
+
+    /// After the cancellation each wait fails. Replies are then unread, so the connection is of no further use.
+    pub(crate) fn set_cancellation(&mut self, cancellation: &Cancellation) {
+        self.cancellation = cancellation.clone();
     }
 
     /// Prepares a new connection for questions about a lock. Only a server that may grant it knows its members.
@@ -194,6 +203,7 @@ impl<'a> BlockingConnection<'a> {
     /// Like [`next`](Self::next), with an earlier deadline.
     pub(crate) fn next_until(&mut self, until: Instant) -> Result<Option<Frame>> {
         loop {
+            self.cancellation.check()?;
             let now = Instant::now();
             self.attempt(|stream| stream.flush(now))?;
             if let Some(frame) = self.attempt(|stream| stream.next_frame(now))? {
@@ -202,11 +212,12 @@ impl<'a> BlockingConnection<'a> {
                     matches!(frame, Frame::Answer(Answer::Nothing) | Frame::Message { .. });
                 return Ok(Some(frame));
             }
-            let left = until.min(self.deadline()).saturating_duration_since(now);
-            if left.is_zero() {
+            let end = until.min(self.deadline());
+            if end <= now {
                 return Ok(None);
             }
-            await_any(&self.sockets, self.stream.wants_write(), None, Some(left));
+            let wait = self.cancellation.next_wait(end);
+            await_any(&self.sockets, self.stream.wants_write(), None, Some(wait));
         }
     }
 

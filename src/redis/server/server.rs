@@ -55,7 +55,7 @@ impl Access {
                 Err(error) if matches!(error.status(), Status::Unclear | Status::Timeout) => {
                     return Err(error);
                 }
-                Err(_) if self.learned() != before => {}
+                Err(error) if error.status() != Status::Cancelled && self.learned() != before => {}
                 outcome => return outcome,
             }
         }
