@@ -6,7 +6,6 @@ import "C"
 
 import (
 	"context"
-	"errors"
 	"time"
 	"unsafe"
 )
@@ -16,8 +15,8 @@ const (
 	defaultPatience = 5 * time.Second
 	// A call may take this much longer than its context, so that the context ends first.
 	slack = 100 * time.Millisecond
-	// A call is cancelled this long after the deadline of its context. It usually times out before that, and only a
-	// timeout tells the library that the server is silent.
+	// A call is cancelled this long after its context has ended. Until then it usually ends by itself, or shows that the
+	// server is silent. Cancelled at once, each caller at a stalled server would open another connection.
 	overtime = time.Second
 )
 
@@ -121,7 +120,7 @@ func (q query[T]) callLibrary(ctx context.Context, k *clientCore, timeout time.D
 	return q.call(cancellable, name, milliseconds(timeout))
 }
 
-// cancelWith cancels the queries of the handle when ctx ends. The library lets an eviction go on. After stop, the handle
+// cancelWith cancels the queries of the handle after ctx ends. The library lets an eviction go on. After stop, the handle
 // can be freed.
 func cancelWith(ctx context.Context, handle *C.pl_client) (stop func()) {
 	stopping, stopped := make(chan struct{}), make(chan struct{})
@@ -132,14 +131,11 @@ func cancelWith(ctx context.Context, handle *C.pl_client) (stop func()) {
 			return
 		case <-ctx.Done():
 		}
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			select {
-			case <-stopping:
-				return
-			case <-time.After(overtime):
-			}
+		select {
+		case <-stopping:
+		case <-time.After(overtime):
+			C.pl_client_cancel(handle, nil)
 		}
-		C.pl_client_cancel(handle, nil)
 	}()
 	return func() {
 		close(stopping)

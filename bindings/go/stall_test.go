@@ -256,7 +256,7 @@ func expectFreeThreads(t *testing.T, asking func() int) {
 	t.Helper()
 	begun := time.Now()
 	eventually(t, "the threads are free", func() bool { return asking() == 0 })
-	if took := time.Since(begun); took > atMost(200*time.Millisecond) {
+	if took := time.Since(begun); took > atMost(overtime+200*time.Millisecond) {
 		t.Fatal(took)
 	}
 }
@@ -295,6 +295,21 @@ func TestACancellationAtAStoppedServerEndsOnlyItsOwnQueries(t *testing.T) {
 	others(nil)
 }
 
+func TestCancelledQueriesOpenFewConnectionsToASilentServer(t *testing.T) {
+	r := start(t).relay(t)
+	r.delay.Store(int64(time.Minute))
+	client, begun := r.client(t), time.Now()
+	for i := 0; i < 200; i++ {
+		request, hangUp := context.WithCancel(background)
+		time.AfterFunc(2*time.Millisecond, hangUp)
+		client.Ping(request)
+	}
+	accepted := int(r.accepted.Load())
+	if most := client.core.threads.pings.perTopic * int(1+time.Since(begun)/overtime); accepted > most {
+		t.Fatal(accepted, "connections")
+	}
+}
+
 func TestSlowAnswersGetTheirTimeInOnePiece(t *testing.T) {
 	const count = 16
 	s := start(t)
@@ -302,7 +317,7 @@ func TestSlowAnswersGetTheirTimeInOnePiece(t *testing.T) {
 	r.delay.Store(int64(7 * time.Second))
 	client, ctx := r.client(t), within(t, atMost(10*time.Second))
 	together(t, count, func(int) error { _, err := client.Holders(ctx, "free"); return err })(nil)
-	if accepted := r.accepted.Load(); accepted != count {
+	if accepted := r.accepted.Load(); accepted > count {
 		t.Fatal(accepted, "connections")
 	}
 }

@@ -17,6 +17,9 @@ use crate::runtime::uptime;
 
 /// How long work in the background waits for addresses. The system's resolver usually gives up earlier.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(60);
+/// A cancel casts doubt on a server that has been silent for this long. Some programs end all slow queries by cancels, and would
+/// otherwise keep asking a dead address.
+const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(500);
 
 /// Which connection carries the commands, and how much time they have.
 #[derive(Clone, Copy)]
@@ -95,6 +98,10 @@ impl Connector {
                 blocking.set_cancellation(via.cancellation());
                 let outcome = talk(&mut blocking);
                 is_reached.set(blocking.is_logged_in());
+                if via.cancellation().check().is_err() && blocking.is_silent_for(SUSPICIOUS_SILENCE)
+                {
+                    self.note_failure(address, !is_reached.get());
+                }
                 if let (Via::Pooled { .. }, Ok(_)) = (via, &outcome) {
                     self.give_back(blocking, login, begun);
                 }

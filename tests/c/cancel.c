@@ -1,5 +1,6 @@
 /* Cancels queries that wait for a stopped server or a silent resolver. */
 #include "stress.h"
+#include <arpa/inet.h>
 #include <netdb.h>
 #include <pthread.h>
 
@@ -7,12 +8,24 @@ enum { HOUR_MS = 3600000 };
 
 static atomic_bool resolver_is_silent = true;
 static atomic_int lookups;
+/* The addresses of the host two.test. */
+static struct sockaddr_in addresses[2];
+static struct addrinfo entries[2];
 
-/* The library calls this function instead of that of the C library. */
+/* The library calls the next two functions instead of those of the C library. */
+void freeaddrinfo(struct addrinfo *ai)
+{
+    (void)ai;
+}
+
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *req,
                 struct addrinfo **pai)
 {
-    (void)name, (void)service, (void)req, (void)pai;
+    (void)service, (void)req;
+    if (strcmp(name, "two.test") == 0) {
+        *pai = entries;
+        return 0;
+    }
     lookups++;
     while (resolver_is_silent)
         check_sleep(5);
@@ -86,6 +99,45 @@ static void silent_resolver(void)
     pl_client_free(client);
 }
 
+/* Both addresses accept connections, and never answer. After a cancel at the first, the next query goes to the second. */
+static void silent_addresses(void)
+{
+    int listeners[2];
+    for (unsigned at = 0; at < 2; at++) {
+        addresses[at].sin_family = entries[at].ai_family = AF_INET;
+        addresses[at].sin_port = addresses[0].sin_port;
+        addresses[at].sin_addr.s_addr = htonl(INADDR_LOOPBACK + 200 + at);
+        entries[at].ai_addr = (struct sockaddr *)&addresses[at];
+        entries[at].ai_addrlen = sizeof addresses[at];
+        listeners[at] = socket(AF_INET, SOCK_STREAM, 0);
+        CHECK(bind(listeners[at], entries[at].ai_addr, entries[at].ai_addrlen) == 0);
+        CHECK(getsockname(listeners[at], entries[at].ai_addr, &entries[at].ai_addrlen) == 0);
+        CHECK(listen(listeners[at], 8) == 0);
+    }
+    entries[0].ai_next = &entries[1];
+
+    char url[64];
+    snprintf(url, sizeof url, "redis://two.test:%u", (unsigned)ntohs(addresses[0].sin_port));
+    pl_client *client = check_client(url);
+    for (unsigned at = 0; at < 2; at++) {
+        pl_client *cancellable = NULL;
+        pthread_t thread;
+        char first = 0;
+        ANSWERS(PL_OK, pl_client_new_cancellable(client, &cancellable, &error));
+        CHECK(pthread_create(&thread, NULL, ping, cancellable) == 0);
+        int connection = accept(listeners[at], NULL, NULL);
+        CHECK(read(connection, &first, 1) == 1);
+        check_sleep(700);
+        ANSWERS(PL_OK, pl_client_cancel(cancellable, &error));
+        CHECK(pthread_join(thread, NULL) == 0);
+        close(connection);
+        pl_client_free(cancellable);
+    }
+    close(listeners[0]);
+    close(listeners[1]);
+    pl_client_free(client);
+}
+
 static void evictions_and_events_go_on(const pl_client *client)
 {
     pl_client *cancellable = NULL;
@@ -123,6 +175,7 @@ int main(int argc, char **argv)
     ANSWERS(PL_OK, pl_lock_acquire(lock, LONG_MS, &error));
 
     silent_resolver();
+    silent_addresses();
     stopped_server(client);
     evictions_and_events_go_on(client);
     pl_lock_free(lock);

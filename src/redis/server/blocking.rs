@@ -108,6 +108,11 @@ impl<'a> BlockingConnection<'a> {
         self.stream.is_logged_in()
     }
 
+    /// Whether the server has owed an answer for this long.
+    pub(crate) fn is_silent_for(&self, span: Duration) -> bool {
+        self.stream.owed_since().is_some_and(|since| since.elapsed() >= span)
+    }
+
     /// The server at the other end.
     pub(crate) fn server(&self) -> &'a Server {
         self.server
