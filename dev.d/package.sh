@@ -127,6 +127,8 @@ package_gem() {
         ;;
     # One gem serves both C libraries. If there were a gem for musl, the RubyGems of Debian 12 would choose it for glibc too.
     *-linux) gem_library "$1-musl" libportalock.musl.so && gem_library "$1-gnu" libportalock.so ;;
+    # This one is made only by name, to be installed from its file.
+    *-linux-musl) gem_library "$1" libportalock.so ;;
     arm64-darwin) gem_library aarch64-apple-darwin libportalock.dylib ;;
     *) die "no such package: gem-$1" ;;
     esac || return
