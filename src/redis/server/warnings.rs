@@ -35,22 +35,24 @@ pub(super) fn warn_of_refused_login(status: Status) {
 }
 
 fn warn_without_reaping(command: &str, error: &ServerError) {
-    let answer = refusal::shown(error);
-    warn_once!(command, answer = answer.as_str(); "the server refuses a command, so silent clients cannot be \
-                                                   disconnected");
+    warn_once!(
+        command, answer = refusal::shown(error).as_str();
+        "the server refuses a command, so silent clients cannot be disconnected"
+    );
 }
 
 fn warn_without_notes(error: &ServerError) {
-    let answer = refusal::shown(error);
     warn_once!(
-        target: "portalock::setup", answer = answer.as_str();
+        target: "portalock::setup", answer = refusal::shown(error).as_str();
         "short acquires cannot get past a dead host without the rules {} {} {} {}",
         rule::LINE_KEY, rule::SCRIPT, rule::TOKEN, rule::EXPIRE
     );
 }
 
 fn warn_without_period(error: &ServerError, in_cluster: bool) {
-    let keys = rule::in_topology(rule::HOLD_KEY, in_cluster);
-    let why = script::failure("the period", error, keys, in_cluster);
-    warn_once!(target: "portalock::setup", "the period ends with this process or its connection, because {why}");
+    warn_once!(
+        target: "portalock::setup",
+        "the period ends with this process or its connection, because {}",
+        script::failure("the period", error, rule::in_topology(rule::HOLD_KEY, in_cluster), in_cluster)
+    );
 }
