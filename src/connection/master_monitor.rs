@@ -49,7 +49,7 @@ impl MasterMonitor {
 
     /// Watches a connection.
     pub(super) fn add(self: &Arc<Self>, connection: &Arc<Connection>) -> Result<()> {
-        lock(&self.connections).push(Arc::downgrade(connection));
+        push_weak(&mut lock(&self.connections), Arc::downgrade(connection));
         self.begin()?;
         self.set_alarm();
         Ok(())
