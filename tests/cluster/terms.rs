@@ -165,9 +165,16 @@ fn a_master_that_has_loaded_a_file_counts_from_its_start_unless_its_statistics_w
         lock.acquire(Wait::For(LONG)).unwrap();
         PAUSED.load(SeqCst)
     };
+    let doctor_expects_a_pause = || {
+        let findings = client(&url).examine_reconnect_with(Some("job"), &brief, LONG).unwrap();
+        let pause = findings.iter().find(|finding| finding.subject == "pause").unwrap();
+        !pause.found.contains("with reconnect does not wait")
+    };
+    assert!(!doctor_expects_a_pause());
     assert!(!has_paused());
     node.run::<()>(&["FLUSHALL"]);
     node.run::<()>(&["CONFIG", "RESETSTAT"]);
+    assert!(doctor_expects_a_pause());
     assert!(has_paused());
 }
 

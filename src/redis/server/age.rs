@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::blocking::BlockingConnection;
 use super::claims::Claims;
 use super::fixed_server::was_replica;
+use super::uptime;
 use crate::base::error::Result;
 use crate::protocol::{Mutation, Names};
 use crate::redis::reservations::{AgeSource, Quorum, Replication, clock_key};
@@ -23,8 +24,7 @@ impl BlockingConnection<'_> {
         let mut keys = Vec::from_iter(own.into_iter().chain([common]));
         let mut commands = Commands::default();
         commands.question(&["TIME"]);
-        let is_fixed = matches!(term.source(), AgeSource::Uptime);
-        commands.question(&["INFO", if is_fixed { "all" } else { "server" }]);
+        commands.question(uptime::info_command(&term));
         commands.question(&["INFO", "replication"]);
         let is_node = matches!(term.source(), AgeSource::Node(_));
         if let AgeSource::Node(anchors) = term.source() {
@@ -42,14 +42,11 @@ impl BlockingConnection<'_> {
         let id = field(&replication, "master_replid").or_else(|| field(&server, "run_id"));
         let (Some(now_ms), Some(id)) = (now_ms, id) else { return Ok(None) };
 
-        let uptime = field(&server, "uptime_in_seconds").and_then(|it| it.parse::<u64>().ok());
-        let replies = term.age_replies();
-        // The server subtracts whole seconds.
-        replies.uptime = Duration::from_secs(uptime.unwrap_or(0).saturating_sub(1));
-        if is_fixed && was_replica(&server) {
-            replies.uptime = Duration::ZERO;
+        uptime::read_info(&mut term, &server);
+        uptime::read_elections(&mut term, &cluster);
+        if matches!(term.source(), AgeSource::Uptime) && was_replica(&server) {
+            term.age_replies().uptime = Duration::ZERO;
         }
-        replies.never_stood = !cluster.is_empty() && !cluster.contains("auth-req_sent");
         let was_promoted = field(&replication, "second_repl_offset") != Some("-1");
         let now = Instant::now();
         term.set_quorum(quorum);

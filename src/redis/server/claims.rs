@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use redis::{ServerError, Value};
 
-use super::fixed_server::{FixedServer, has_replicas, never_followed, was_replica};
+use super::fixed_server::{FixedServer, has_replicas, was_replica};
 use super::hidden_sentinels::{DEMOTED_WITHIN, HiddenSentinels};
 use super::key_check::KeyCheckSupport;
 use super::memory_policy::MemoryPolicy;
 use super::node_timeout::NodeTimeout;
 use super::server::{Kind, Server};
+use super::uptime;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Claim, Entry, HolderId, Mutant, Names, Verdict};
 use crate::redis::reservations::{ANCHOR, AgeSource, MasterTerm, Replication, Unusable, clock_key};
@@ -121,13 +122,8 @@ impl Claims {
         commands.reserve(expect(ClaimPart::Script { is_extended }), run, &assumed, keys);
         let in_cluster = matches!(self.term.source(), AgeSource::Node(_));
         if assumed.asks_age {
-            let question: &[Word<'_>] = match self.term.source() {
-                AgeSource::Node(_) => &["INFO", "server", "stats", "commandstats"].map(Word::from),
-                // Before Redis 7, the command takes only one section.
-                AgeSource::Uptime => &["INFO", "all"].map(Word::from),
-                _ => &["INFO", "server"].map(Word::from),
-            };
-            commands.push(expect(ClaimPart::Uptime), question);
+            let words = uptime::info_command(&self.term).iter().copied().map(Word::from);
+            commands.push(expect(ClaimPart::Uptime), &words.collect::<Vec<_>>());
             if let AgeSource::Node(anchors) = self.term.source() {
                 commands.push(expect(ClaimPart::Elections), &["CLUSTER".into(), "INFO".into()]);
                 for key in anchors.iter().map(|slot| Names::master_key(Some(*slot))) {
@@ -215,29 +211,21 @@ impl Claims {
             }
             (ClaimPart::Uptime, _) => {
                 let info = info();
-                let seconds = field(&info, "uptime_in_seconds").and_then(|n| n.parse::<u32>().ok());
-                // The server subtracts whole seconds.
-                let mut seconds = seconds.unwrap_or(0).saturating_sub(1);
+                uptime::read_info(&mut self.term, &info);
                 if let Some(fixed) = &self.fixed_server
                     && was_replica(&info)
                     && !self.term.mutation.is(Mutant::PromotionIgnored)
                 {
                     fixed.warn_of_promotion();
                     // Its uptime does not say since when it is the master.
-                    seconds = 0;
+                    self.term.age_replies().uptime = Duration::ZERO;
                 }
-                let replies = self.term.age_replies();
-                replies.uptime = Duration::from_secs(seconds.into());
-                replies.never_followed = never_followed(&info);
             }
             (ClaimPart::NodeTimeout, _) => self.node_timeout.read(reply),
             (ClaimPart::RunId, _) => {
                 self.run_id = Some(hex_field(&info(), "run_id").unwrap_or_default().into());
             }
-            (ClaimPart::Elections, _) => {
-                self.term.age_replies().never_stood =
-                    text_of(reply).is_some_and(|info| !info.contains("auth-req_sent"));
-            }
+            (ClaimPart::Elections, _) => uptime::read_elections(&mut self.term, &info()),
             (ClaimPart::Anchor, _) => {
                 self.term.age_replies().anchors.extend(reply.as_sequence().and_then(term_and_age));
             }

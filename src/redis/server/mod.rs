@@ -38,6 +38,7 @@ mod send_queue;
 #[expect(clippy::module_inception, reason = "the folder is named for its main part")]
 mod server;
 mod timeline;
+mod uptime;
 mod version;
 mod warnings;
 

@@ -1,0 +1,30 @@
+//! Reads what a server says about its own past. Claims and the doctor both use this, so that the doctor predicts the pause of a claim.
+
+use std::time::Duration;
+
+use super::fixed_server::never_followed;
+use crate::redis::reservations::{AgeSource, MasterTerm};
+use crate::redis::resp::field;
+
+/// The command whose reply [`read_info`] takes.
+pub(super) fn info_command(term: &MasterTerm) -> &'static [&'static str] {
+    match term.source() {
+        AgeSource::Node(_) => &["INFO", "server", "stats", "commandstats"],
+        // Before Redis 7, the command takes only one section.
+        AgeSource::Uptime => &["INFO", "all"],
+        _ => &["INFO", "server"],
+    }
+}
+
+pub(super) fn read_info(term: &mut MasterTerm, info: &str) {
+    let seconds = field(info, "uptime_in_seconds").and_then(|text| text.parse::<u32>().ok());
+    let replies = term.age_replies();
+    // The server subtracts whole seconds.
+    replies.uptime = Duration::from_secs(seconds.unwrap_or(0).saturating_sub(1).into());
+    replies.never_followed = never_followed(info);
+}
+
+/// Takes the reply to `CLUSTER INFO`, which is empty if the server has refused it.
+pub(super) fn read_elections(term: &mut MasterTerm, info: &str) {
+    term.age_replies().never_stood = !info.is_empty() && !info.contains("auth-req_sent");
+}
