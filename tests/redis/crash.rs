@@ -178,6 +178,10 @@ fn a_resting_line_keeps_its_order_when_all_before_it_die() {
         let member = |number: u64| {
             let mut worker = Worker::spawn(&server.url(), name);
             worker.tell("x 60000");
+            if number == 0 {
+                // A count would also show a join that fails, as the first one does with RESP2.
+                worker.await_line("got x", LONG);
+            }
             server.await_waiters(name, number);
             worker
         };
@@ -187,7 +191,6 @@ fn a_resting_line_keeps_its_order_when_all_before_it_die() {
     let mut queues: Vec<_> = names.iter().map(queue).collect();
     std::thread::sleep(ms(4_000));
     for queue in &mut queues {
-        queue[0].await_line("got x", LONG);
         queue[..3].iter_mut().for_each(Worker::kill);
     }
     for queue in &queues {
