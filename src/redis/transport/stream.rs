@@ -16,7 +16,7 @@ use super::tls::{Session, Tls};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
 
-/// The longest time between keepalive probes of an idle connection. Firewalls and NAT devices forget connections that
+/// Keepalive probes of an idle connection begin after half of this time at the latest. Firewalls and NAT devices forget connections that
 /// are silent for longer, so that rare health checks alone would not be enough.
 const LONGEST_PROBED: Duration = Duration::from_secs(600);
 
