@@ -172,6 +172,8 @@ pub enum Mutant {
     OvertakeOwnCommands,
     /// With RESP2, gives the steps of each lock round trips of their own.
     NoWaves,
+    /// With RESP2, leaves the line before the next waiter knows whom it follows.
+    SuccessorUntold,
     /// Takes a leave that the server has refused for done.
     IgnoreRefusedLeave,
     /// Ends a shared connection because the server has refused the leave of one lock.

@@ -16,7 +16,7 @@ const WITH_THE_DEAD: Moment = 15 * SECOND;
 const QUEUED: Moment = 4 * SECOND;
 
 /// Writers with default options on these hosts, in the order of their arrival. The first one holds for this time.
-fn queue(dice: &mut Dice, hosts: &[usize], hold: Moment) -> Setup {
+pub fn queue(dice: &mut Dice, hosts: &[usize], hold: Moment) -> Setup {
     let role = |(place, host): (u64, &usize)| Role {
         host: *host,
         lock: 0,

@@ -4,6 +4,7 @@ use portalock::Wait;
 use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, Moment, SECOND, span};
+use crate::dead_waiters::queue;
 use crate::dice::Dice;
 use crate::faults::Fault;
 use crate::runs::setting;
@@ -57,16 +58,20 @@ fn impatient_line(dice: &mut Dice, faults: &[Fault]) -> Setup {
     }
 }
 
+fn run_world(seed: u64, setup: Setup, dice: Dice) -> Outcome {
+    let mut world = World::new(setup, dice);
+    if setting("PORTALOCK_SIM_SEED") == Some(seed) {
+        world = world.traced(|line| println!("{line}"));
+    }
+    world.run()
+}
+
 /// Returns by how many round trips an acquire was overtaken, and for how many the lock was free.
 fn run(seed: u64, faults: &[Fault], mutant: Option<Mutant>) -> (f64, f64) {
     let mut dice = Dice::with_seed(seed);
     let setup = Setup { mutant, ..impatient_line(&mut dice, faults) };
     let trip = 2 * setup.latency.1 + WAKE;
-    let mut world = World::new(setup, dice);
-    if setting("PORTALOCK_SIM_SEED") == Some(seed) {
-        world = world.traced(|line| println!("{line}"));
-    }
-    let Outcome { violation, overtaken_by, longest_idle, .. } = world.run();
+    let Outcome { violation, overtaken_by, longest_idle, .. } = run_world(seed, setup, dice);
     assert!(violation.is_none() || mutant.is_some(), "seed {seed}: {violation:?}");
     let trips = |time: Moment| time as f64 / trip as f64;
     (trips(overtaken_by), trips(longest_idle))
@@ -97,6 +102,29 @@ fn soak_finds_no_line_out_of_order_and_no_idle_lock() {
     check(2_000);
 }
 
+/// Serves a queue of writers that have arrived far apart, on hosts whose clocks differ by minutes.
+fn skewed_queue_is_in_order(seed: u64, mutant: Option<Mutant>) -> bool {
+    const HOSTS: usize = 16;
+    let mut dice = Dice::with_seed(seed);
+    let setup = Setup {
+        hosts: HOSTS,
+        shares: vec![seed.is_multiple_of(2); HOSTS],
+        skew: 600 * SECOND,
+        is_resp2: true,
+        mutant,
+        ..queue(&mut dice, &Vec::from_iter(0..HOSTS), 5 * SECOND)
+    };
+    let Outcome { violation, overtaken_by, .. } = run_world(seed, setup, dice);
+    violation.is_none() && overtaken_by == 0
+}
+
+#[test]
+fn skewed_clocks_do_not_reorder_the_queue_with_resp2() {
+    for seed in 1..=40 {
+        assert!(skewed_queue_is_in_order(seed, None), "seed {seed}");
+    }
+}
+
 #[cfg(feature = "mutants")]
 #[test]
 fn the_checks_of_the_line_find_known_faults() {
@@ -106,4 +134,5 @@ fn the_checks_of_the_line_find_known_faults() {
     any(Mutant::JumpLine, |(overtaken, _)| overtaken > ARRIVAL);
     any(Mutant::ForgetToCall, |(_, idle)| idle > IDLE);
     any(Mutant::EnterLineUnseen, |(_, idle)| idle > IDLE);
+    assert!(!(1..=40).all(|seed| skewed_queue_is_in_order(seed, Some(Mutant::SuccessorUntold))));
 }

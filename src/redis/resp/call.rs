@@ -4,7 +4,7 @@ use super::answer::Expect;
 use super::commands::{Commands, words};
 use super::writer::Word;
 use crate::base::lua::{Script, lua};
-use crate::protocol::{Call, Cause, Names, Ticket, wire};
+use crate::protocol::{Call, Cause, Come, HolderId, Names, Passed, Ticket, wire};
 
 /// Draws a ticket, and lets the counter expire.
 pub(crate) static DRAW_TICKET: Script = Script::new(lua!("tickets.lua", "draw_ticket.lua"));
@@ -33,6 +33,17 @@ impl Commands {
 
     /// Calls the first waiter in the line if a seat is free, in one atomic step.
     pub(crate) fn call(&mut self, names: &Names, own: Option<Ticket>, call: Call) {
+        self.push_call(Expect::Called, names, own, call);
+    }
+
+    /// Tells the waiter after the first one, which has this ticket, that it follows this id. Calls nobody.
+    pub(crate) fn tell_successor(&mut self, names: &Names, own: Ticket, id: HolderId) {
+        let come = Come { after: id, passed: Some(Passed { head: own, until: own.next() }) };
+        let call = Call { seats: 0, count: 1, cause: Cause::Joined, come };
+        self.push_call(Expect::BestEffort, names, Some(own), call);
+    }
+
+    fn push_call(&mut self, expect: Expect, names: &Names, own: Option<Ticket>, call: Call) {
         let come = wire::write_come(call.come);
         let (passed, resume) = call.come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
         let own = own.map_or(0, |ticket| ticket.0);
@@ -53,6 +64,6 @@ impl Commands {
             words![u64::from(call.seats), longest, u64::from(call.count)],
             words![own, passed, resume],
         ];
-        self.evalsha(Expect::Called, &CALL, keys, &arguments.concat());
+        self.evalsha(expect, &CALL, keys, &arguments.concat());
     }
 }

@@ -231,6 +231,10 @@ impl<T: Transport> RespStream<T> {
         self.role.is_known_within(span, now)
     }
 
+    pub(crate) fn is_resp2(&self) -> bool {
+        self.second.is_some()
+    }
+
     /// Whether the next join has to be followed by [`Commands::test_echo`].
     pub(crate) fn needs_echo_test(&self) -> bool {
         self.second.is_none() && self.echo.is_due()

@@ -8,8 +8,8 @@ use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::fault::Fault;
 use crate::protocol::{
-    Answer, Asker, Audience, Event, Input, Mode, Name, Names, Output, Phase, Ping, ReplyTo, State,
-    hold, wire,
+    Answer, Asker, Audience, Event, Input, Mode, Mutant, Name, Names, Output, Phase, Ping, ReplyTo,
+    State, hold, wire,
 };
 use crate::redis::resp::{Commands, Members};
 use crate::redis::server::{Count, Priority};
@@ -48,6 +48,9 @@ impl Membership {
                     });
                 }
                 output => {
+                    if matches!(output, Output::LeaveLine { .. }) && cx.stream.is_resp2() {
+                        self.tell_successor(&mut commands);
+                    }
                     if let Some(input) = hold::Input::before(&output, self.phase()) {
                         self.tell_within(&mut commands, input, cx);
                     }
@@ -69,6 +72,16 @@ impl Membership {
         }
         cx.stream.queue_as(priority, &mut commands, cx.now, &self.owner);
         cx.stream.keep(commands);
+    }
+
+    /// With RESP2, a round trip passes between leaving the line for a seat and the own call. Another member's call could bring
+    /// in the next waiter meanwhile, and with a slower clock that one would have the lower id. So it hears of this id first.
+    fn tell_successor(&self, commands: &mut Commands) {
+        if let (Phase::Joining, Some(own)) = (self.phase(), self.contender.ticket())
+            && !self.mutation().is(Mutant::SuccessorUntold)
+        {
+            commands.tell_successor(&self.owner.names, own, self.contender.id());
+        }
     }
 
     /// The next output of the contender. Members that an earlier output has found lead to more.
