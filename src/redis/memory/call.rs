@@ -49,7 +49,8 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
         let mut blocks = middle.saturating_sub(REACH)..=middle + REACH;
         blocks.find_map(|block| lowest(&has_waiter, TOP, block, from))
     };
-    let Some(head) = first(host, 1) else { return Some(reply) };
+    let from = if most_seats == 0 { own + 1 } else { 1 };
+    let Some(head) = first(host, from) else { return Some(reply) };
     let start = if head == passed { first(host, until) } else { Some(head) };
     let Some(start) = start else { return Some(reply) };
     if is_full {
@@ -107,5 +108,35 @@ fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u
     match level {
         0 => Some(block),
         _ => (0..16).find_map(|part| lowest(has_waiter, level - 1, block * 16 + part, from)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A line in which every ticket waits. It records the channels that get a message.
+    struct FullLine(Vec<Vec<u8>>);
+
+    impl ScriptHost for FullLine {
+        fn subscribers(&self, channel: &[u8]) -> u64 {
+            u64::from(channel != b"nobody")
+        }
+
+        fn send(&mut self, channel: &[u8], _: &[u8]) {
+            self.0.push(channel.to_vec());
+        }
+
+        fn draw(&mut self, _: &[u8]) -> u64 {
+            unreachable!("the caller has a ticket")
+        }
+    }
+
+    #[test]
+    fn a_waiter_tells_its_successor_and_not_the_skipped_ones_before_it() {
+        let call = "0 line 0000000000000000 lock nobody come wait 0 99 1 8 0 0";
+        let mut line = FullLine(Vec::new());
+        run_call(&mut line, &Vec::from_iter(call.split(' ').map(str::as_bytes))).unwrap();
+        assert_eq!(line.0, [b"0000000000000009"]);
     }
 }

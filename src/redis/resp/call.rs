@@ -4,7 +4,7 @@ use super::answer::Expect;
 use super::commands::{Commands, words};
 use super::writer::Word;
 use crate::base::lua::{Script, lua};
-use crate::protocol::{Call, Cause, Come, HolderId, Names, Passed, Ticket, wire};
+use crate::protocol::{Call, Cause, Come, HolderId, Names, Ticket, wire};
 
 /// Draws a ticket, and lets the counter expire.
 pub(crate) static DRAW_TICKET: Script = Script::new(lua!("tickets.lua", "draw_ticket.lua"));
@@ -36,9 +36,9 @@ impl Commands {
         self.push_call(Expect::Called, names, own, call);
     }
 
-    /// Tells the waiter after the first one, which has this ticket, that it follows this id. Calls nobody.
+    /// Tells the next waiter after this ticket that it follows this id. Calls nobody.
     pub(crate) fn tell_successor(&mut self, names: &Names, own: Ticket, id: HolderId) {
-        let come = Come { after: id, passed: Some(Passed { head: own, until: own.next() }) };
+        let come = Come { after: id, passed: None };
         let call = Call { seats: 0, count: 1, cause: Cause::Joined, come };
         self.push_call(Expect::BestEffort, names, Some(own), call);
     }

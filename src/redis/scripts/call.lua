@@ -91,7 +91,9 @@ local function first_of_few()
   return found == waiters and lowest
 end
 
-local head = first_of_few() or first(1)
+-- With `most_seats` 0 the caller is about to leave the line, and `wait` is for the waiter behind it.
+local head
+if most_seats == 0 then head = first(own + 1) else head = first_of_few() or first(1) end
 local ticket = head
 if head == passed then ticket = first(resume) end
 for left = max(calls - 1, 0), 0, -1 do
