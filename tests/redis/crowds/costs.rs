@@ -17,8 +17,11 @@ const PART: usize = 16;
 /// How many such parts are measured in a long queue.
 const PARTS: usize = 16;
 
-/// The most commands of one hand-over, in a queue of any length.
-const HAND_OVER: f64 = 24.0;
+/// The most commands of one hand-over, in a queue of any length. With RESP2, a called waiter runs one more script, which
+/// tells its successor whom it follows.
+fn most_commands() -> f64 {
+    if has(Feature::Resp3) { 24.0 } else { 28.0 }
+}
 
 /// The mean of several hand-overs: the time in seconds, and the cost.
 type Part = (f64, Cost);
@@ -57,7 +60,7 @@ fn cost_in_short_queue(server: &Server, waiters: usize) -> Cost {
     };
     let (took, cost) = quicker_half((0..6).map(part).collect());
     println!("{waiters} waiters: {cost:.1?} in {:.2} ms", took * 1e3);
-    assert!(cost.commands <= HAND_OVER + cost_of_waiting(waiters, took), "{cost:?}");
+    assert!(cost.commands <= most_commands() + cost_of_waiting(waiters, took), "{cost:?}");
     cost
 }
 
@@ -84,7 +87,7 @@ fn a_hand_over_costs_the_same_in_a_long_queue() {
     for waiters in [64, 256, 1000] {
         let ((took, many), look) = cost_in_long_queue(&server, waiters);
         println!("{waiters} waiters: {many:.1?} in {:.2} ms", took * 1e3);
-        let most = HAND_OVER + cost_of_waiting(waiters + PARTS * PART, took);
+        let most = most_commands() + cost_of_waiting(waiters + PARTS * PART, took);
         assert!(is_exact() || many.commands <= most, "{many:?} in {took} s");
         // The two queues were measured at different times, so they compare only on a quiet machine.
         if is_exact() {
