@@ -132,7 +132,7 @@ fn single_attempts_behind_many_counts_do_not_blame_the_server() {
     let server = Server::with(&[]);
     let proxy = far_from(&server, FAR);
     let (client, (ends, ended)) = (client(&proxy.url()), std::sync::mpsc::channel());
-    let options = LockOptions::new().session_timeout(LONG).unwrap().clone();
+    let options = crate::support::crowd::options().session_timeout(LONG).unwrap().clone();
     let permits = Vec::from_iter(
         (0..800)
             .map(|number| client.semaphore(&format!("gpu-{number}"), 2, options.clone()).unwrap()),
