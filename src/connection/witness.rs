@@ -1,5 +1,5 @@
 //! The witness of an eviction: a connection whose end proves that somebody has the right to `CLIENT KILL`.
-//! It needs a thread for 2 s. If that cannot start, the operator gets no answer, and the holder keeps its lock.
+//! It needs a thread for a few seconds. If that cannot start, the operator gets no answer, and the holder keeps its lock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,8 +13,10 @@ use crate::redis::resp::Commands;
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn;
 
-/// How long a witness stays open.
+/// How long a witness may take to log in, and how long it then stays open. An operator looks for it about once a second.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// It stays for this many round trips more, which a distant operator needs to list the connections and to end it.
+const OPERATOR_ROUND_TRIPS: u32 = 4;
 /// How long a fault may take to end all connections.
 const AFTERMATH: Duration = Duration::from_millis(100);
 
@@ -76,7 +78,8 @@ fn is_killed(bystander: &mut BlockingConnection, name: &str) -> Result<bool> {
 /// end it by a flood. It is never idle, so the server's `timeout` does not end it.
 fn is_ended(mut blocking: BlockingConnection, name: &str) -> Result<bool> {
     // A full server, or one that refuses the login, closes the connection before this answer.
-    blocking.round_trip()?;
+    let round_trip = blocking.round_trip()?;
+    blocking.set_deadline(Instant::now() + PATIENCE + round_trip * OPERATOR_ROUND_TRIPS);
     let mut commands = Commands::default();
     commands.set_name(name.into());
     blocking.send(commands);

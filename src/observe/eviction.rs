@@ -25,6 +25,8 @@ const RELIST_AFTER: Duration = Duration::from_millis(200);
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The time after which a holder without a witness is taken to be unable to open one.
 const NO_WITNESS: Duration = Duration::from_secs(3);
+/// The time after which a holder without a receipt is taken to have closed its witness just as that was ended.
+const NO_RECEIPT: Duration = Duration::from_secs(3);
 
 /// The result of [`evict`](crate::Client::evict).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,8 +63,19 @@ struct Pending {
     holder: Holder,
     is_shared: bool,
     is_reserved: bool,
-    /// Whether its witness was ended.
-    is_witnessed: bool,
+    /// When its latest witness was ended.
+    witnessed_at: Option<Instant>,
+}
+
+impl Pending {
+    fn is_witnessed(&self) -> bool {
+        self.witnessed_at.is_some()
+    }
+
+    /// A shared connection is not asked for a second one, because the request could end a later hold.
+    fn owes_a_witness(&self, now: Instant) -> bool {
+        self.witnessed_at.is_none_or(|at| at + NO_RECEIPT <= now && !self.is_shared)
+    }
 }
 
 impl<'a, 'b> Eviction<'a, 'b> {
@@ -224,7 +237,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
                 let is_shared = pong.record.shared_id.is_some();
                 let is_reserved =
                     before.entries().any(|entry| entry.pong.record.id == pong.record.id);
-                let pending = Pending { holder, is_shared, is_reserved, is_witnessed: false };
+                let pending = Pending { holder, is_shared, is_reserved, witnessed_at: None };
                 self.pending.insert(connection, pending);
                 let mut commands = Commands::of(self.names);
                 commands.subscribe(&[eviction::receipt_channel(self.names, connection)]);
@@ -273,7 +286,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
     }
 
     fn unwitnessed(&self) -> Vec<u128> {
-        self.pending.iter().filter(|(_, one)| !one.is_witnessed).map(|(id, _)| *id).collect()
+        let now = self.observer.now();
+        self.pending.iter().filter(|(_, one)| one.owes_a_witness(now)).map(|(id, _)| *id).collect()
     }
 
     /// Ends the witnesses that are open, and returns the list of connections.
@@ -296,7 +310,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
             if let (Reply::Number(1), Some(pending)) =
                 (self.answer(rule::KILL)?, self.pending.get_mut(&id))
             {
-                pending.is_witnessed = true;
+                pending.witnessed_at = Some(self.observer.now());
             }
         }
         Ok(list)
@@ -330,7 +344,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
             let stays = !gone.contains(&id)
                 || reserved.iter().any(|other| one.is_reserved && one.holder.may_be(other));
             // Without a grace, an evicted holder leaves before its receipt arrives.
-            if !stays && one.is_witnessed {
+            if !stays && one.is_witnessed() {
                 self.evicted.holders.push(one.holder.clone());
             }
             stays
@@ -346,7 +360,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
             let HolderId(id) = self.names.member_of(name)?;
             let one = self.pending.get(&id)?;
             let time = one.holder.reap_after().filter(|time| *time <= LONGEST_REAP)?;
-            (!one.is_witnessed && !one.is_shared && !one.is_reserved).then_some((client, id, time))
+            (!one.is_witnessed() && !one.is_shared && !one.is_reserved)
+                .then_some((client, id, time))
         };
         let holders: Vec<_> = client_list::lines(list).filter_map(ends).collect();
         let Some(longest) = holders.iter().map(|(.., time)| *time).max() else { return Ok(()) };

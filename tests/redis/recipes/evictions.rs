@@ -3,7 +3,7 @@
 use std::thread::{self, sleep};
 use std::time::Instant;
 
-use portalock::{Lock, LockOptions, Mode, Status, Wait};
+use portalock::{Lock, LockOptions, LossReason, Mode, Status, Wait};
 
 use super::{far_from, held};
 use crate::proxy::Proxy;
@@ -47,16 +47,27 @@ fn a_silent_subscriber_makes_the_eviction_of_readers_unclear() {
     assert_eq!(error.status(), Status::Unclear, "{error}");
 }
 
-#[test]
-fn a_far_operator_evicts_a_far_holder_with_one_list_in_flight() {
+fn evict_from_afar(parameters: &str) {
     let server = Server::with(&[]);
     let proxy = far_from(&server, ms(200));
-    let holder = held(client(&proxy.url()).lock("job", options("far")));
-    let begun = Instant::now();
-    assert_eq!(client(&proxy.url()).evict("job", LONG).unwrap().holders.len(), 1);
+    let url = proxy.url() + parameters;
+    let holder = held(client(&url).lock("job", options("far")));
+    let (losses, begun) = (watch(&holder), Instant::now());
+    assert_eq!(client(&url).evict("job", LONG).unwrap().holders.len(), 1);
+    assert_eq!(losses.recv_timeout(LONG).unwrap().1.reason, LossReason::Evicted);
     assert_eq!(status(holder.check()), Status::Lost);
     let lists = server.command_counts().get("client|list").copied().unwrap_or(0);
     assert!(u128::from(lists) <= begun.elapsed().as_millis() / 200, "{lists} lists");
+}
+
+#[test]
+fn a_far_operator_evicts_a_far_holder_with_one_list_in_flight() {
+    evict_from_afar("");
+}
+
+#[test]
+fn a_far_operator_finds_a_witness_that_took_long_to_log_in() {
+    evict_from_afar("?protocol=resp2");
 }
 
 #[test]

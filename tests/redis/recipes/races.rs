@@ -9,6 +9,7 @@ use portalock::{LockOptions, Mode, Status, Wait};
 
 use super::held;
 use crate::proxy::Proxy;
+use crate::support::network::Network;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, settled};
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
@@ -108,6 +109,24 @@ fn a_holder_with_a_reservation_may_release_during_its_eviction() {
         holder.release_wait(LONG).unwrap();
         assert_eq!(evicting.join().unwrap().unwrap().holders, []);
     });
+}
+
+/// The witness times out at the holder before the news of its end arrives.
+#[test]
+fn a_holder_that_misses_the_end_of_its_witness_is_asked_again() {
+    let server = Server::with(&[]);
+    let network = Network::to(&server.tcp_url(), &[server.port()]);
+    let holder = held(client(&network.url).lock("job", patient()));
+    let is_named = AtomicBool::new(false);
+    network.silence_at(move |_, data| is_named.swap(data.contains("~witness"), Ordering::SeqCst));
+    thread::scope(|scope| {
+        let evicting = scope.spawn(|| client(&server.url()).evict("job", LONG));
+        assert!(wait_until(LONG, || network.is_silent()));
+        sleep(ms(2_500));
+        network.mend();
+        assert_eq!(evicting.join().unwrap().unwrap().holders.len(), 1);
+    });
+    assert_eq!(status(holder.check()), Status::Lost);
 }
 
 /// Neither sees the other in its first census, and they choose different slots.
