@@ -25,8 +25,6 @@ const RELIST_AFTER: Duration = Duration::from_millis(200);
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The time after which a holder without a witness is taken to be unable to open one.
 const NO_WITNESS: Duration = Duration::from_secs(3);
-/// The time after which a holder without a receipt is taken to have closed its witness just as that was ended.
-const NO_RECEIPT: Duration = Duration::from_secs(3);
 
 /// The result of [`evict`](crate::Client::evict).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,9 +70,10 @@ impl Pending {
         self.witnessed_at.is_some()
     }
 
+    /// A holder without a receipt may have closed its witness just as that was ended.
     /// A shared connection is not asked for a second one, because the request could end a later hold.
     fn owes_a_witness(&self, now: Instant) -> bool {
-        self.witnessed_at.is_none_or(|at| at + NO_RECEIPT <= now && !self.is_shared)
+        self.witnessed_at.is_none_or(|at| at + ASK_EVERY <= now && !self.is_shared)
     }
 }
 

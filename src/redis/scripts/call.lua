@@ -91,7 +91,7 @@ local function first_of_few()
   return found == waiters and lowest
 end
 
--- With `most_seats` 0 the caller is about to leave the line, and `wait` is for the waiter behind it.
+-- A caller with `most_seats` 0 and a `wait` is about to leave the line, and tells the waiter behind it.
 local head
 if most_seats == 0 then head = first(own + 1) else head = first_of_few() or first(1) end
 local ticket = head

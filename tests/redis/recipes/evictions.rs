@@ -10,6 +10,7 @@ use crate::proxy::Proxy;
 use crate::support::locks::watch;
 use crate::support::recipes::{GRACE, options};
 use crate::support::reconnect::settled;
+use crate::support::timing::is_exact;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, failure, lock, ms, status};
 
@@ -54,7 +55,9 @@ fn evict_from_afar(parameters: &str) {
     let holder = held(client(&url).lock("job", options("far")));
     let (losses, begun) = (watch(&holder), Instant::now());
     assert_eq!(client(&url).evict("job", LONG).unwrap().holders.len(), 1);
-    assert_eq!(losses.recv_timeout(LONG).unwrap().1.reason, LossReason::Evicted);
+    // On a slow machine the witness may come too late, and the operator ends the holder's connection instead.
+    let reason = losses.recv_timeout(LONG).unwrap().1.reason;
+    assert!(reason == LossReason::Evicted || !is_exact(), "{reason:?}");
     assert_eq!(status(holder.check()), Status::Lost);
     let lists = server.command_counts().get("client|list").copied().unwrap_or(0);
     assert!(u128::from(lists) <= begun.elapsed().as_millis() / 200, "{lists} lists");
