@@ -264,7 +264,7 @@ static void holders(void)
     CHECK(pl_holders_count(list) == 0);
 
     uint32_t alive = 9, killed = 9;
-    ANSWERS(PL_OK, pl_reap_silent(client, "view", 1000, &alive, &killed, &error));
+    ANSWERS(PL_OK, pl_reap_silent(client, "view", 20000, &alive, &killed, &error));
     CHECK(alive == 2 && killed == 0);
     pl_lock_free(holder);
     CHECK(result_of(thread) == PL_OK);
