@@ -153,7 +153,7 @@ impl<T: Transport> RespStream<T> {
             checks: 0,
         };
         let mut login = Commands::default();
-        let of_node = stream.role.node_questions(stream.second.is_some());
+        let of_node = stream.role.node_questions(stream.is_resp2());
         match stream.second {
             None => login.login(&current, of_node),
             Some(_) => login.login_twice(&current, of_node),
@@ -237,7 +237,7 @@ impl<T: Transport> RespStream<T> {
 
     /// Whether the next join has to be followed by [`Commands::test_echo`].
     pub(crate) fn needs_echo_test(&self) -> bool {
-        self.second.is_none() && self.echo.is_due()
+        !self.is_resp2() && self.echo.is_due()
     }
 
     /// Whether the server may still turn out to garble the health checks of a holder.

@@ -183,7 +183,7 @@ impl<T: Transport> RespStream<T> {
 
     /// Notes the usual replies to these commands, if there are some.
     fn expect_replies(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
-        if self.second.is_some() {
+        if self.is_resp2() {
             return None;
         }
         let outcome = commands.expected.outcome_of(commands.asked.len())?;
