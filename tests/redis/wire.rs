@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use portalock::{Client, ClientOptions, LockOptions, Status};
 
 use crate::support::dice::Dice;
+use crate::support::features::{Feature, has};
 use crate::support::relay::{forward, listen};
 use crate::support::timing::at_most;
 use crate::support::{Server, wait_until};
@@ -97,6 +98,7 @@ fn a_huge_message_in_pieces_costs_no_lock() {
         for (channel, followers) in [("jobs", 2), ("jobs-lock-events", 1)] {
             let receivers: u64 = server.run(&["PUBLISH", channel, &"x\r\n".repeat(1 << 19)]);
             assert!(receivers >= followers, "{channel}: {receivers}");
+            assert!(receivers == followers || !has(Feature::Resp3), "{channel}: {receivers}");
         }
         holder.release().unwrap();
         waiting.join().unwrap().unwrap();
