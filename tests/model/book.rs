@@ -55,6 +55,9 @@ const TIMING: Timing = Timing {
     non_blocking: false,
 };
 
+/// Marks the `left` of a member that leaves an entry behind.
+const WITHOUT_ID: u8 = 1;
+
 /// An input of a contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stimulus {
@@ -262,13 +265,15 @@ impl<'a> Book<'a> {
         while let Some(output) = contender.next_output() {
             let (before, after) = (Told::before(&output, phase), Told::after(&output));
             before.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
-            effects.extend(match self.effect_of(output, who, contender) {
+            let effect = match self.effect_of(output, who, contender) {
                 Some(Effect::Answer { .. }) if hold.is_silent(Time::ZERO) => None,
                 Some(Effect::Leave { keeps_seat, .. }) if hold.is_silent(Time::ZERO) => {
-                    Some(Effect::Leave { known: false, keeps_seat })
+                    effects.push(Effect::Leave { known: false, keeps_seat });
+                    Some(Effect::Command(Message::new(Kind::PublishLeft, who).count(WITHOUT_ID)))
                 }
                 effect => effect,
-            });
+            };
+            effects.extend(effect);
             after.into_iter().for_each(|input| hold::tell(hold, input, who, effects));
         }
         hold::catch_up(hold, who, effects);
@@ -382,6 +387,9 @@ impl<'a> Book<'a> {
             Kind::TurnSeen => Input::TurnSeen { waiters: n },
             Kind::Rolled => Input::Listed(Some(self.list_members(message.set()))),
             Kind::Found => Input::Found,
+            Kind::Left if message.n == WITHOUT_ID => {
+                Input::Event(Event::Left(protocol::HolderId::NOBODY))
+            }
             Kind::Left => Input::Event(Event::Left(self.case.plan(who).id)),
             Kind::Unsubscribed => Input::Unsubscribed,
             Kind::Alive => Input::Alive,

@@ -97,7 +97,9 @@ impl Rules<'_> {
                 self.leave_line(world, who);
                 self.deliver(world, who, Message::new(Kind::Unsubscribed, who));
             }
-            Kind::PublishLeft => self.publish(world, Message::new(Kind::Left, who)),
+            Kind::PublishLeft => {
+                self.publish(world, Message::new(Kind::Left, who).count(command.n))
+            }
             Kind::Look | Kind::Claim | Kind::Unreserve | Kind::StorePeriod => {
                 self.serve_entries(world, who, command);
             }

@@ -1,11 +1,13 @@
-//! A try at a crowded lock asks the holder before it joins, and its refusal stays true.
+//! The refusal of a try is true: at a crowded lock, where it asks the holder before it joins, and at a server that stalls.
 
+use std::io::Write;
 use std::thread;
 
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::proxy::Proxy;
-use crate::support::locks::sharing_client;
+use crate::support::locks::{fenced_lock, lock, sharing_client};
+use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client};
 
@@ -65,4 +67,54 @@ fn a_try_gets_a_lock_that_was_crowded_while_the_last_release_is_on_its_way() {
         });
         lock.release_wait(LONG).unwrap();
     }
+}
+
+/// Returns the URL of a relay whose connections stall in the middle of the first command with this text.
+fn stalling_at(server: &Server, text: &'static [u8]) -> String {
+    let port = listen("127.0.0.1", server.port(), move |near, far| {
+        let mut is_stalled = false;
+        forward(&far, &near, |data, to| to.write_all(data));
+        forward(&near, &far, move |data, to| {
+            let found = data.windows(text.len()).position(|window| window == text);
+            let passed = if is_stalled { 0 } else { found.unwrap_or(data.len()) };
+            is_stalled |= found.is_some();
+            to.write_all(&data[..passed])
+        });
+    });
+    format!("redis://127.0.0.1:{port}")
+}
+
+#[test]
+fn a_free_lock_is_not_locked_while_the_server_owes_its_token() {
+    let server = Server::start();
+    let client = sharing_client(&stalling_at(&server, b"job-fence"));
+    // A new connection would end at its connect timeout.
+    let other = fenced_lock(&client, "other");
+    other.acquire(Wait::For(LONG)).unwrap();
+    let error = fenced_lock(&client, "job").try_acquire().unwrap_err();
+    assert_eq!(error.status(), Status::Unresponsive, "{error}");
+}
+
+#[test]
+fn readers_are_not_refused_while_the_server_holds_back_their_ping() {
+    let server = Server::start();
+    // Readers have to ask this member, which could be a reader of portalocker.
+    let mut connection = server.connection();
+    let mut member = connection.as_pubsub();
+    member.subscribe("job").unwrap();
+    let url = stalling_at(&server, br#""message":"ping""#);
+    let shared = sharing_client(&url);
+    let first = lock(&shared, "job");
+    thread::scope(|scope| {
+        scope.spawn(|| first.acquire_mode(Mode::Shared, Wait::For(LONG)));
+        assert!(wait_until(LONG, || server.members("job") == 2));
+        let tries = [&shared, &client(&url)].map(|client| lock(client, "job")).map(|lock| {
+            scope.spawn(move || {
+                lock.acquire_mode(Mode::Shared, Wait::Once).map_err(|error| error.status())
+            })
+        });
+        let outcomes = tries.map(|thread| thread.join().unwrap());
+        first.cancel();
+        assert_eq!(outcomes, [Err(Status::Unresponsive); 2]);
+    });
 }

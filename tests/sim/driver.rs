@@ -92,7 +92,11 @@ pub trait Driver {
         let (names, now) = (self.machine(actor).settings().names.clone(), self.time(actor).instant);
         let answer =
             self.on_line(actor, line, |session| Session::call(session, &names, attempt, call, now));
-        if let Input::Stopped { stopped: Stopped::Joining | Stopped::Waiting, .. } = answer {
+        if let Input::Stopped {
+            stopped: Stopped::Joining | Stopped::Undecided | Stopped::Waiting,
+            ..
+        } = answer
+        {
             self.give_back(actor, line);
         }
         answer

@@ -19,7 +19,9 @@ use super::usage::Usage;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::hold::{self, End};
-use crate::protocol::{Audience, Input, Mode, Names, Phase, Ping, Stake, Stop, Time, wire};
+use crate::protocol::{
+    Audience, Event, HolderId, Input, Mode, Names, Phase, Ping, Stake, Stop, Time, wire,
+};
 use crate::redis::resp::{Answer, Purpose, RefusedLeave};
 use crate::redis::server::{Lane, RespStream};
 use crate::redis::transport::Transport;
@@ -29,6 +31,8 @@ use crate::redis::transport::Transport;
 pub enum Stopped {
     /// It was joining: the server had not answered yet.
     Joining,
+    /// It had joined, but a reply that decides whether it has to wait was missing: to its ping, claim, key check or token.
+    Undecided,
     /// It was waiting.
     Waiting,
     /// It held the lock.
@@ -271,13 +275,11 @@ impl ChannelState {
         ended: &mut Ended,
     ) -> Stopped {
         if let Some(at) = self.waiting.iter().position(|next| next.attempt() == attempt) {
-            let is_undecided = self.has_undecided && self.first_readers().nth(at).is_some();
-            let is_unanswered = is_undecided && self.joined(attempt).is_none()
-                || self.waiting[at].request.has_untold_place();
+            let stopped = self.state_of_waiting(at, cx.now);
             self.waiting[at].withdraw_commands(cx.stream);
             ended.extend(self.waiting.remove(at).map(|next| next.into_request()));
             self.admit_readers(cx);
-            return if is_unanswered { Stopped::Joining } else { Stopped::Waiting };
+            return stopped;
         }
         if let Some(at) = self.readers.iter().position(|reader| reader.attempt() == attempt) {
             return self.stop_reader(at, (stop, asks), cx, ended);
@@ -285,20 +287,22 @@ impl ChannelState {
         let Some(at) = self.position(attempt) else {
             return Stopped::Ended;
         };
+        let request = &self.memberships[at].request;
         let stopped = match self.memberships[at].phase() {
             Phase::Leaving | Phase::Gone => return Stopped::Ended,
-            _ if self.memberships[at].request.has_untold_place() => Stopped::Joining,
+            _ if request.has_untold_place() => Stopped::Joining,
             Phase::Joining | Phase::DrawingTicket if self.memberships[at].joins_first() => {
                 Stopped::Joining
             }
+            Phase::Held if !request.hold.is_held() => ungranted(request, cx.stream),
+            Phase::Held if stop != Stop::Release => return Stopped::Held,
+            Phase::Held if asks => Stopped::Unproven,
+            Phase::Held => Stopped::Held,
+            _ if self.memberships[at].awaits_server(cx.now) => Stopped::Undecided,
             Phase::Joining | Phase::Waiting | Phase::BackingOff | Phase::BackedOff => {
                 Stopped::Waiting
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
-            Phase::Held if !self.memberships[at].request.hold.is_held() => ungranted(cx.stream),
-            Phase::Held if stop != Stop::Release => return Stopped::Held,
-            Phase::Held if asks => Stopped::Unproven,
-            Phase::Held => Stopped::Held,
         };
         let successor = self.take_successor();
         let membership = &mut self.memberships[at];
@@ -321,6 +325,17 @@ impl ChannelState {
         stopped
     }
 
+    /// The state of a request that waits for its turn to join. An undecided reader has that of the membership that it follows.
+    fn state_of_waiting(&self, at: usize, now: Instant) -> Stopped {
+        let follows = self.has_undecided && self.first_readers().nth(at).is_some();
+        match self.memberships.back() {
+            _ if self.waiting[at].request.has_untold_place() => Stopped::Joining,
+            Some(last) if follows && last.joined().is_none() => Stopped::Joining,
+            Some(last) if follows && last.awaits_server(now) => Stopped::Undecided,
+            _ => Stopped::Waiting,
+        }
+    }
+
     fn stop_reader<T: Transport>(
         &mut self,
         at: usize,
@@ -328,20 +343,21 @@ impl ChannelState {
         cx: &mut Context<T>,
         ended: &mut Ended,
     ) -> Stopped {
-        let is_held = self.readers[at].hold.is_held();
-        if is_held && stop != Stop::Release {
+        let stopped = if !self.readers[at].hold.is_held() {
+            ungranted(&self.readers[at], cx.stream)
+        } else if stop != Stop::Release {
             return Stopped::Held;
-        }
+        } else if asks {
+            Stopped::Unproven
+        } else {
+            Stopped::Held
+        };
         let mut reader = self.readers.swap_remove(at);
         if let Some(membership) = self.memberships.back_mut() {
             membership.let_go(&mut reader, cx);
         }
         self.end_request(reader, asks, cx, ended);
-        match is_held {
-            true if asks => Stopped::Unproven,
-            true => Stopped::Held,
-            false => ungranted(cx.stream),
-        }
+        stopped
     }
 
     /// Ends a request whose membership continues: at once, or after the server's confirmation.
@@ -473,7 +489,7 @@ impl ChannelState {
             if matches!(input, Input::Ping(_)) && wire::is_return(payload) {
                 membership.meet_returned(self.readers.is_empty(), cx);
             }
-            if let Input::Event(_) = input {
+            if matches!(input, Input::Event(event) if event != Event::Left(HolderId::NOBODY)) {
                 let readers = self.waiting.iter().take_while(|next| next.wants() == Mode::Shared);
                 readers.for_each(|reader| reader.request.notify(RequestEvent::Freed));
             }
@@ -695,6 +711,12 @@ impl ChannelState {
 }
 
 /// How a request ends whose turn has come, but which was not told yet. It must not blame other members for the server's delay.
-fn ungranted<T: Transport>(stream: &RespStream<T>) -> Stopped {
-    if stream.delays_grants() { Stopped::Joining } else { Stopped::Waiting }
+fn ungranted<T: Transport>(request: &Request, stream: &RespStream<T>) -> Stopped {
+    if stream.delays_grants() {
+        Stopped::Joining
+    } else if request.hold.is_blocked() {
+        Stopped::Waiting
+    } else {
+        Stopped::Undecided
+    }
 }

@@ -298,8 +298,8 @@ impl<C: Clone> Acquire<C> {
                     self.tell_silence(cx.notices);
                 }
                 let doubts_topology = match stopped {
-                    // The server has answered. Others come first, or a new master pauses.
-                    Stopped::Waiting => false,
+                    // The server has answered the join, so it serves this lock.
+                    Stopped::Undecided | Stopped::Waiting => false,
                     Stopped::Joining if error.status() == Status::Cancelled => {
                         // On a shared connection, it may have spent that time behind another lock object.
                         let has_queued =
@@ -429,7 +429,10 @@ impl<C: Clone> Acquire<C> {
         if let Some(until) = self.pause_ends(cx.now).filter(|until| is_blocked || cx.now < *until) {
             return pause_error(until.saturating_duration_since(cx.now), cx.settings.may_be_fixed);
         }
-        let silence = (stopped == Stopped::Joining && !attempt.is_queued).then_some(silence);
+        // A timeout is true whoever has caused it. "Locked" would say that another member comes first.
+        let is_unanswered = stopped == Stopped::Joining
+            || stopped == Stopped::Undecided && self.policy.is_impatient();
+        let silence = (is_unanswered && !attempt.is_queued).then_some(silence);
         let ahead = match attempt.ahead {
             _ if self.blames_silence(cx) => Err(attempt.silence.describe()),
             Some(ahead) => Ok(ahead),

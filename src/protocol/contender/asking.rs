@@ -39,6 +39,15 @@ impl Contender {
         )
     }
 
+    /// Tells whether it waits for the server to execute its join or its ping, and no member's answer is late.
+    pub fn awaits_server(&self) -> bool {
+        match &self.stage {
+            Stage::Joining { .. } | Stage::BackingOff(Return::As(_)) => true,
+            Stage::Waiting(waiting) => waiting.late_since.is_none() && self.awaits_delivery(),
+            _ => false,
+        }
+    }
+
     /// Handles a ping that has had no answer in time.
     pub(super) fn run_out(&mut self, now: Time) {
         let Some(waiting) = self.waiting_mut() else { return };

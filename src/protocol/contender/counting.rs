@@ -9,7 +9,7 @@ use crate::protocol::message::Audience;
 use crate::protocol::probe::Probe;
 
 /// The time between two counts while nothing changes, as a multiple of `count_every`. With the usual
-/// timing it is longer than the time between two pings of the first waiter, which all others answer.
+/// timing it is longer than the time between two pings of the first waiter.
 const COUNTS_AT_REST: u32 = 75;
 
 /// The first waiter counts again after this part of the time that it has waited.
@@ -27,7 +27,7 @@ impl Contender {
     /// Returns the time of the next count. The first waiter counts less often the longer it has waited. A waiter
     /// behind it counts less often the longer no member has left. It can miss its turn only when a
     /// member leaves, and the waiters ahead watch the others. After a long time without a change,
-    /// an answer to a ping replaces a count.
+    /// a ping of a waiter ahead replaces a count, because it shows that this waiter still watches.
     pub(super) fn next_count(&self, waiting: &Waiting) -> Time {
         let first = self.first_waiters_gap(waiting);
         if self.place() == 1 {
@@ -38,7 +38,7 @@ impl Contender {
         let calm = waiting.counted_at.saturating_sub(waiting.queue_changed_at) / 2;
         match calm < rest {
             true => waiting.counted_at.saturating_add(gap.max(calm)),
-            false => waiting.counted_at.max(waiting.last_pong_at).saturating_add(gap.max(rest)),
+            false => waiting.counted_at.max(waiting.checked_at).saturating_add(gap.max(rest)),
         }
     }
 

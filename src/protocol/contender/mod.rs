@@ -175,7 +175,6 @@ impl Contender {
         let is_of_use = |answer: &Answer| !is_of_line || answer.state != State::Leaving;
         if let Some(answer) = self.answer(is_foreign).filter(is_of_use) {
             let to = ping.reply_to.clone();
-            self.waiting_mut().into_iter().for_each(|waiting| waiting.last_pong_at = now);
             self.outputs.push_back(Output::Pong { to, answer });
         }
         if is_foreign {

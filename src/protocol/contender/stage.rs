@@ -84,8 +84,6 @@ pub(super) struct Waiting {
     pub(super) counted_at: Time,
     /// The last change in the queue: a member left, or all members had answered.
     pub(super) queue_changed_at: Time,
-    /// The time of the latest answer to a ping.
-    pub(super) last_pong_at: Time,
     /// The time of the latest ping of a member ahead. Its ping checks all members, so this waiter can
     /// skip its own check.
     pub(super) checked_at: Time,
@@ -110,7 +108,6 @@ impl Waiting {
             needs_new_ping: false,
             counted_at: Time::ZERO,
             queue_changed_at: Time::ZERO,
-            last_pong_at: Time::ZERO,
             checked_at: Time::ZERO,
         }
     }

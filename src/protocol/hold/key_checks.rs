@@ -1,7 +1,7 @@
 //! How a member without a reservation respects the entries of others (section 6).
 //!
 //! The member checks the lock's keys after each join and each ping, and so finds the entry of a holder that was gone by then. A
-//! holder that was still a member either removes its entry before it publishes `left`, or leaves without that message, which
+//! holder that was still a member either removes its entry before it publishes `left`, or keeps its id out of that message, which
 //! forces another ping and check. If the server cannot tell whether an entry exists, a hold with a period fails its attempt.
 
 use super::io::KeyCheck;

@@ -229,8 +229,8 @@ impl Hold {
         self.reservation().is_some_and(Reservation::may_exist)
     }
 
-    /// Tells whether the member must send neither `left` nor a pong, because it leaves an entry behind. Others have to miss
-    /// it, and so to ping and to check the keys again.
+    /// Tells whether the member must send neither a pong nor a `left` with its id, because it leaves an entry behind. Others
+    /// have to miss it, and so to ping and to check the keys again.
     pub fn is_silent(&self, now: Time) -> bool {
         let leaves_reservation = self.rules.reserves && self.has_ended();
         let leaves_period = self.phase != Phase::Held && Some(now) < self.period_ends;

@@ -38,6 +38,14 @@ pub struct Server {
 }
 
 impl Server {
+    /// A holder is back on the lock channel before it knows the new term, and so before an entry shows it.
+    pub fn note_holders_packet(&mut self, bytes: &[u8], now: Moment) {
+        if now < self.unheld_until && String::from_utf8_lossy(bytes).contains(r#""returned":true"#)
+        {
+            self.unheld_until = 0;
+        }
+    }
+
     fn has_own_entry(&self) -> bool {
         let mut entries =
             self.node.reservations.hashes.values().flat_map(|hash| hash.fields.values());

@@ -92,6 +92,25 @@ fn a_try_to_return_does_not_confirm_a_release() {
 }
 
 #[test]
+fn a_try_that_ends_before_the_verdict_on_its_claim_is_not_refused() {
+    must_hold(Plan::draw, 1_263, |seed| seed == 1_263);
+}
+
+#[test]
+fn a_hold_that_ends_during_its_return_refuses_no_try() {
+    for only in [1_421, 3_220] {
+        must_hold(Plan::draw, only, |seed| seed == only);
+    }
+}
+
+#[test]
+fn a_waiter_notices_two_holders_in_a_row_that_leave_periods_behind() {
+    for only in [375, 941, 1_581, 1_822] {
+        must_hold(Plan::varied, only, |seed| seed == only);
+    }
+}
+
+#[test]
 fn a_holder_that_skips_a_term_keeps_the_lock_for_itself() {
     let run = |seed, slip| {
         World::run(Plan::draw(seed, Some(&[Fault::Scene(Scene::SkippedTerm)]), slip)).judge

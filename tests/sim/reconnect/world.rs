@@ -170,6 +170,9 @@ impl World {
             let distance = self.plan.hosts[conn.host].distance;
             let mut later = || now + distance + self.dice.between(least, most);
             if !socket.outbox.is_empty() {
+                if self.processes[conn.host].holds() {
+                    server.note_holders_packet(&socket.outbox, now);
+                }
                 conn.up.push(later(), Packet::Data(take(&mut socket.outbox)));
             }
             // The socket of a process that has died has no other owner.

@@ -180,6 +180,14 @@ impl Membership {
         self.wants() == Mode::Shared && !self.request.hold.is_held() && !is_blocked
     }
 
+    /// Whether the server owes the reply that decides if the acquire has to wait.
+    pub(super) fn awaits_server(&self, now: Instant) -> bool {
+        match self.phase() {
+            Phase::Held => !self.request.hold.is_held() && !self.request.hold.is_blocked(),
+            _ => self.request.is_undecided(now) || self.contender.awaits_server(),
+        }
+    }
+
     /// Whether members of other processes may come before a request that waits for this membership.
     pub(super) fn has_rivals(&self) -> bool {
         self.contender.has_rivals()

@@ -8,8 +8,8 @@ use crate::connection::session::context::Context;
 use crate::connection::session::events::RequestEvent;
 use crate::connection::session::fault::Fault;
 use crate::protocol::{
-    Answer, Asker, Audience, Event, Input, Mode, Mutant, Name, Names, Output, Phase, Ping, ReplyTo,
-    State, hold, wire,
+    Answer, Asker, Audience, Event, HolderId, Input, Mode, Mutant, Name, Names, Output, Phase,
+    Ping, ReplyTo, State, hold, wire,
 };
 use crate::redis::resp::{Commands, Members};
 use crate::redis::server::{Count, Priority};
@@ -132,7 +132,7 @@ impl Membership {
                 commands.leave(&self.channels());
                 self.clear_name(commands);
                 if known {
-                    self.say_left(commands);
+                    self.say_left(self.id(), commands);
                 }
             }
             Output::DrawTicket => commands.draw_ticket(names),
@@ -255,9 +255,9 @@ impl Membership {
 
     /// Tells the other members that this one has left. Only writers need to know when a reader leaves, because readers
     /// do not wait for each other.
-    fn say_left(&self, commands: &mut Commands) {
+    fn say_left(&self, id: HolderId, commands: &mut Commands) {
         let names = &self.owner.names;
-        let farewell = wire::write_event(Event::Left(self.contender.id()));
+        let farewell = wire::write_event(Event::Left(id));
         match self.contender.wants() {
             Mode::Exclusive => commands.say_left(names.events().into(), &farewell),
             Mode::Shared => commands.say_left(names.mode_channel(Mode::Exclusive), &farewell),
@@ -289,9 +289,7 @@ impl Membership {
         let mut channels = self.channels();
         channels.extend(self.earlier_mode.map(|mode| self.owner.names.mode_channel(mode)));
         commands.leave(&channels);
-        if !is_silent {
-            self.say_left(commands);
-        }
+        self.say_left(if is_silent { HolderId::NOBODY } else { self.id() }, commands);
         // RESP2 allows no `CLIENT SETNAME` on a connection with subscriptions. So a writer that backs off takes its seat
         // anew.
         self.clear_name(commands);

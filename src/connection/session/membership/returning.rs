@@ -4,13 +4,17 @@ use super::Membership;
 use crate::connection::session::context::Context;
 use crate::connection::session::usage::Usage;
 use crate::protocol::hold::Input;
-use crate::protocol::{MemberId, Mode, Mutant, ReplyTo, Standing, State, wire};
+use crate::protocol::{MemberId, Mode, Mutant, Phase, ReplyTo, Standing, State, wire};
 use crate::redis::server::Priority;
 use crate::redis::transport::Transport;
 
 impl Membership {
     /// Lets a holder that returns ask who else is there. Members that do not see reservations may have taken the lock.
     pub(super) fn ask_for_rivals<T: Transport>(&self, cx: &mut Context<T>) {
+        // Waiters take this ping as proof of a holder. If the hold has ended, a try in a pause would be refused for nothing.
+        if self.phase() != Phase::Held {
+            return;
+        }
         let (names, reply_to) = (&self.owner.names, ReplyTo::Token(self.contender.reply_to(0)));
         let ping = wire::write_return(names, reply_to);
         self.send(Priority::Vital, cx, |commands| match self.wants() {

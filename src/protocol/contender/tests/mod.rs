@@ -377,6 +377,26 @@ fn later_waiters_count_less_often() {
     assert_eq!(due(&third), 3 * due(&first));
 }
 
+/// Otherwise tries, or a monitor, would keep it from noticing that the holder and the first waiter have died.
+#[test]
+fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
+    let mut bench = Bench::asking(Mode::Exclusive, 2);
+    bench.pong(0, HolderId(0x50), held(Mode::Exclusive));
+    bench.pong(0, LOW, waiting(Mode::Exclusive));
+    while bench.now < Duration::from_secs(5) {
+        bench.fire_only(Timer::Count);
+        bench.on(Input::Counted { members: 3, audience: ALL });
+    }
+    let due = bench.contender.due(Timer::Count);
+    bench.now += Duration::from_secs(1);
+    let member = |id| Asker::Member { id, wants: Mode::Exclusive, shared_id: None, ticket: None };
+    for (asker, replaces) in [(Asker::Observer, false), (member(HIGH), false), (member(LOW), true)]
+    {
+        bench.on(Input::Ping(Ping { asker, ..foreign_ping() }));
+        assert_eq!(bench.contender.due(Timer::Count) > due, replaces);
+    }
+}
+
 /// Any client that may publish can send such an id. It must not put a waiter before others.
 #[test]
 fn the_id_after_the_highest_id_is_not_a_low_one() {
