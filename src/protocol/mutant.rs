@@ -64,7 +64,7 @@ pub enum Mutant {
     AnyAnswerRenews,
     /// Counts the session timeout from the arrival of the answer to a renewal.
     RenewAtArrival,
-    /// Says that it has left, although it keeps its reservation or its period.
+    /// Says with its id that it has left, although it keeps its reservation or its period.
     LeaveAloud,
     /// Passes the lock to the next hold of its connection, although a period has begun since the last look.
     PassInPeriod,

@@ -6,10 +6,10 @@ use std::thread;
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
 use crate::proxy::Proxy;
-use crate::support::locks::{fenced_lock, lock, sharing_client};
+use crate::support::locks::{lock, sharing_client};
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
-use crate::{LONG, client};
+use crate::{LONG, client, wait};
 
 fn patient_lock(client: &Client) -> Lock {
     let mut options = LockOptions::new();
@@ -84,15 +84,19 @@ fn stalling_at(server: &Server, text: &'static [u8]) -> String {
     format!("redis://127.0.0.1:{port}")
 }
 
+/// Its time ends after the unavailable timeout, and before the client gives the connection up.
+fn try_at_stall(client: &Client, mode: Mode) -> Result<(), Status> {
+    let mut options = LockOptions::new();
+    options.fail_when_locked(true).fencing(mode == Mode::Exclusive);
+    let lock = client.lock("job", options).unwrap();
+    lock.acquire_mode(mode, wait(3_000)).map_err(|error| error.status())
+}
+
 #[test]
 fn a_free_lock_is_not_locked_while_the_server_owes_its_token() {
     let server = Server::start();
-    let client = sharing_client(&stalling_at(&server, b"job-fence"));
-    // A new connection would end at its connect timeout.
-    let other = fenced_lock(&client, "other");
-    other.acquire(Wait::For(LONG)).unwrap();
-    let error = fenced_lock(&client, "job").try_acquire().unwrap_err();
-    assert_eq!(error.status(), Status::Unresponsive, "{error}");
+    let client = client(&stalling_at(&server, b"job-fence"));
+    assert_eq!(try_at_stall(&client, Mode::Exclusive), Err(Status::Unresponsive));
 }
 
 #[test]
@@ -108,12 +112,7 @@ fn readers_are_not_refused_while_the_server_holds_back_their_ping() {
     thread::scope(|scope| {
         scope.spawn(|| first.acquire_mode(Mode::Shared, Wait::For(LONG)));
         assert!(wait_until(LONG, || server.members("job") == 2));
-        let tries = [&shared, &client(&url)].map(|client| lock(client, "job")).map(|lock| {
-            scope.spawn(move || {
-                lock.acquire_mode(Mode::Shared, Wait::Once).map_err(|error| error.status())
-            })
-        });
-        let outcomes = tries.map(|thread| thread.join().unwrap());
+        let outcomes = [&shared, &client(&url)].map(|client| try_at_stall(client, Mode::Shared));
         first.cancel();
         assert_eq!(outcomes, [Err(Status::Unresponsive); 2]);
     });

@@ -39,13 +39,17 @@ impl Contender {
         )
     }
 
-    /// Tells whether it waits for the server to execute its join or its ping, and no member's answer is late.
-    pub fn awaits_server(&self) -> bool {
-        match &self.stage {
+    /// Tells whether the server, and no member, has kept it from learning its place. A healthy server that is far away needs
+    /// a few round trips, so that is not blamed before `unavailable` has passed.
+    pub fn awaits_server(&self, now: Time) -> bool {
+        let owes_reply = match &self.stage {
             Stage::Joining { .. } | Stage::BackingOff(Return::As(_)) => true,
-            Stage::Waiting(waiting) => waiting.late_since.is_none() && self.awaits_delivery(),
+            Stage::Waiting(waiting) => {
+                self.awaits_delivery() && waiting.late_since.is_none() && !self.is_scanning()
+            }
             _ => false,
-        }
+        };
+        owes_reply && now.saturating_sub(self.begun_at) >= self.timing.unavailable
     }
 
     /// Handles a ping that has had no answer in time.

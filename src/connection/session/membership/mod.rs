@@ -184,7 +184,7 @@ impl Membership {
     pub(super) fn awaits_server(&self, now: Instant) -> bool {
         match self.phase() {
             Phase::Held => !self.request.hold.is_held() && !self.request.hold.is_blocked(),
-            _ => self.request.is_undecided(now) || self.contender.awaits_server(),
+            _ => self.request.is_undecided(now) || self.contender.awaits_server(self.time(now)),
         }
     }
 

@@ -377,6 +377,19 @@ fn later_waiters_count_less_often() {
     assert_eq!(due(&third), 3 * due(&first));
 }
 
+#[test]
+fn the_server_is_blamed_for_a_late_ping_but_not_for_a_silent_member() {
+    let mut stalled = Bench::new(Mode::Exclusive);
+    stalled.on(joined(2, 0));
+    assert!(!stalled.contender.awaits_server(TIMING.unavailable / 2));
+    assert!(stalled.contender.awaits_server(TIMING.unavailable));
+    for timer in [Timer::AskAgain, Timer::ReapScan] {
+        let mut bench = Bench::asking(Mode::Exclusive, 1);
+        bench.fire_only(timer);
+        assert!(!bench.contender.awaits_server(TIMING.unavailable), "{timer:?}");
+    }
+}
+
 /// Otherwise tries, or a monitor, would keep it from noticing that the holder and the first waiter have died.
 #[test]
 fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
