@@ -479,7 +479,13 @@ impl<C: Clone> Acquire<C> {
         cx: &mut Context<'_>,
     ) -> Next {
         if let Some(Remedy::OtherLogin) = remedy {
-            return Next::Retry(cx.now);
+            return match error.status() {
+                // Another acquire has changed the login. If the time is up, this error is the reason.
+                Status::Locked | Status::Timeout | Status::Unresponsive => {
+                    self.policy.postpone(error, cx.now)
+                }
+                _ => Next::Retry(cx.now),
+            };
         }
         // Its own reservation may be in its way, or in that of the member that comes first. Then nobody would run the job.
         if error.status() == Status::Locked
