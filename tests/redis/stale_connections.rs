@@ -81,8 +81,9 @@ fn questions_get_past_forgotten_connections() {
 
 #[test]
 fn a_stalled_server_costs_one_connection() {
-    for is_shared in [false, true] {
-        let server = Server::start();
+    for (server, is_shared) in
+        [(Server::start(), false), (Server::start(), true), (Server::without_resp3(&[]), true)]
+    {
         let (proxy, each) = (Proxy::before(server.port()), server.connections_per_member());
         let locks = used_locks(&proxy, is_shared);
         let before = proxy.connections();

@@ -62,8 +62,12 @@ impl Connection {
         let added = self.begin_reuse(&mut core).and_then(|reused_at| {
             core.session.add(membership, now, Instant::now).map(|()| reused_at)
         });
-        self.write_or_pass(&mut core, now);
+        let has_written = self.write_or_pass(&mut core, now);
         if let Ok(Some(reused_at)) = added {
+            // With RESP2 the server owes no reply until the write, so there would be no silence to doubt.
+            if !has_written {
+                core.session.write(now);
+            }
             core.begin_doubt(reused_at, now);
         }
         if added.is_err() || !core.session.is_open() {
