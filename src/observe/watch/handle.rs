@@ -172,6 +172,10 @@ impl WatchThread {
         pool.follow_master()?;
         let address = blocking.address().clone();
         let mut watcher = Watcher::begin(blocking, &self.names, id)?;
+        // The first answer may have been lost with the last connection, so the members get their time again.
+        if lock(&self.shared.view).latest.is_none() {
+            self.belief.borrow_mut().until = None;
+        }
         while !self.is_closed() {
             let news = watcher.step()?;
             // A former master goes on answering, and has no members.
