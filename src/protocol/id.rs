@@ -19,6 +19,8 @@ pub struct HolderId(pub u128);
 impl HolderId {
     /// The id in the `left` of a member that must stay in the others' rosters. No member has it, and it is ahead of all. So
     /// the event only makes waiters count or ping sooner, also those of earlier releases.
+    ///
+    /// cbindgen:ignore
     pub const NOBODY: Self = Self(0);
 
     /// Returns the earliest id after `other` that keeps the second half of this id.
