@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use portalock::Result;
 use portalock::simulation::{
-    Action, AttemptId, Call, Input, Job, Join, Machine, Notice, Now, Session, Stopped,
+    Action, AttemptId, Call, Input, Job, Join, Machine, Notice, Now, Session,
 };
 
 use crate::net::Plug;
@@ -92,10 +92,8 @@ pub trait Driver {
         let (names, now) = (self.machine(actor).settings().names.clone(), self.time(actor).instant);
         let answer =
             self.on_line(actor, line, |session| Session::call(session, &names, attempt, call, now));
-        if let Input::Stopped {
-            stopped: Stopped::Joining | Stopped::Undecided | Stopped::Waiting,
-            ..
-        } = answer
+        if let Input::Stopped { stopped, .. } = answer
+            && stopped.was_pending()
         {
             self.give_back(actor, line);
         }

@@ -43,6 +43,13 @@ pub enum Stopped {
     Ended,
 }
 
+impl Stopped {
+    /// Whether the stop has ended the attempt before its grant. Its connection can then be used again.
+    pub fn was_pending(self) -> bool {
+        matches!(self, Self::Joining | Self::Undecided | Self::Waiting)
+    }
+}
+
 /// One lock on one connection.
 pub(super) struct ChannelState {
     names: Arc<Names>,

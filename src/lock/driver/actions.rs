@@ -115,7 +115,7 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
             let silence = connection.no_answer();
             let stopped = connection.stop(names, attempt, stop);
             let holder = describe_holder(names.channel(), connection.address());
-            if let Stopped::Joining | Stopped::Undecided | Stopped::Waiting = stopped {
+            if stopped.was_pending() {
                 core.pool.give_back(connection);
             }
             return Input::Stopped { stopped, silence, holder };
