@@ -139,7 +139,7 @@ fn gate_of_waiter(sent: &[u8]) -> Gate {
 }
 
 /// The commands that the server runs from now on, one a line.
-fn monitor(server: &Server) -> impl Iterator<Item = String> + use<> {
+pub fn monitor(server: &Server) -> impl Iterator<Item = String> + use<> {
     let mut stream = UnixStream::connect(server.socket()).unwrap();
     stream.set_read_timeout(Some(LONG)).unwrap();
     stream.write_all(b"MONITOR\r\n").unwrap();
