@@ -19,7 +19,7 @@ fn asker_of_all(line: &str) -> Option<String> {
     let payload = payload.trim_matches('"').replace('\\', "");
     let ping: serde_json::Value = serde_json::from_str(&payload).ok()?;
     let asks_all = ping["message"] == "ping" && ping["answer"].is_null();
-    asks_all.then(|| ping["holder_id"].to_string())
+    asks_all.then(|| ping["holder_id"].as_str().unwrap().to_owned())
 }
 
 #[test]
