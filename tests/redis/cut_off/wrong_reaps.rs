@@ -91,7 +91,8 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
             return;
         }
         let mut visit = visit.lock().unwrap();
-        if direction == Direction::ToServer && !text.contains("PUBLISH") {
+        // The last count can arrive in one piece with the release, which publishes too.
+        if direction == Direction::ToServer && !text.contains(r#""message":"ping""#) {
             if visit.is_none() {
                 // With RESP2, the join is not sent before the last replies of the previous visit are there.
                 visitor.flush(LONG).unwrap();
@@ -110,7 +111,8 @@ fn a_shared_connection_that_comes_and_goes_is_not_reaped() {
     let scanner = client(&scanning.url);
     holder.stops_before(GRACE, || granted(&lock(&scanner, "hot")));
     if has(Feature::ClientListById) && has(Feature::Resp3) {
-        assert!(visits.load(SeqCst) >= 2, "the visitor was not there at both lists");
+        let has_come_twice = wait_until(LONG, || visits.load(SeqCst) >= 2);
+        assert!(has_come_twice, "the visitor was not there at both lists");
     }
     own.release_wait(LONG).unwrap();
     assert_eq!(scanner.stats().unwrap().reaps, 1);
