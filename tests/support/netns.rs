@@ -11,6 +11,7 @@ const PREFIX: &str = "portalock-test";
 /// The namespaces have no other connection. So every pair can have the same addresses.
 const NEAR: &str = "10.213.7.1";
 const FAR: &str = "10.213.7.2";
+const NEAR_MAC: &str = "02:00:00:00:00:01";
 
 /// The two ends. Dropping the value removes them.
 pub struct Cable {
@@ -37,7 +38,7 @@ impl Cable {
         let mut cable = Self { near: name("near"), far: name("far"), by_filter: false };
         run(&["ip", "netns", "add", &cable.near])?;
         run(&["ip", "netns", "add", &cable.far])?;
-        let link = "link add eth0 type veth peer name eth0 netns";
+        let link = format!("link add eth0 address {NEAR_MAC} type veth peer name eth0 netns");
         run(&words(&["ip", "-n", &cable.near], &format!("{link} {}", cable.far)))?;
         for (end, address) in [(&cable.near, NEAR), (&cable.far, FAR)] {
             let ip = ["ip", "-n", end];
@@ -47,6 +48,9 @@ impl Cable {
             run(&words(&ip, "link set lo up"))?;
             run(&words(&ip, "link set eth0 up"))?;
         }
+        // Otherwise ARP fails while the near end is switched off, and the far end gets "no route".
+        let neighbour = format!("neigh replace {NEAR} lladdr {NEAR_MAC} dev eth0");
+        run(&words(&["ip", "-n", &cable.far], &neighbour))?;
         cable.by_filter = cable.filter("add table inet cut").is_ok();
         Ok(cable)
     }
