@@ -174,7 +174,7 @@ cmd_cousins() {
     [ $# != 0 ] || mapfile -t names < <(cousin_list | sed 's/ .*//')
     count_steps
     choose_optimised_build
-    need_redis && need_peers || exit
+    need_for_tests || exit
     for name in "${names[@]}"; do
         prepare "installation of $name" need_cousin "$name" || continue
         if [[ $name = *-threads ]] && [ "$(nproc)" -lt 8 ]; then

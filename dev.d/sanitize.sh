@@ -110,11 +110,9 @@ cmd_sanitize() {
     *) die "no such thing to sanitize with: $what" ;;
     esac
     count_steps
-    prepare "tools that the tests need" need_for_sanitize
+    prepare "tools that the tests need" need_for_tests
     for one in asan tsan valgrind miri; do
         [[ $what != all && $what != "$one" ]] || "sanitize_$one"
     done
     exit 0
 }
-
-need_for_sanitize() { need clang clang && need_redis; }
