@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# `./dev cousins`: runs the tests that need a server on other servers. Installs nothing outside target/cousins.
+# `./dev cousins`: runs the tests that need a server on other servers. It installs them in target/cousins.
 
 COUSINS=$TARGET/cousins
 
