@@ -136,6 +136,21 @@ fn parked_jobs_mislead_no_middleware_and_hold_up_no_other_jobs() {
 }
 
 #[test]
+fn a_postponed_job_is_stored_as_fetched_and_leaves_nothing_to_the_next() {
+    passes("test_job_middleware.rb");
+}
+
+#[test]
+fn interrupted_and_retried_jobs_keep_their_turns() {
+    passes("test_job_turns.rb");
+}
+
+#[test]
+fn a_rails_application_loses_no_update() {
+    passes("test_job_records.rb");
+}
+
+#[test]
 fn limits_of_jobs_are_checked_and_work_in_the_tests_of_an_application() {
     passes("test_job_limits.rb");
 }

@@ -26,6 +26,17 @@ class ForkTest < PortalockTest
     reader.close
   end
 
+  def test_a_daemon_is_warned_of_the_locks_that_it_drops
+    io = ruby(<<~RUBY, server.url, lock_name)
+      client = Portalock::Client.new(ARGV[0])
+      $locks = [client.lock(ARGV[1]).acquire, client.lock("free")]
+      Process.daemon(true, false)
+    RUBY
+    assert_equal [lock_name], io.read.scan(/Process.daemon drops the held lock "(.*?)"/).flatten
+  ensure
+    io&.close
+  end
+
   # Runs all finalizers, but not the exit handlers of minitest.
   def exit_for_good
     ObjectSpace.garbage_collect

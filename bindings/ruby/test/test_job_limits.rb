@@ -57,7 +57,8 @@ class JobLimitsTest < PortalockTest
 
   def test_a_wrong_option_is_refused_when_the_class_loads
     wrong = [{ duration: 5 }, { key: Object.new }, { group: Object.new }, { to: 0 }, { to: "2" },
-             { session_timeout: "long" }, { timeout: -1 }, { permits: 2 }, { take: 2 }, { to: 2, shared: true }]
+             { session_timeout: "long" }, { timeout: -1 }, { permits: 2 }, { take: 2 }, { to: 2, shared: true },
+             { on_overrun: :kill }]
     wrong.each do |options|
       assert_raises(ArgumentError, options.inspect) { active(:test, **options) }
       assert_raises(ArgumentError, options.inspect) { plain(**options) }
@@ -170,6 +171,48 @@ class JobLimitsTest < PortalockTest
     job = active(:test, key: :global)
     assert_equal ["#{job}(global)"], Portalock::JobLimit.places(job.portalock_job_limits, job.new, []).map(&:name)
     assert_includes @log.string, "key: :global is a constant"
+  end
+
+  def test_a_key_that_is_nil_gets_one_warning
+    [nil, [7, nil], { id: nil }, [7, ""]].each do |value|
+      job = active(:test, key: ->(*) { value })
+      2.times { job.perform_now(3) }
+    end
+    active(:test).perform_now(3)
+    assert_equal 3, @log.string.scan("the key is nil").size
+  end
+
+  def overrunning(on_overrun, hold_at_most: 0.2, **limit, &work)
+    active(:test, hold_at_most:, on_overrun:, **limit).tap { |job| job.define_method(:perform, &work) }
+  end
+
+  def test_an_overrun_fails_a_finished_job_unless_it_is_accepted
+    work = proc { sleep 0.01 while portalock.held? }
+    [1, 3].each do |to|
+      assert_raises(Portalock::Lost) { overrunning(:retry, to:, &work).perform_now }
+      overrunning(:accept, to:, &work).perform_now
+    end
+    assert_equal 2, @log.string.scan("counts as done").size
+  end
+
+  def test_an_accepted_overrun_hides_no_other_loss_and_no_error
+    operator = client
+    evicted = overrunning(:accept, hold_at_most: 600, group: "hold_at_most") { operator.evict(portalock.name) }
+    assert_raises(Portalock::Lost) { evicted.perform_now }
+    inner = overrunning(:accept) { Portalock.synchronize("inner", hold_at_most: 0.2) { sleep 0.01 while _1.held? } }
+    assert_raises(Portalock::Lost) { inner.perform_now }
+  end
+
+  def test_an_interrupt_passes_the_rescue_of_the_job_and_a_job_that_runs_inside_it
+    inner = overrunning(:interrupt, hold_at_most: 600) { sleep }
+    outer = overrunning(:interrupt) do
+      inner.perform_now
+    rescue StandardError
+      Pages.done << :rescued
+    end
+    error = assert_raises(Portalock::Lost) { outer.perform_now }
+    assert_equal [Portalock::Overrun, []], [error.cause.class, Pages.done]
+    assert_equal :done, overrunning(:interrupt, hold_at_most: 600) { :done }.perform_now
   end
 
   def test_only_a_further_limit_that_renames_a_lock_gets_a_warning

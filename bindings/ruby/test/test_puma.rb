@@ -50,5 +50,6 @@ class PumaTest < PortalockTest
     assert_equal 2, workers.uniq.size
     assert_equal ["false"], took_over.uniq
     assert_equal [@puma], client.holders("master", timeout: LONG).select(&:held?).map(&:pid)
+    refute_includes File.read("#{@dir}/log"), "@portalock"
   end
 end

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "active_support"
+require_relative "jobs/job_records"
 require_relative "jobs/job_run"
 require_relative "sidekiq" if defined?(Sidekiq::Worker)
 
@@ -32,12 +33,29 @@ module Portalock
     # @return [Lock, nil] the lock or permit under which the job runs
     attr_reader :portalock
 
+    # +retry_on+ and continuations call this while they handle an error. A job that calls it without one makes room for
+    # others, and would starve them if it kept its turn.
+    # @api private
+    def retry_job(...)
+      error = $! # rubocop:disable Style/SpecialGlobalVars
+      @portalock_execution&.retrying(error) if error
+      super
+    end
+
     private
 
+    # Only jobs from a queue come this way, so the records of +perform_now+ stay as its caller has them.
+    def deserialize_arguments(serialized)
+      super.tap { |made| @portalock_records = JobRecords.new(serialized, made) if portalock_job_limits.any? }
+    end
+
     def perform_within_portalock_limit
+      @portalock_execution = ActiveJobExecution.new(self)
       places = JobLimit.places(portalock_job_limits, self, arguments)
-      JobRun.new(ActiveJobExecution.new(self), places).run do |lock|
+      JobRun.new(@portalock_execution, places).run do |lock|
         @portalock = lock
+        # With more places, other jobs write at any time, and a reload would not help.
+        @portalock_records&.reload(arguments) if places.any? { |place| place.to == 1 }
         yield
       end
     end
@@ -50,6 +68,7 @@ module Portalock
       @job = job
       # A new job of Active Job would forget how often Sidekiq has tried this one.
       @sidekiq = SidekiqExecution.wrapping(job.job_id) if defined?(SidekiqExecution)
+      @interrupted = false
     end
 
     def id = @job.job_id
@@ -67,6 +86,16 @@ module Portalock
     end
 
     def tested? = adapter?("Test") || (adapter?("Sidekiq") && JobTests.sidekiq?)
+
+    def started_before? = (!awaited? && @job.executions > 1) || @sidekiq&.started_before?
+
+    def interrupted?(error) = @interrupted || @sidekiq&.interrupted?(error)
+
+    # Records that Active Job enqueues the job again after this error.
+    def retrying(error)
+      @interrupted = defined?(::ActiveJob::Continuation) && error.is_a?(::ActiveJob::Continuation::Interrupt)
+      parking&.expect_heir(at_once: @interrupted && @job.queue_adapter.stopping?)
+    end
 
     def put_off(seconds) = @sidekiq ? @sidekiq.put_off(seconds) : enqueue(seconds)
 

@@ -10,12 +10,18 @@ module Portalock
     attr_accessor :lock_options
     # @return [#instrumenter, nil] where to report waits, holds and losses. In Rails, ActiveSupport::Notifications
     attr_accessor :notifications
+    # Subclasses count too, so Object stands for all. A worker reads this when it starts.
+    # @return [Array<Class, String>] the server middleware of Sidekiq that sees a normal return from a postponed job.
+    #   Any other runs only its +ensure+ clauses
+    attr_accessor :returning_middleware
     attr_writer :url
 
     def initialize
       @url = @notifications = nil
       @client_options = {}
       @lock_options = {}
+      @returning_middleware = %w[Sentry::Sidekiq::SentryContextServerMiddleware
+                                 PrometheusExporter::Instrumentation::Sidekiq]
     end
 
     # @return [String] unless it is set: PORTALOCK_URL, then REDIS_URL, then the default port of this host
@@ -65,7 +71,7 @@ module Portalock
     def synchronize(name, permits: nil, **options, &block)
       raise ArgumentError, "Portalock.synchronize needs a block" unless block
 
-      options = lock_options.merge(options)
+      options = @configuration.lock_options.merge(options)
       use(permits ? client.semaphore(name, permits, **options).permit : client.lock(name, **options), &block)
     end
 
@@ -79,7 +85,7 @@ module Portalock
     end
 
     # @api private
-    def lock_options = @configuration.lock_options
+    attr_reader :configuration
 
     # {Client#locked?} of the default client.
     def locked?(name, timeout: 1) = client.locked?(name, timeout:)

@@ -76,6 +76,8 @@ module Portalock
       turn.tap(&:exact!)
     end
 
+    def waive_period(owner) = @turn.then { |turn| turn.waive_period if turn&.of?(owner) }
+
     # @return [Boolean] whether the caller has competed for the lock, and another thread has the turn
     def passed?
       owner = Turn.owner

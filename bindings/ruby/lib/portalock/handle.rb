@@ -10,6 +10,7 @@ module Portalock
     def initialize(pointer, free, name = nil, &freed)
       @pointer = @unfreed = pointer
       @free = free
+      @name = name
       @freed = freed
       @pid = Process.pid
       @closing = Mutex.new
@@ -57,6 +58,9 @@ module Portalock
     def inherited?
       forked? && !closed?
     end
+
+    # @return [String, nil] the name, if this is a lock that this process holds
+    def held_name = (@name if @name && Native.pl_lock_is_held(pointer_or_null))
 
     def closed?
       @pointer.nil?

@@ -8,14 +8,17 @@ module Portalock
   # How many jobs with the same key may run at a time, and what the others do. Active Job and Sidekiq share it.
   class JobLimit
     CONFLICTS = %i[enqueue wait discard].freeze
+    OVERRUNS = %i[retry accept interrupt].freeze
+    NIL_KEY = "the key is nil, or has a nil part, so unrelated jobs may share one limit. A key is computed before " \
+              "the job's callbacks run: take it from the arguments. If nil is intended, use to_s"
     SYMBOL_KEY = "key: %s is a constant, so all jobs share one limit. Write it as a string, or use a proc such as " \
                  "->(id) { id } for a limit per argument"
     NO_GROUP = "a further limit without group: renames the previous limit's lock, so workers with and without it " \
                "do not limit each other. Give each limit that you add a group: of its own"
-    private_constant :CONFLICTS, :SYMBOL_KEY, :NO_GROUP
+    private_constant :CONFLICTS, :OVERRUNS, :NIL_KEY, :SYMBOL_KEY, :NO_GROUP
 
     # @api private
-    attr_reader :key, :group, :on_conflict, :delay, :options
+    attr_reader :key, :group, :on_conflict, :on_overrun, :delay, :options
 
     # Returns the limits of a class that declares one more. It replaces the inherited one of the same group.
     # @api private
@@ -25,11 +28,8 @@ module Portalock
       inherited.reject { |other| other.group == limit.group } + own + [limit]
     end
 
-    def self.warn_of(job_class, text)
-      line = "portalock_limit in #{job_class}: #{text}"
-      Log.write(:warn, line, line)
-    end
-    private_class_method :warn_of
+    # @api private
+    def self.warn_of(job_class, text) = "portalock_limit in #{job_class}: #{text}".then { |line| Log.once(line, line) }
 
     # Returns what a job needs. Limits without a group get different names, or an account 7 would exclude a user 7. The
     # last one has the name of the class.
@@ -47,18 +47,22 @@ module Portalock
     # @param group [String, Proc, nil] classes with the same group share their limits. The default is the name of the
     #   class
     # @param on_conflict [Symbol] +:enqueue+ the job again, +:wait+ in its thread, or +:discard+ it
+    # @param on_overrun [Symbol] for a job that exceeds +hold_at_most+: +:retry+ it after its end, +:accept+ it as done
+    #   if it finishes, or +:interrupt+ it with {Overrun} and retry it
     # @param delay [Numeric] after how many seconds a job is due that is enqueued again and not parked, plus up to a
     #   quarter
     # @param options [Hash] those of {Client#lock}. After the +timeout+, a job that waits is enqueued again
     # @raise [ArgumentError]
-    def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, delay: 5, **options)
+    def initialize(to: 1, key: nil, group: nil, on_conflict: :enqueue, on_overrun: :retry, delay: 5, **options)
       raise ArgumentError, "on_conflict must be one of #{CONFLICTS}" unless CONFLICTS.include?(on_conflict)
+      raise ArgumentError, "on_overrun must be one of #{OVERRUNS}" unless OVERRUNS.include?(on_overrun)
       raise ArgumentError, "delay must be above 0" unless delay.to_f.positive?
 
       @to = to
       @key = key
       @group = group
       @on_conflict = on_conflict
+      @on_overrun = on_overrun
       @delay = delay.to_f
       @options = options
       check
@@ -67,11 +71,18 @@ module Portalock
     # @return [JobPlace] what this job needs
     # @api private
     def place_for(job, arguments, suffix = nil)
-      to, key, group = [@to, @key, @group].map { |it| it.is_a?(Proc) ? job.instance_exec(*arguments, &it) : it }
+      to, key, group = [@to, @key, @group].map { |it| evaluate(it, job, arguments) }
+      JobLimit.warn_of(job.class, NIL_KEY) if @key.is_a?(Proc) && JobKey.incomplete?(key)
       JobPlace.new(self, JobKey.lock_name("#{name_of(group) || job.class.name}#{suffix}", key), number_of(to))
     end
 
+    # @return [Object] the key of a job with these arguments
+    # @api private
+    def key_for(job, arguments) = evaluate(@key, job, arguments)
+
     private
+
+    def evaluate(option, job, arguments) = option.is_a?(Proc) ? job.instance_exec(*arguments, &option) : option
 
     def check
       number_of(@to) unless @to.is_a?(Proc)

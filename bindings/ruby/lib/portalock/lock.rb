@@ -315,6 +315,10 @@ module Portalock
       "#<#{self.class} #{@name.inspect} #{state}>"
     end
 
+    # Lets the end of the caller's block give the period of +hold_at_least+ back.
+    # @api private
+    def waive_period = @inbox.gate.waive_period(Turn.owner)
+
     # @api private
     def begin_term = (@inbox.term = Term.new(self))
 
@@ -433,8 +437,11 @@ module Portalock
       @inbox.settle
       left = @inbox.gate.enter(turn, timeout, patient: !@settings[:fail_when_locked])
       start(attempt, pointer, mode, left)
-      return if attempt.granted?
+      await_grant(attempt) unless attempt.granted?
+      Records.granted(@name)
+    end
 
+    def await_grant(attempt)
       @client.start_pump # Again, because it may have been killed meanwhile.
       error = attempt.wait
       raise error if error
@@ -484,7 +491,7 @@ module Portalock
     def release_failure(turn)
       pointer = @handle.pointer
       outcome = @inbox.gate.release(turn.owner, own: true) do
-        @inbox.releaser.start(pointer, Native.pl_lock_latest_hold(pointer), unused: !turn.used?)
+        @inbox.releaser.start(pointer, Native.pl_lock_latest_hold(pointer), unused: !turn.keeps_period?)
       end
       return outcome unless outcome.is_a?(Release)
 

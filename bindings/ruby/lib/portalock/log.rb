@@ -44,6 +44,7 @@ module Portalock
     @mutex = Mutex.new
     @sink = StandardErrorLog.new(ENV.fetch("PORTALOCK_LOG", ""))
     @thread = nil
+    @warned = {}
     # The process of each open client, because a forked child inherits this.
     @clients = {}.compare_by_identity
 
@@ -76,6 +77,13 @@ module Portalock
         nil # There is no other place to report that the logger has failed.
       end
 
+      # Warns of a mistake in the program, which would repeat with each request or job.
+      # @param kind [Object] only the first warning of each kind is written
+      def once(kind, line)
+        own = Object.new
+        write(:warn, line, kind) if (@warned[kind] ||= own).equal?(own)
+      end
+
       private
 
       def needed? = @clients.value?(Process.pid)
@@ -93,11 +101,7 @@ module Portalock
       # The library never closes the descriptor. The thread inherits the mask of its caller, so no Wake comes early.
       def spawn(descriptor)
         ready = IO.for_fd(descriptor, autoclose: false)
-        thread = Thread.new { Thread.handle_interrupt(Wake => :never, Object => :immediate) { run(ready) } }
-        thread.name = "portalock log"
-        # Otherwise Puma warns of this thread before it forks.
-        thread.thread_variable_set(:fork_safe, true)
-        thread
+        Background.start("log") { Thread.handle_interrupt(Wake => :never, Object => :immediate) { run(ready) } }
       end
 
       def run(ready)

@@ -88,7 +88,7 @@ module Portalock
     end
 
     def spawn
-      Thread.new { run }.name = "portalock events"
+      Background.start("events") { run }
     rescue ThreadError
       @running = false
       raise
@@ -199,9 +199,7 @@ module Portalock
     private
 
     def spawn(queue)
-      thread = Thread.new { Thread.handle_interrupt(Object => :immediate) { run(queue) } }
-      thread.name = "portalock callbacks"
-      thread
+      Background.start("callbacks") { Thread.handle_interrupt(Object => :immediate) { run(queue) } }
     end
 
     def run(queue)

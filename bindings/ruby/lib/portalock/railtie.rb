@@ -9,6 +9,7 @@ module Portalock
       Portalock.configure { |config| config.notifications ||= ActiveSupport::Notifications }
       require_relative "active_job"
       require_relative "sidekiq" if defined?(::Sidekiq::Worker)
+      ActiveSupport.on_load(:active_support_test_case) { parallelize_setup { JobTests.parallel! } }
     end
   end
 end

@@ -4,6 +4,7 @@ require "sidekiq"
 require_relative "jobs/backlog"
 require_relative "jobs/chain_exit"
 require_relative "jobs/job_run"
+require_relative "jobs/key_check"
 require_relative "jobs/parking"
 require_relative "jobs/reparking"
 
@@ -26,6 +27,7 @@ module Portalock
       # @api private
       def within_portalock_limits(execution, arguments)
         places = JobLimit.places(portalock_job_limits, self, arguments)
+        @portalock_key_check = (KeyCheck.new(self, arguments, places) unless execution.awaited?)
         result = nil
         JobRun.new(execution, places).run do |lock|
           self.portalock = lock
@@ -35,10 +37,13 @@ module Portalock
       end
     end
 
-    # Applies the limits where no middleware runs: in +perform_inline+, and in Sidekiq's test modes.
+    # Applies the limits where no middleware runs: in +perform_inline+, and in Sidekiq's test modes. Otherwise it is the
+    # only place that sees the arguments after all middleware.
     # @api private
     module Inline
       ruby2_keywords def perform(*arguments)
+        @portalock_key_check&.verify(arguments)
+        @portalock_key_check = nil
         return super if portalock || !(jid || JobTests.sidekiq? || JobTests.named?)
 
         begin
@@ -76,18 +81,24 @@ module Portalock
     # @return [SidekiqExecution, nil] the one of this thread, if it runs the job of Active Job with this id
     def self.wrapping(job_id) = Thread.current[:portalock_sidekiq]&.then { |own| own if own.wraps?(job_id) }
 
+    # @return [String, nil] the id of the job of Active Job in this payload
+    def self.wrapped_id(payload) = payload["args"]&.first.then { |data| data["job_id"] if data.is_a?(Hash) }
+
     def initialize(job, payload: nil, queue: nil, arguments: nil)
       @job = job
       @payload = payload
       @queue = queue
       @arguments = arguments
+      @delivery = Delivery.of(job)&.claim
+      # Middleware may have decrypted the arguments, and will do that again. Sidekiq's retries store the same.
+      @fetched = @delivery&.payload || payload
     end
 
     def id = (@id ||= @job.jid || SecureRandom.hex(12))
 
     def title = @job.class.name
 
-    def parking = (@parking ||= Parking.new(@payload, queue) if @payload && !tested?)
+    def parking = (@parking ||= Parking.new(@fetched, queue, @payload) if @payload && !tested?)
 
     def awaited? = !@payload
 
@@ -95,16 +106,27 @@ module Portalock
 
     def tested? = JobTests.sidekiq?
 
-    def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
+    def started_before? = parking&.started_before?
+
+    def interrupted?(error) = Parking.interruption?(error)
+
+    def wraps?(job_id) = !job_id.nil? && SidekiqExecution.wrapped_id(@payload) == job_id
 
     # The payload keeps its id and its count of retries.
     def put_off(seconds)
       return @job.class.perform_in(seconds, *@arguments) unless @payload
 
-      ::Sidekiq::Client.push(@payload.merge("queue" => queue, "at" => Time.now.to_f + seconds))
+      payload = @fetched.merge("queue" => queue)
+      due = Time.now.to_f + seconds
+      return ::Sidekiq::Client.push(payload.merge("at" => due)) if tested?
+
+      # As for a retry, client middleware runs only when the job is due. Now it would take the job for its own child,
+      # and add it to its batch again.
+      ::Sidekiq.redis { |redis| redis.zadd("schedule", due.to_s, ::Sidekiq.dump_json(payload)) }
+      true
     end
 
-    def exit_unfinished = @payload && ChainExit.take(@job)
+    def exit_unfinished = @delivery&.postpone
 
     # Sidekiq has no callback for that.
     def discarded(_error) = nil
@@ -146,6 +168,10 @@ Sidekiq.configure_server do |config|
   config.client_middleware { |chain| chain.prepend(Portalock::Reparking) }
   config.on(:startup) do
     Portalock::ChainExit.install(config)
+    # A job whose class is gone fails before all middleware.
+    config.error_handlers << lambda do |_error, context, _config = nil|
+      context[:job].then { |job| Portalock::Parking.abandon(job, job["queue"]) if job.is_a?(Hash) }
+    end
     Portalock::ParkingWatch.start
   end
   config.on(:shutdown) do

@@ -27,7 +27,7 @@ module Portalock
       @attempt = attempt
       @block = block
       @owner = Turn.owner
-      @released = @exact = @cancelled = false
+      @released = @exact = @cancelled = @period_waived = false
       @woken = @tally = @release = @used_at = @ended_at = nil
     end
 
@@ -55,6 +55,13 @@ module Portalock
     def used!
       @used_at = now
     end
+
+    def waive_period
+      @period_waived = true
+    end
+
+    # @return [Boolean] whether the period of +hold_at_least+ stays after the end of its block
+    def keeps_period? = used? && !@period_waived
 
     def ended!
       @ended_at = now if @ended_at.nil?

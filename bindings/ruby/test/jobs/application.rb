@@ -1,27 +1,9 @@
 # frozen_string_literal: true
 
-# A Rails application with Sidekiq, for case.rb. It runs each line of its input as code, and prints the result.
-# Workers are forks of it, because a start takes seconds.
+# An application with a job of Active Job and a plain one for each kind of limit.
 
-require "logger"
-require "rails"
-require "active_job/railtie"
-require "sidekiq/cli"
-require "sidekiq/api"
-require "portalock"
-
-# The application. Its files are in the working folder.
-class Application < Rails::Application
-  config.root = Dir.pwd
-  config.eager_load = false
-  config.cache_classes = true
-  config.logger = Logger.new("rails.log")
-  config.log_level = :info
-  config.active_job.queue_adapter = :sidekiq
-end
-Application.initialize!
-
-def note(*words) = File.write("journal", "#{words.join(" ")}\n", mode: "a")
+require_relative "host"
+require_relative "middleware"
 
 ActiveSupport::Notifications.subscribe(/\.portalock\z/) do |event|
   note(event.name, event.payload[:name], event.payload[:acquired], event.duration.round)
@@ -88,28 +70,16 @@ LIMITS = {
   Pair: { to: 2 }, Single: {}, Waiting: { on_conflict: :wait }, Discarded: { on_conflict: :discard, timeout: 0.3 },
   Periodic: { on_conflict: :discard, hold_at_least: 3 }, Rated: { to: 2, hold_at_least: 1 }, Retried: {}, Twice: {},
   Sized: { to: ->(*) { Integer(ENV.fetch("TO")) } }, Reading: { shared: true, fencing: false },
-  Hourly: { hold_at_least: 3600 }, Bounded: { hold_at_most: 3 }, Paced: { hold_at_least: 0.35 }
+  Hourly: { hold_at_least: 3600 }, Bounded: { hold_at_most: 3 }, Paced: { hold_at_least: 0.35 },
+  Nightly: { on_conflict: :discard, hold_at_least: 3600 }, Stopped: { hold_at_most: 1, on_overrun: :interrupt }
 }.freeze
 
 [RailsJob, PlainJob].product(LIMITS.to_a) do |base, (name, options)|
   job = Object.const_set("#{name}#{base}", Class.new(base))
-  job.sidekiq_options(retry: 1) if %i[Periodic Retried Bounded].include?(name)
-  job.rescue_from(Portalock::Lost) { |error| raise error } if name == :Bounded && base == RailsJob
+  job.sidekiq_options(retry: 1) if %i[Periodic Retried Bounded Stopped].include?(name)
+  job.rescue_from(Portalock::Lost) { |error| raise error } if %i[Bounded Stopped].include?(name) && base == RailsJob
   job.portalock_limit(to: 2, group: ->(*) { "all of #{self.class}" }) if name == :Twice
   job.portalock_limit(key: KEY, delay: 0.1, fencing: true, **options)
-end
-
-# Sidekiq has iterable jobs from 7.3 on. For earlier versions, this repeats what it does with an interrupted one.
-unless defined?(Sidekiq::Job::InterruptHandler)
-  Sidekiq::Job.const_set(:Interrupted, Class.new(RuntimeError))
-  handler = Class.new do
-    def call(_job, payload, _queue)
-      yield
-    rescue Sidekiq::Job::Interrupted
-      Sidekiq::Client.push(payload)
-    end
-  end
-  Sidekiq.configure_server { |config| config.server_middleware { |chain| chain.prepend(handler) } }
 end
 
 # Ends as an iterable job does at a shutdown, once its file exists.
@@ -118,6 +88,44 @@ class IteratingPlainJob < SinglePlainJob
     super
     raise Sidekiq::Job::Interrupted if File.exist?(id) && File.delete(id)
   end
+end
+
+# Active Job has continuations from 8.1 on. For earlier versions, this repeats what it does at a shutdown.
+unless ActiveJob.const_defined?(:Continuable)
+  ActiveJob.const_set(:Continuation, Module.new).const_set(:Interrupt, Class.new(Exception)) # rubocop:disable Lint/InheritException
+  ActiveJob::Base.queue_adapter.define_singleton_method(:stopping?) { ENV.key?("STOPPING") }
+  Sidekiq.configure_server { |config| config.on(:quiet) { ENV["STOPPING"] = "yes" } }
+  continuable = ActiveJob.const_set(:Continuable, Module.new.extend(ActiveSupport::Concern))
+  continuable.define_method(:checkpoint!) { raise ActiveJob::Continuation::Interrupt if queue_adapter.stopping? }
+  continuable.included do
+    around_perform do |job, work|
+      work.call
+    rescue ActiveJob::Continuation::Interrupt
+      job.retry_job(wait: 5)
+    end
+  end
+end
+
+%w[Single Nightly].each do |limit|
+  job = Object.const_set("Continuing#{limit}RailsJob", Class.new(Object.const_get("#{limit}RailsJob")))
+  job.include(ActiveJob::Continuable).define_method(:held?) { checkpoint! || super() }
+end
+
+# Active Job itself retries this one.
+class RetryingRailsJob < SingleRailsJob
+  retry_on Failure, wait: 3600
+
+  def fail_once(id) = File.delete("#{id}-fails") && super
+end
+
+# Enqueues itself again once, without an error.
+class YieldingRailsJob < SingleRailsJob
+  def perform(key, id) = File.exist?("#{id}-fails") ? File.delete("#{id}-fails") && retry_job(wait: 3600) : super
+end
+
+# Has the limit of another class, and is gone after a deployment.
+class RemovedPlainJob < PlainJob
+  portalock_limit(key: KEY, group: "SinglePlainJob")
 end
 
 # Runs a job with a limit in its own thread.
@@ -158,6 +166,8 @@ end
 
 # Replaces the classes with one place, as a new version of the application would.
 def deploy(change)
+  return Object.send(:remove_const, :RemovedPlainJob) if change == "remove a class"
+
   [RailsJob, PlainJob].each do |base|
     Object.send(:remove_const, "Single#{base}")
     job = Object.const_set("Single#{base}", Class.new(base))
@@ -167,31 +177,11 @@ def deploy(change)
   end
 end
 
-def enqueue(name, queue, *arguments)
-  job = Object.const_get(name).set(queue:)
-  name.end_with?("RailsJob") ? job.perform_later(*arguments) : job.perform_async(*arguments)
+def prepare_worker(env)
+  deploy(env["DEPLOY"]) if env["DEPLOY"]
+  note_outcomes(env["OUTCOMES"]) if env["OUTCOMES"]
+  Portalock.configure { |config| config.returning_middleware << env["RETURNING"] } if env["RETURNING"]
+  env["MIDDLEWARE"]&.split&.each { |name| Middleware.public_send(name) }
 end
 
-# Otherwise a worker first looks for due jobs after some seconds.
-Sidekiq::Scheduled::Poller.define_method(:initial_wait) { nil }
-(Sidekiq.respond_to?(:default_configuration) ? Sidekiq.default_configuration : Sidekiq.options)
-  .then { |options| options[:poll_interval_average] = 0.1 }
-
-def worker(queue, env)
-  parent = Process.pid
-  pid = fork do
-    [$stdout, $stderr].each { |stream| stream.reopen("workers.log", "a") }
-    Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
-    ENV.update(env)
-    deploy(env["DEPLOY"]) if env["DEPLOY"]
-    note_outcomes(env["OUTCOMES"]) if env["OUTCOMES"]
-    # With less time to stop, a thread that still waits for a job takes one along.
-    words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
-    Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run
-  end
-  Process.detach(pid).pid
-end
-
-$LOADED_FEATURES << File.expand_path(__FILE__)
-$stdout.sync = true
-$stdin.each_line { |code| puts "=> #{eval(code)}" } # rubocop:disable Security/Eval
+serve

@@ -6,14 +6,15 @@ require_relative "../helper"
 # one side by side. Each worker has a queue of its own, so the test decides where a job runs.
 class JobsCase < PortalockTest
   KINDS = %w[RailsJob PlainJob].freeze
+  SCRIPT = "application.rb"
 
-  # The process of application.rb.
+  # The process of an application.
   class Application
     attr_reader :dir
 
-    def initialize(url)
+    def initialize(url, script)
       @dir = Dir.mktmpdir("portalock-jobs")
-      command = [*DIE_WITH_PARENT, RbConfig.ruby, "-I", "#{PortalockTest::GEM}/lib", "#{__dir__}/application.rb"]
+      command = [*DIE_WITH_PARENT, RbConfig.ruby, "-I", "#{PortalockTest::GEM}/lib", "#{__dir__}/#{script}"]
       @io = IO.popen({ "REDIS_URL" => url, "PORTALOCK_URL" => nil }, command, "r+", chdir: @dir, err: %i[child out])
       Minitest.after_run { @io.close || FileUtils.rm_rf(@dir) }
     end
@@ -26,7 +27,7 @@ class JobsCase < PortalockTest
     end
   end
 
-  def self.application = (@application ||= Application.new(RedisServer.shared.url))
+  def self.application = (@application ||= Application.new(RedisServer.shared.url, self::SCRIPT))
 
   def application = self.class.application
 

@@ -14,6 +14,8 @@ module Portalock
       # The parentheses keep a key from ending like the other channels of a lock.
       def lock_name(group, key) = "#{group}(#{text(key)})"
 
+      def incomplete?(key) = key.is_a?(Hash) ? key.value?(nil) : [key].flatten(1).include?(nil)
+
       # @raise [TypeError] the key has an object without a lasting text
       def text(key)
         text = outer(key).join(",")

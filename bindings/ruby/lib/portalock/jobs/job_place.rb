@@ -19,7 +19,7 @@ module Portalock
       @name = name
       @to = to
       # The server keeps a period. A lock that lingers would look like a job that runs.
-      @options = { linger: false, **Portalock.lock_options, **limit.options, **options }
+      @options = { linger: false, **Portalock.configuration.lock_options, **limit.options, **options }
     end
 
     def waits? = limit.on_conflict == :wait
@@ -30,6 +30,12 @@ module Portalock
 
     # @return [Numeric] for how many seconds it stays taken after the start of its job, at least
     def period = @options[:hold_at_least] || 0
+
+    # @return [Boolean] whether its period lets a job run once. The period of a limit that drops no jobs is a rate
+    def once_per_period? = discards? && period.positive?
+
+    # @return [Numeric, nil] after how many seconds its job has to be interrupted
+    def interrupts_after = (@options[:hold_at_most]&.to_f&.nonzero? if limit.on_overrun == :interrupt)
 
     # @return [JobPlace] one that no other job has, and that has no period
     def substitute = JobPlace.new(limit, "#{name}#{SecureRandom.hex(8)}", 1, hold_at_least: 0)

@@ -3,6 +3,7 @@
 require_relative "../job_limit"
 require_relative "job_locks"
 require_relative "job_tests"
+require_relative "overrun"
 
 module Portalock
   # One execution of a job with limits: it runs in all its places, or is put off, or is discarded.
@@ -11,6 +12,8 @@ module Portalock
   # - +awaited?+: its caller waits for it, and no queue has delivered it.
   # - +at_once?+: its queue would run it again in this thread, whatever the delay.
   # - +tested?+: its queue is one for tests.
+  # - +started_before?+: it is retried or resumed.
+  # - +interrupted?+: it has ended, with the given error or without one, to be resumed later.
   # @api private
   class JobRun
     # Why a job cannot have a place. It is no StandardError, because it passes through the job's other locks.
@@ -37,6 +40,8 @@ module Portalock
       @tested = JobTests.include?(job)
       # The job around it in this thread cannot go on before this one has ended.
       @around = @tested || job.at_once? ? running : {}
+      # The monotonic times at which the job is interrupted, by its places.
+      @deadlines = {}
     end
 
     # Yields the lock under which the job runs, unless it is put off or discarded.
@@ -57,11 +62,14 @@ module Portalock
 
     def called_for = @job.parking&.called_for
 
-    def client = @tested ? JobTests.client : Portalock.client
+    def client = @tested || (JobTests.parallel? && !@job.parking) ? JobTests.client : Portalock.client
+
+    def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
     # Only the first place is waited for, so jobs neither deadlock nor keep a place idle.
     def attempt(first, &block)
       @first = first
+      @deadlines.clear
       hold([*first] | @places.sort_by(&:to), {}, &block)
       nil
     rescue Conflict => e
@@ -74,40 +82,55 @@ module Portalock
       return hold(others, locks.merge(place.name => @around[place.name]), &block) if @around.key?(place.name)
 
       within(place) do |lock|
+        @deadlines[place] = place.interrupts_after&.+(now)
         hold(others, locks.merge(place.name => lock), &block)
-      rescue Conflict
-        give_back(lock)
+      rescue Exception => e # rubocop:disable Lint/RescueException
         raise
+      ensure
+        lock.waive_period if period_unused?(place, e)
       end
     end
+
+    # A job that has not run, or not to its end, would otherwise have to wait for its own period.
+    def period_unused?(place, error) = error.is_a?(Conflict) || (place.once_per_period? && @job.interrupted?(error))
 
     # Errors of the job itself are raised, also those of its other locks.
     def within(place)
-      entered = false
+      stage = :waiting
       Portalock.use(place.lock(client, @job, wait_for(place))) do |lock|
-        entered = true
+        stage = :running
         yield lock
+        stage = :finished
       end
     rescue Error => e
-      entered || !(e.retryable? || e.is_a?(ConnectionError)) ? raise : raise(Conflict.new(place, e))
+      raise Conflict.new(place, e) if stage == :waiting && (e.retryable? || e.is_a?(ConnectionError))
+
+      stage == :finished ? accept_overrun(place, e) : raise
+    end
+
+    def accept_overrun(place, error)
+      raise error unless place.limit.on_overrun == :accept && Overrun.reported_by?(error)
+
+      Log.write(:warn, "#{@job.title} job #{@job.id} has exceeded its hold_at_most, and counts as done", :overrun)
     end
 
     def wait_for(place) = place == @first && (place == called_for ? !@job.parking.rechecks? && CALLED_WAIT : true)
-
-    def give_back(lock)
-      lock.release_unused
-    rescue Error
-      nil # The job has not started, so a loss does no harm.
-    end
 
     def start(locks)
       before = running
       Thread.current[:portalock_job_locks] = before.merge(locks)
       own = @places.map { |place| locks.fetch(place.name) }
       lock = own.one? ? own.first : JobLocks.new(own)
-      @job.parking ? @job.parking.running(@places) { yield lock } : yield(lock)
+      work = -> { until_deadline { yield lock } }
+      @job.parking ? @job.parking.running(@places, &work) : work.call
     ensure
       Thread.current[:portalock_job_locks] = before
+    end
+
+    # Encloses only the job, so that the interrupt hits neither the call of the next job nor a release.
+    def until_deadline(&)
+      deadline = @deadlines.values.compact.min
+      deadline ? Overrun.after(deadline - now, @job.id, &) : yield
     end
 
     # Returns false if the job has to try again in this thread.
@@ -123,8 +146,10 @@ module Portalock
       holders = @tested ? place.lasting_holders(client) : place.holders(client)
       return skip_period(place) if @tested && holders.any?(&:period_only)
 
-      place.discards? && place.taken_by_others?(holders, @job) ? discard(error) : put_off(place, error)
+      surplus?(place, holders) ? discard(error) : put_off(place, error)
     end
+
+    def surplus?(place, holders) = place.discards? && !@job.started_before? && place.taken_by_others?(holders, @job)
 
     def discard(error)
       Log.write(:info, "the job is discarded: #{error.message}", :discarded)

@@ -6,10 +6,20 @@ module Portalock
   module JobTests
     @mutex = Mutex.new
     @known = nil
+    @parallel = false
 
     class << self
       # @return [Boolean] whether this job of a {JobRun} is part of a test
       def include?(job) = possible? && (job.tested? || (named? && job.awaited?))
+
+      # Records that this process is a worker of Rails's parallel tests.
+      def parallel!
+        @parallel = true
+      end
+
+      # The variable is that of the gem parallel_tests.
+      # @return [Boolean] whether other processes run tests too, in whose databases the same ids mean other records
+      def parallel? = @parallel || (ENV.key?("TEST_ENV_NUMBER") && named?)
 
       # @return [Boolean] whether the environment is that of tests
       def named? = environment == "test"
@@ -22,7 +32,7 @@ module Portalock
 
       def sidekiq_inline? = defined?(::Sidekiq::Testing) ? ::Sidekiq::Testing.inline? : false
 
-      # @return [Client] the default client, or one in memory if that has no server
+      # @return [Client] the default client, or one in memory if that has no server, or shares it with other tests
       def client
         default = Portalock.client
         @mutex.synchronize do
@@ -40,12 +50,16 @@ module Portalock
       end
 
       def choose(default)
+        return own_client if parallel? && !Portalock.configuration.url.start_with?("memory:")
+
         default.ping
         default
       rescue Refused, Unreachable, Forked => e
         Log.write(:warn, "job limits apply only within this process during tests: #{e.message}", :tests)
-        Client.new("memory://jobs-#{Process.pid}")
+        own_client
       end
+
+      def own_client = Client.new("memory://jobs-#{Process.pid}")
     end
   end
 end

@@ -11,28 +11,47 @@ module Portalock
   class Parking
     # The field of a job that has changed its line.
     MOVED = "portalock_moved"
+    # The field of a job that a shutdown has interrupted.
+    STARTED = "portalock_started"
     # For how many seconds a job with several limits waits for an older one that has been called too.
     PATIENCE = 0.3
     # The watch finds the end of a period by itself if that is more than so many seconds away.
     SHORT_PERIOD = 0.5
-    private_constant :MOVED, :PATIENCE, :SHORT_PERIOD
+    private_constant :MOVED, :STARTED, :PATIENCE, :SHORT_PERIOD
 
     # @return [JobPlace, nil] the place whose line has called the job
     attr_reader :called_for
 
-    def initialize(payload, queue)
+    # Passes the call on for a job that has ended before {SidekiqMiddleware}. Its line would wait for it.
+    def self.abandon(payload, queue)
+      new(payload, ParkingScript.text(queue.to_s)).leave_former_line if payload[ParkingLine::LINE]
+    end
+
+    # Like Sidekiq, this also counts an error that a job has made of the shutdown.
+    # @return [Boolean] whether Sidekiq enqueues a job again that has ended with this error
+    def self.interruption?(error)
+      iteration?(error) || Enumerator.produce(error) { _1&.cause }.first(16).any?(::Sidekiq::Shutdown)
+    end
+
+    def self.iteration?(error) = defined?(::Sidekiq::Job::Interrupted) && error.is_a?(::Sidekiq::Job::Interrupted)
+
+    # @param payload [Hash] the job as it was fetched
+    # @param live [Hash] the job as middleware has it
+    def initialize(payload, queue, live = payload)
       @payload = payload
+      @live = live
       @queue = queue
       @turn = payload[ParkingLine::TURN]
       @lines = {}
       @standings = {}
-      @called_for = nil
+      @called_for = @narrowest = @heir = nil
       # The line in which it was parked, until it turns out to be one of its present lines.
       @former = payload[ParkingLine::LINE]&.first
     end
 
     # Returns whether the job is parked, because others have waited longer for one of its places.
     def arrive(places)
+      @narrowest = places.min_by(&:to)
       @former = nil if places.any? { |place| place.name == @former }
       safely do
         ask_lines(places)
@@ -43,6 +62,8 @@ module Portalock
 
     # Whether the job was called only to see whether its limit has changed, so that no place is about to be free.
     def rechecks? = @standings[@called_for] == "rechecked"
+
+    def started_before? = @payload.key?(STARTED) || @payload.key?("retry_count")
 
     # Returns whether the job is parked. If its server is away, only one that has waited in a line is.
     def park(place, error) = error.is_a?(Busy) || @called_for ? enter(place) : false
@@ -70,7 +91,7 @@ module Portalock
       began = now
       RunningJobs.track(self, &)
     rescue ::Sidekiq::Shutdown, StandardError => e
-      interrupted = @turn && prepare_return(e, places)
+      interrupted = @turn && prepare_return(e)
       raise
     ensure
       interrupted ? keep_places(places) : call_next(places, now - (began || now))
@@ -78,6 +99,22 @@ module Portalock
 
     # If Sidekiq interrupts the job, another worker can fetch it before this one learns of that.
     def keep_turn = @turn && safely { ParkingLine.new("").keep_turn(@turn, jid) }
+
+    # Active Job retries and resumes a job as a new job of Sidekiq, which is to inherit the turn.
+    # @param at_once [Boolean] whether the new job goes first without its delay, as after a shutdown
+    def expect_heir(at_once:)
+      @heir = at_once ? :parked : :scheduled if @turn
+    end
+
+    # Changes the payload of that new job, which is about to be pushed.
+    # @return [Boolean] whether it has to be parked instead
+    def bequeath(payload)
+      payload.replace(in_own_turn(payload)) if @heir == :parked
+      payload[ParkingLine::TURN] = @turn if @heir
+      @heir == :parked
+    ensure
+      @heir = nil
+    end
 
     private
 
@@ -88,20 +125,27 @@ module Portalock
     def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
     def ask_lines(places)
-      places.each { |place| @turn, @standings[place] = line(place).arrive(@turn, jid) }
+      places.each do |place|
+        @turn, @standings[place], has_run = line(place).arrive(@turn, jid)
+        # The server forgets this after a day, and a job can be parked for longer.
+        @payload[STARTED] = true if has_run
+      end
       @called_for = @standings.key("called") || @standings.key("rechecked")
     end
 
     def keep_places(places) = places.each { |place| safely { line(place).interrupt(@turn, jid) } }
 
-    # Returns whether the error is an interruption, after which Sidekiq enqueues the job again. For an iterable job it
-    # pushes this very hash, to the end of the queue. The fields of a parked job make {Reparking} keep its turn.
-    def prepare_return(error, places)
-      return true if error.is_a?(::Sidekiq::Shutdown)
-      return false unless defined?(::Sidekiq::Job::Interrupted) && error.is_a?(::Sidekiq::Job::Interrupted)
+    # Returns whether the error is an interruption. For an iterable job, Sidekiq then pushes the live hash to the end of
+    # the queue.
+    def prepare_return(error)
+      @live.replace(in_own_turn(@payload.merge(STARTED => true, "queue" => @queue))) if Parking.iteration?(error)
+      Parking.interruption?(error)
+    end
 
-      @payload.replace(line(places.min_by(&:to)).as_parked(@payload).merge(ParkingLine::TURN => @turn))
-      true
+    # With the fields of a parked job, {Reparking} parks a job that is pushed, and so keeps its turn.
+    def in_own_turn(payload)
+      line = ParkingLine.new(@narrowest.name, @narrowest.to, payload["queue"].to_s)
+      line.as_parked(payload).merge(ParkingLine::TURN => @turn)
     end
 
     # A job that is called before the end of a period would wait for it in a thread that other jobs need.

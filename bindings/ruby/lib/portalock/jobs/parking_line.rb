@@ -34,8 +34,9 @@ module Portalock
       @queues = [*queue]
     end
 
-    # @return [Array(Integer, String)] the job's turn, and whether it is "called", "rechecked", "behind" or "first"
-    def arrive(turn, jid) = run("arrive", turn, jid:).then { |drawn, standing| [drawn.to_i, standing] }
+    # @return [Array(Integer, String, Boolean)] the job's turn, whether it is "called", "rechecked", "behind" or
+    #   "first", and whether it was running when its worker shut down
+    def arrive(turn, jid) = run("arrive", turn, jid:).then { |drawn, standing, ran| [drawn.to_i, standing, ran == 1] }
 
     # @return [String] where a job with an earlier turn is: "parked", "called" into this queue, or ""
     def older(turn) = run("older", turn)

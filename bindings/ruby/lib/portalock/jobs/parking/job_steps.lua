@@ -14,18 +14,19 @@ end
 
 local function is_earlier(other, turn) return other and tonumber(other) < tonumber(turn) end
 
--- Returns the job's turn, and whether it is 'called', 'rechecked', 'behind' others, or 'first'.
+-- Returns the job's turn, whether it is 'called', 'rechecked', 'behind' others, or 'first', and 1 if it ran at a shutdown.
 function steps.arrive()
-  local turn = request.turn or redis.call('get', keys.kept_turn) or draw_turn()
+  local kept_turn = redis.call('get', keys.kept_turn)
+  local turn, has_run = request.turn or kept_turn or draw_turn(), kept_turn and 1 or 0
   if request.turn then feed(queues[request.queue]) end
   if calls[turn] then
     set_call(turn, calls[turn].queue, true)
     look_by(now + LOOK_AFTER, name)
-    return {turn, state.recheck == turn and 'rechecked' or 'called'}
+    return {turn, state.recheck == turn and 'rechecked' or 'called', has_run}
   end
   local count, stuck = count_calls()
   local is_behind = count >= places or stuck[request.queue] or is_earlier(first_turn(stuck), turn)
-  return {turn, is_behind and 'behind' or 'first'}
+  return {turn, is_behind and 'behind' or 'first', has_run}
 end
 
 -- Where an older job is: 'parked', 'called' into the same queue, or ''.

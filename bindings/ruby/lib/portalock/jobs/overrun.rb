@@ -1,0 +1,29 @@
+# frozen_string_literal: true
+
+require "timeout"
+
+module Portalock
+  # Raised in a job that exceeds its +hold_at_most+ with <tt>on_overrun: :interrupt</tt>. It is no StandardError, so a
+  # <tt>rescue => e</tt> in the job does not go on without the lock. The job then fails with {Lost}.
+  class Overrun < Exception # rubocop:disable Lint/InheritException
+    # How the library reports the time limit. Its reason, +:evicted+, also stands for an operator's eviction.
+    LOSS = /\Athe lock was lost: the hold has reached its limit of \d+ ms \(hold_at_most\)/
+    private_constant :LOSS
+
+    # @return [Boolean] whether this error says that a hold has ended at its time limit
+    # @api private
+    def self.reported_by?(error) = error.is_a?(Lost) && error.message.match?(LOSS)
+
+    # Yields, and interrupts the block after so many seconds.
+    # @raise [Lost]
+    # @api private
+    def self.after(seconds, job_id, &)
+      message = "the job #{job_id} has exceeded its hold_at_most, and was interrupted"
+      # A timeout of 0 would never end.
+      ::Timeout.timeout([seconds, 0.001].max, self, message, &)
+    rescue self => e
+      # Another message belongs to a job that runs this one inline.
+      e.message == message ? raise(Lost, message) : raise
+    end
+  end
+end

@@ -1,0 +1,68 @@
+# frozen_string_literal: true
+
+# What the Rails applications for case.rb have in common. Each runs the lines of its input as code, and prints the
+# results. Its workers of Sidekiq are forks of it, because a start takes seconds.
+
+require "logger"
+require "rails"
+require "active_job/railtie"
+require "sidekiq/cli"
+require "sidekiq/api"
+require "portalock"
+
+# The application. Its files are in the working folder.
+class Application < Rails::Application
+  config.root = Dir.pwd
+  config.eager_load = false
+  config.cache_classes = true
+  config.logger = Logger.new("rails.log")
+  config.log_level = :info
+  config.active_job.queue_adapter = :sidekiq
+end
+Application.initialize!
+
+def note(*words) = File.write("journal", "#{words.join(" ")}\n", mode: "a")
+
+# Sidekiq has iterable jobs from 7.3 on. For earlier versions, this repeats what it does with an interrupted one.
+unless defined?(Sidekiq::Job::InterruptHandler)
+  Sidekiq::Job.const_set(:Interrupted, Class.new(RuntimeError))
+  handler = Class.new do
+    def call(_job, payload, _queue)
+      yield
+    rescue Sidekiq::Job::Interrupted
+      Sidekiq::Client.push(payload)
+    end
+  end
+  Sidekiq.configure_server { |config| config.server_middleware { |chain| chain.prepend(handler) } }
+end
+
+def enqueue(name, queue, *arguments)
+  job = Object.const_get(name).set(queue:)
+  name.end_with?("RailsJob") ? job.perform_later(*arguments) : job.perform_async(*arguments)
+end
+
+# Otherwise a worker first looks for due jobs after some seconds.
+Sidekiq::Scheduled::Poller.define_method(:initial_wait) { nil }
+(Sidekiq.respond_to?(:default_configuration) ? Sidekiq.default_configuration : Sidekiq.options)
+  .then { |options| options[:poll_interval_average] = 0.1 }
+
+def worker(queue, env)
+  parent = Process.pid
+  # A connection to SQLite must not cross a fork.
+  ActiveRecord::Base.connection_pool.disconnect! if defined?(ActiveRecord)
+  pid = fork do
+    [$stdout, $stderr].each { |stream| stream.reopen("workers.log", "a") }
+    Thread.new { Process.ppid == parent ? sleep(0.2) : exit! while parent }
+    ENV.update(env)
+    prepare_worker(env)
+    # With less time to stop, a thread that still waits for a job takes one along.
+    words = ["-r", File.expand_path(__FILE__), "-q", queue, "-c", ENV.fetch("THREADS", "5"), "-t", "3"]
+    Sidekiq::CLI.instance.tap { |cli| cli.parse(words) }.run
+  end
+  Process.detach(pid).pid
+end
+
+def serve
+  $stdout.sync = true
+  $stdin.each_line { |code| puts "=> #{eval(code)}" } # rubocop:disable Security/Eval
+end

@@ -1,0 +1,82 @@
+# frozen_string_literal: true
+
+# Middleware as applications write it. Each method of the module adds one kind to a worker.
+module Middleware
+  def self.arguments(payload) = payload["args"][0].then { |it| it.is_a?(Hash) ? it["arguments"] : payload["args"] }
+
+  # Turns the key "SALT/yek" into "key", and fails if it is not sealed.
+  class Unseal
+    def call(_job, payload, _queue)
+      Middleware.arguments(payload)[0].then { |key| key.replace(key.split("/").fetch(1).reverse) }
+      yield
+    end
+  end
+
+  # Cleans up after each end that Sidekiq knows, but not in an +ensure+.
+  class Tenant
+    thread_mattr_accessor :current
+
+    def call(_job, payload, _queue)
+      note("finds", payload["args"].to_s[/\w+Job-\d+/], *values.compact)
+      assign("acme")
+      yield
+      assign(nil)
+    end
+
+    def values
+      [Thread.current[:tenant], Thread.current.thread_variable_get(:tenant), Tenant.current,
+       (Fiber[:tenant] if Fiber.respond_to?(:[]))]
+    end
+
+    def assign(tenant)
+      Tenant.current = Thread.current[:tenant] = Thread.current.thread_variable_set(:tenant, tenant)
+      Fiber[:tenant] = tenant if Fiber.respond_to?(:[])
+    end
+  end
+
+  # Reports a failure unless the job returns.
+  class Metrics
+    def call(_job, payload, _queue)
+      outcome = "broken"
+      yield
+      outcome = "fine"
+    ensure
+      note(outcome, payload["args"].to_s[/\w+Job-\d+/])
+    end
+  end
+
+  # Takes each job that is pushed during another job for a new part of its batch.
+  class Batch
+    def call(_job, payload, _queue, pool = nil)
+      note("joins", payload["args"].to_s[/\w+Job-\d+/]) if pool && Thread.current[:batch]
+      Thread.current[:batch] = true unless pool
+      yield
+    ensure
+      Thread.current[:batch] = nil unless pool
+    end
+  end
+
+  # Drops the jobs that have a file, as middleware for cancelled or expired jobs does.
+  class Cancel
+    def call(_job, payload, _queue) = File.exist?("#{payload["args"].to_s[/\w+Job-\d+/]}-cancelled") || yield
+  end
+
+  class << self
+    def unseal = server { |chain| chain.add(Unseal) }
+
+    def cure = server { |chain| chain.insert_after(Unseal, Portalock::SidekiqMiddleware) }
+
+    def tenant = server { |chain| chain.prepend(Tenant) }
+
+    def metrics = server { |chain| chain.insert_before(Portalock::SidekiqMiddleware, Metrics) }
+
+    def cancel = server { |chain| chain.prepend(Cancel) }
+
+    def batch
+      server { |chain| chain.prepend(Batch) }
+      Sidekiq.configure_server { |config| config.client_middleware { |chain| chain.add(Batch) } }
+    end
+
+    def server(&block) = Sidekiq.configure_server { |config| config.server_middleware(&block) }
+  end
+end

@@ -1,0 +1,99 @@
+# frozen_string_literal: true
+
+# An application with Active Record. Each way to use a lock reads a balance, and writes it back with 1 more.
+
+require "logger"
+require "rails"
+require "active_record/railtie"
+ENV["DATABASE_URL"] = "sqlite3:#{Dir.pwd}/shop.sqlite3?timeout=60000&pool=20"
+require_relative "host"
+
+# What the locks protect.
+class Account < ActiveRecord::Base
+  has_many :orders
+
+  def credit = update!(balance: balance.tap { sleep 0.005 } + 1)
+end
+
+# Leads to an account.
+class Order < ActiveRecord::Base
+  belongs_to :account
+end
+
+ActiveRecord::Base.connection_pool.with_connection do |database|
+  database.execute("PRAGMA journal_mode = WAL")
+  database.create_table(:accounts) { |table| table.integer(:balance, default: 0) && table.string(:memo) }
+  database.create_table(:orders) { |table| table.integer(:account_id) && table.string(:memo) }
+end
+
+# For each form of a job: its base class, its key, its arguments for an order, and how it finds the account.
+JOBS = {
+  Record: [ActiveJob::Base, ->(account) { account }, ->(order) { [order.account] }, ->(account) { account }],
+  Nested: [ActiveJob::Base, ->(to) { to[:all] }, ->(order) { [{ all: [order.account] }] }, ->(to) { to[:all][0] }],
+  Associated: [ActiveJob::Base, ->(order) { order.account }, ->(order) { [order] }, :account.to_proc],
+  Plain: [Object, ->(id) { Account.find(id) }, ->(order) { [order.account_id] }, ->(id) { Account.find(id) }]
+}.freeze
+
+JOBS.to_a.product(%i[enqueue wait]) do |(form, (base, key, _, find)), on_conflict|
+  job = Object.const_set("#{form}#{on_conflict.capitalize}Job", Class.new(base))
+  job.include(Sidekiq::Job) if base == Object
+  job.portalock_limit(key: ->(it) { key.call(it).tap { note("fetched", "Job-0") } }, on_conflict:, group: "account")
+  job.define_method(:perform) { |argument| find.call(argument).credit && note("ends", "Job-0") }
+end
+
+def enqueue_credits(queue, id, on_conflict, times)
+  order = Order.create!(account_id: id)
+  JOBS.to_a.cycle(times) do |form, (base, _, arguments)|
+    job = Object.const_get("#{form}#{on_conflict.capitalize}Job").set(queue:)
+    job.public_send(base == Object ? :perform_async : :perform_later, *arguments.call(order))
+  end
+end
+
+# The forms of a request, which run a block under the lock with this name.
+REQUESTS = [
+  ->(name, &work) { Portalock.synchronize(name, timeout: 60, &work) },
+  ->(name, &work) { Portalock.synchronize(name, timeout: 60) { Account.transaction { work.call } } },
+  ->(name, &work) { Portalock.client.lock(name).acquire(timeout: 60).tap(&work).release },
+  ->(name, &work) { sleep 0.001 until Portalock.client.lock(name).try_acquire(&work) },
+  ->(name, &work) { Portalock.synchronize(name, permits: 1, timeout: 60, &work) },
+  ->(name, &work) { Portalock.client.lock_set([name, "ledger"], timeout: 60, &work) },
+  ->(name, &work) { Portalock.client.campaign(name, &work) }
+].freeze
+
+# Returns the balance after three threads have each sent four requests of this form.
+def balance_after_requests(form)
+  id = Account.create!.id
+  request = -> { Account.find(id) && form.call("account #{id}") { Account.find(id).credit } }
+  Array.new(3) { Thread.new { 4.times { Rails.application.executor.wrap(&request) } } }.each(&:join)
+  Account.find(id).balance
+end
+
+# Notes what it sees of its account. The key stands for the time between the look-up and the grant.
+class LookingJob < ActiveJob::Base
+  class_attribute :meanwhile, :places, default: 1
+  portalock_limit to: ->(*) { places }, key: ->(account) { account.id.tap { meanwhile.call(account, arguments) } }
+
+  def perform(account) = [account.balance, account.memo, *account.orders.target.map(&:memo)]
+end
+
+# Returns what the job sees if somebody else has set the balance to 7 before its grant.
+def seen_by_job(places: 1, now: false)
+  account = Account.create!.tap { |made| made.orders.create! }.reload
+  LookingJob.places = places
+  LookingJob.meanwhile = lambda do |own, arguments|
+    Account.where(id: own.id).update_all(balance: 7)
+    yield own, arguments if block_given?
+  end
+  now ? LookingJob.perform_now(account) : ActiveJob::Base.execute(LookingJob.new(account).serialize)
+end
+
+# Hangs in a transaction.
+class HangingJob < ActiveJob::Base
+  portalock_limit hold_at_most: 0.5, on_overrun: :interrupt
+
+  def perform(account) = Account.transaction { account.credit && sleep }
+end
+
+def prepare_worker(_env) = nil
+
+serve

@@ -1,0 +1,127 @@
+# frozen_string_literal: true
+
+require_relative "jobs/case"
+
+# Jobs that are interrupted or retried keep their turns, and are not lost.
+class JobTurnsTest < JobsCase
+  def push(job, id) = application.run("enqueue(*#{[job, own("a"), name, "#{job[/(Rails|Plain)Job/]}-#{id}"]})")
+
+  def await_scheduled(count) = eventually("#{count} scheduled") { server.run("ZCARD", "schedule") == count }
+
+  def await_starts(count, kind = "RailsJob") = eventually("#{count} starts") { ids("begins", kind).size >= count }
+
+  def shut_down(name)
+    pid = @workers.delete(name)
+    Process.kill(:TERM, pid)
+    eventually("the worker's end", seconds: 3 * LONG) { !File.exist?("/proc/#{pid}") }
+  end
+
+  def test_an_interrupted_job_does_not_wait_for_its_own_period_unless_that_is_a_rate
+    worker("a")
+    enqueue("Nightly", "a", 1)
+    enqueue("Hourly", "a", 2)
+    [1, 2].each { |id| await("begins", id) }
+    shut_down("a")
+    KINDS.each { |kind| refute client.lock("Hourly#{kind}(#{name})").try_acquire }
+    open_all
+    worker("a")
+    await("ends", 1)
+    await_parked(1)
+    assert_empty lines("ends", 2)
+    KINDS.each { |kind| refute client.lock("Nightly#{kind}(#{name})").try_acquire }
+  end
+
+  def test_a_job_that_has_started_is_not_discarded_for_a_newer_one
+    %w[a b].each { |queue| worker(queue) }
+    enqueue("Discarded", "a", 1)
+    await("begins", 1)
+    shut_down("a")
+    enqueue("Discarded", "b", 2)
+    await("begins", 2)
+    worker("a")
+    await_parked(1)
+    assert_equal 2, server.run("ZRANGE", "schedule", 0, -1).grep(/portalock_started/).size
+    open_all
+    await("ends", 1)
+  end
+
+  def test_a_retry_is_not_discarded_for_a_newer_job
+    worker("a")
+    touch("1-fails")
+    enqueue("Periodic", "a", 1)
+    await("fails", 1)
+    holders = KINDS.map { |kind| client.lock("Periodic#{kind}(#{name})", label: "job 2").acquire(timeout: LONG) }
+    FileUtils.rm(Dir[path("*-fails")])
+    retry_all(2)
+    await_parked(1)
+    open_all
+    holders.each(&:release)
+    await("ends", 1)
+  end
+
+  def test_a_continuation_goes_on_before_the_parked_jobs
+    worker("a", THREADS: 2)
+    3.times do |id|
+      push("ContinuingSingleRailsJob", id)
+      await_starts(1)
+      await_scheduled(id)
+    end
+    shut_down("a")
+    open_all
+    worker("a")
+    await_starts(4)
+    assert_equal [0, 0, 1, 2], ids("begins", "RailsJob")
+    await_no_lines
+    assert_no_job_has_failed
+  end
+
+  def test_a_continuation_does_not_wait_for_its_own_period
+    worker("a")
+    push("ContinuingNightlyRailsJob", 1)
+    await_starts(1)
+    shut_down("a")
+    open_all
+    worker("a")
+    eventually("the end") { lines("ends", 1).any? }
+  end
+
+  { "RetryingRailsJob" => [1, 0, 2], "YieldingRailsJob" => [1, 2, 0] }.each do |job, order|
+    define_method(:"test_the_second_run_of_a_#{job}_comes_in_the_order_#{order.join}") do
+      worker("a", THREADS: 2)
+      holder = client.lock("#{job}(#{name})").acquire
+      touch("0-fails")
+      3.times { |id| push(job, id) && await_scheduled(id + 1) }
+      holder.release
+      eventually("the second job") { lines("begins", 1).any? }
+      application.run("Sidekiq::ScheduledSet.new.select { _1.value.include?('Job-0') }.each(&:add_to_queue).size")
+      eventually("the third fetch") { lines("fetched", 0).size >= 3 }
+      await_scheduled(2)
+      open_all
+      eventually("all ends") { ids("ends", "RailsJob").size == 3 }
+      assert_equal order, ids("ends", "RailsJob")
+    end
+  end
+
+  def test_parked_jobs_of_a_removed_class_hold_up_nobody
+    worker("a", THREADS: 1)
+    holder = client.lock("SinglePlainJob(#{name})").acquire
+    20.times { |id| push("RemovedPlainJob", id) }
+    push("SinglePlainJob", 20)
+    await_scheduled(21)
+    kill("a")
+    worker("a", DEPLOY: "remove a class")
+    eventually("the worker") { server.run("SCARD", "processes") == 2 }
+    # A call that is only missed after a second would make it 20 s.
+    assert_operator seconds { holder.release && await_starts(1, "PlainJob") }, :<, 15
+  end
+
+  def test_hung_jobs_that_are_interrupted_leave_their_threads_to_others
+    worker("a", THREADS: 2)
+    [1, 2].each { |id| touch("#{id}-hangs") }
+    enqueue("Stopped", "a", 1, 2)
+    eventually("four retries") { server.run("ZRANGE", "retry", 0, -1).grep(/interrupted.*Portalock::Lost/).size == 4 }
+    open_all
+    enqueue("Single", "a", 3)
+    await("ends", 3)
+  end
+end
