@@ -88,6 +88,14 @@ class JobMiddlewareTest < JobsCase
     end
   end
 
+  def test_middleware_can_write_a_job_as_json
+    worker("a", MIDDLEWARE: "dump")
+    open_all
+    enqueue("Single", "a", 1)
+    await("ends", 1)
+    assert_equal [true] * 2, lines("dump", 0).map { _1.last.to_i < 200 }
+  end
+
   def test_called_jobs_that_middleware_drops_pass_the_call_on
     worker("a", MIDDLEWARE: "cancel", THREADS: 1)
     holders = hold

@@ -38,6 +38,21 @@ class JobRecordsTest < JobsCase
       " { |account| Account.delete(account.id) }" => [0, nil] }.each do |how, seen|
       assert_equal seen.to_s, application.run("seen_by_job#{how}"), how
     end
+    assert_equal 1, log.scan("has unsaved changes").size
+    assert_equal "true", in_child("seen_with_own_locator == [7, 'located'] or exit!(1)")
+  end
+
+  def test_the_query_cache_is_cleared_without_rails_too
+    io = ruby(<<~RUBY, server.url)
+      require "logger"
+      require "active_record"
+      database = ActiveRecord::Base.tap { _1.establish_connection("sqlite3::memory:") }.connection
+      draw = -> { database.select_value("SELECT random()") }
+      p(database.cache { [draw.call, draw.call, Portalock::Client.new(ARGV[0]).lock("a") { draw.call }].uniq.size })
+    RUBY
+    assert_equal "2\n", io.readlines.last
+  ensure
+    io&.close
   end
 
   def test_a_lock_inside_a_transaction_gets_one_warning_unless_that_is_the_transaction_of_a_test

@@ -46,7 +46,9 @@ module Portalock
 
     # Only jobs from a queue come this way, so the records of +perform_now+ stay as its caller has them.
     def deserialize_arguments(serialized)
-      super.tap { |made| @portalock_records = JobRecords.new(serialized, made) if portalock_job_limits.any? }
+      return super if portalock_job_limits.empty?
+
+      super.tap { |made| @portalock_records = JobRecords.new(self.class, serialized, made) }
     end
 
     def perform_within_portalock_limit
@@ -64,6 +66,8 @@ module Portalock
   # A job of Active Job as a {JobRun} sees it.
   # @api private
   class ActiveJobExecution
+    include Opaque
+
     def initialize(job)
       @job = job
       # A new job of Active Job would forget how often Sidekiq has tried this one.

@@ -16,7 +16,7 @@ module Portalock
       def granted(name)
         return unless loaded?
 
-        ::ActiveRecord::Base.clear_query_caches_for_current_thread
+        clear_query_caches
         Log.once(:transaction, format(IN_TRANSACTION, name.inspect)) if in_transaction?
       rescue StandardError => e
         # A program that uses no database under this lock still needs the lock.
@@ -24,6 +24,12 @@ module Portalock
       end
 
       private
+
+      # Before Rails 7, the first call misses the connections of a program that uses Active Record without Rails.
+      def clear_query_caches
+        ::ActiveRecord::Base.clear_query_caches_for_current_thread
+        pools.each { |pool| pool.active_connection?&.clear_query_cache } if ::ActiveRecord::VERSION::MAJOR < 7
+      end
 
       # The transaction that Rails opens around a test is not joinable.
       def in_transaction? = pools.any? { |pool| pool.active_connection?&.current_transaction&.joinable? }

@@ -78,11 +78,11 @@ module Portalock
   # A job of Sidekiq as a {JobRun} sees it. It has the payload that a queue has delivered, or else the arguments.
   # @api private
   class SidekiqExecution
-    # @return [SidekiqExecution, nil] the one of this thread, if it runs the job of Active Job with this id
-    def self.wrapping(job_id) = Thread.current[:portalock_sidekiq]&.then { |own| own if own.wraps?(job_id) }
+    # @return [SidekiqExecution, nil] the one of this thread
+    def self.current = Thread.current[:portalock_sidekiq]
 
-    # @return [String, nil] the id of the job of Active Job in this payload
-    def self.wrapped_id(payload) = payload["args"]&.first.then { |data| data["job_id"] if data.is_a?(Hash) }
+    # @return [SidekiqExecution, nil] the one of this thread, if it runs the job of Active Job with this id
+    def self.wrapping(job_id) = (current if current&.wraps?(job_id))
 
     def initialize(job, payload: nil, queue: nil, arguments: nil)
       @job = job
@@ -110,7 +110,7 @@ module Portalock
 
     def interrupted?(error) = Parking.interruption?(error)
 
-    def wraps?(job_id) = !job_id.nil? && SidekiqExecution.wrapped_id(@payload) == job_id
+    def wraps?(job_id) = @payload["args"].first.then { |data| data.is_a?(Hash) && data["job_id"] == job_id }
 
     # The payload keeps its id and its count of retries.
     def put_off(seconds)
@@ -140,7 +140,7 @@ module Portalock
   # The server middleware that applies the limits of {SidekiqLimit}, and lets those of Active Job park their jobs.
   class SidekiqMiddleware
     def call(job, payload, queue, &block)
-      before = Thread.current[:portalock_sidekiq]
+      before = SidekiqExecution.current
       Thread.current[:portalock_sidekiq] = execution = SidekiqExecution.new(job, payload:, queue:)
       return job.within_portalock_limits(execution, payload["args"], &block) if job.is_a?(SidekiqLimit::Job)
 

@@ -56,6 +56,11 @@ module Middleware
     end
   end
 
+  # Writes each job as JSON, as a logger may.
+  class Dump
+    def call(job, _payload, _queue) = note("dump", "Job-0", job.as_json(except: "_context").to_json.size) && yield
+  end
+
   # Drops the jobs that have a file, as middleware for cancelled or expired jobs does.
   class Cancel
     def call(_job, payload, _queue) = File.exist?("#{payload["args"].to_s[/\w+Job-\d+/]}-cancelled") || yield
@@ -69,6 +74,8 @@ module Middleware
     def tenant = server { |chain| chain.prepend(Tenant) }
 
     def metrics = server { |chain| chain.insert_before(Portalock::SidekiqMiddleware, Metrics) }
+
+    def dump = server { |chain| chain.insert_before(Portalock::SidekiqMiddleware, Dump) }
 
     def cancel = server { |chain| chain.prepend(Cancel) }
 

@@ -11,6 +11,7 @@ require_relative "host"
 # What the locks protect.
 class Account < ActiveRecord::Base
   has_many :orders
+  after_initialize { self.currency ||= "EUR" if has_attribute?(:currency) }
 
   def credit = update!(balance: balance.tap { sleep 0.005 } + 1)
 end
@@ -22,7 +23,7 @@ end
 
 ActiveRecord::Base.connection_pool.with_connection do |database|
   database.execute("PRAGMA journal_mode = WAL")
-  database.create_table(:accounts) { |table| table.integer(:balance, default: 0) && table.string(:memo) }
+  database.create_table(:accounts) { |table| table.integer(:balance, default: 0) && table.string(:memo, :currency) }
   database.create_table(:orders) { |table| table.integer(:account_id) && table.string(:memo) }
 end
 
@@ -78,13 +79,19 @@ end
 
 # Returns what the job sees if somebody else has set the balance to 7 before its grant.
 def seen_by_job(places: 1, now: false)
-  account = Account.create!.tap { |made| made.orders.create! }.reload
+  account = Account.create!.tap { |made| made.orders.create! && made.update_columns(currency: nil) }.reload
   LookingJob.places = places
   LookingJob.meanwhile = lambda do |own, arguments|
     Account.where(id: own.id).update_all(balance: 7)
     yield own, arguments if block_given?
   end
   now ? LookingJob.perform_now(account) : ActiveJob::Base.execute(LookingJob.new(account).serialize)
+end
+
+# Returns the same with an application's own locator, whose records a reload would not give.
+def seen_with_own_locator
+  GlobalID::Locator.use(GlobalID.app) { |id| Account.select(:id, :balance, "'located' memo").find(id.model_id) }
+  seen_by_job
 end
 
 # Hangs in a transaction.

@@ -1,9 +1,13 @@
 # frozen_string_literal: true
 
+require_relative "opaque"
+
 module Portalock
   # A job of Sidekiq as a worker has fetched it, and its way through the server middleware.
   # @api private
   class Delivery
+    include Opaque
+
     # @return [Delivery, nil] nil if the job has not come through {ChainExit}, as in a chain that a test has built
     def self.of(job) = job.instance_variable_get(:@portalock_delivery)
 
@@ -22,7 +26,6 @@ module Portalock
 
     # @param unwinds [Boolean] false if all middleware is to see a return from a postponed job
     def initialize(job, payload, unwinds:)
-      @job = job
       @payload = Delivery.copy(payload)
       @unwinds = unwinds
       @claimed = @unwound = false
@@ -44,12 +47,12 @@ module Portalock
 
     # Takes a postponed job to the nearest {#intercept}. Returns if middleware has yielded in another fiber or thread.
     def unwind
-      throw @job if @unwound
+      throw self if @unwound
     rescue UncaughtThrowError
       nil
     end
 
-    # The job is the tag, so one that runs inline never ends the job around it.
-    def intercept = catch(@job) { yield } # rubocop:disable Style/ExplicitBlockArgument
+    # Each delivery is its own tag, so a job that runs inline never ends the job around it.
+    def intercept = catch(self) { yield } # rubocop:disable Style/ExplicitBlockArgument
   end
 end

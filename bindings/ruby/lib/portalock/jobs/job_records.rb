@@ -1,23 +1,36 @@
 # frozen_string_literal: true
 
+require_relative "opaque"
+
 module Portalock
   # The records that Active Job has looked up for the arguments of a job. That happens before the job has its lock, so
   # the previous holder may have changed them since.
   # @api private
   class JobRecords
+    include Opaque
+
+    UNSAVED = "a record among the arguments has unsaved changes, so it is not reloaded after the grant, and may be " \
+              "stale. Load it again in perform"
+    # A record's global id, and the changes that its own callbacks have made at the look-up, such as defaults.
+    LookUp = Struct.new(:id, :changes)
+    private_constant :UNSAVED, :LookUp
+
     # @param serialized [Array] the arguments as the queue has stored them
     # @param arguments [Array] what Active Job has made of them
-    def initialize(serialized, arguments)
-      @looked_up = {}.compare_by_identity
+    def initialize(job_class, serialized, arguments)
+      @job_class = job_class
+      @look_ups = {}.compare_by_identity
       collect(serialized, arguments) if Records.loaded?
     end
 
     # Reloads those that are still among these arguments, unless that would drop changes.
     def reload(arguments)
-      leaves(arguments).each do |record|
-        record.reload if @looked_up.key?(record) && reloadable?(record)
-      rescue ::ActiveRecord::RecordNotFound
-        next # The job runs with the copy that it has, as it would without a limit.
+      (arguments.is_a?(Hash) ? arguments.keys : arguments.each_index).each do |key|
+        part = arguments[key]
+        next reload(part) if part.is_a?(Array) || part.is_a?(Hash)
+
+        fresh = @look_ups.key?(part) ? refresh(part) : part
+        arguments[key] = fresh unless fresh.equal?(part)
       end
     end
 
@@ -28,32 +41,38 @@ module Portalock
       case [serialized, value]
       in [Array, Array] then serialized.zip(value) { |pair| collect(*pair) }
       in [Hash, Hash] then value.each { |key, part| collect(serialized[key.to_s], part) }
-      in [Hash, ::ActiveRecord::Base] then @looked_up[value] = true if serialized.key?("_aj_globalid")
+      in [Hash, ::ActiveRecord::Base] if (id = serialized["_aj_globalid"])
+        @look_ups[value] = LookUp.new(id, value.changes_to_save.deep_dup)
       else nil
       end
     end
 
-    def leaves(value)
-      case value
-      when Array then value.flat_map { |part| leaves(part) }
-      when Hash then leaves(value.values)
-      else [value]
-      end
+    def refresh(record)
+      return record.tap { JobLimit.warn_of(@job_class, UNSAVED) } if record.frozen? || !saved?(record)
+
+      id = ::GlobalID.parse(@look_ups[record].id)
+      plainly_located?(id) ? record.reload : ::GlobalID::Locator.locate(id) || record
+    rescue ::ActiveRecord::RecordNotFound
+      record # The job runs with the copy that it has, as it would without a limit.
     end
 
-    # Before Rails 7, a reload drops the associations that strict loading needs.
-    def reloadable?(record)
-      !record.frozen? && !(::ActiveRecord::VERSION::MAJOR < 7 && record.try(:strict_loading?)) && saved?(record)
+    # An application's own locator may choose a shard, or preload. A reload would do neither.
+    def plainly_located?(id)
+      registry = ::GlobalID::Locator
+      locator = registry.send(:locator_for, id) if registry.respond_to?(:locator_for, true)
+      locator.instance_of?(registry::UnscopedLocator)
     end
 
     # A reload also drops the associated records, and so their changes.
     def saved?(record, seen = {}.compare_by_identity)
       return true if seen.key?(record)
-      return false if !record.persisted? || record.has_changes_to_save? || record.marked_for_destruction?
+      return false if !record.persisted? || changed?(record) || record.marked_for_destruction?
 
       seen[record] = true
       associated(record).all? { |other| saved?(other, seen) }
     end
+
+    def changed?(record) = record.has_changes_to_save? && record.changes_to_save != @look_ups[record]&.changes
 
     def associated(record)
       names = record.class.reflect_on_all_associations.map(&:name).select { |name| record.association_cached?(name) }

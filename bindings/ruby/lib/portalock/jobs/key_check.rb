@@ -7,6 +7,8 @@ module Portalock
   # decrypts, each job has had a key of its own, and the limit has not applied.
   # @api private
   class KeyCheck
+    include Opaque
+
     WARNING = "the key depends on arguments that later Sidekiq middleware changes, so the limit may not apply. " \
               "Move the limits after that middleware: chain.insert_after(ThatMiddleware, Portalock::SidekiqMiddleware)"
     private_constant :WARNING

@@ -106,14 +106,15 @@ module Portalock
       @heir = at_once ? :parked : :scheduled if @turn
     end
 
-    # Changes the payload of that new job, which is about to be pushed.
+    # Changes a payload that is about to be pushed, if it is that new job. Its id may be encrypted, so the class tells.
     # @return [Boolean] whether it has to be parked instead
     def bequeath(payload)
-      payload.replace(in_own_turn(payload)) if @heir == :parked
-      payload[ParkingLine::TURN] = @turn if @heir
-      @heir == :parked
-    ensure
+      return false unless @heir && payload["wrapped"].to_s == @payload["wrapped"]
+
+      parks = @heir == :parked
       @heir = nil
+      parks ? payload.replace(in_own_turn(payload)) : payload[ParkingLine::TURN] = @turn
+      parks
     end
 
     private

@@ -12,7 +12,7 @@ module Portalock
       return false if parked?(payload) && park(payload)
 
       # A retry of Active Job is a new job, so other middleware has to see it first, for example to encrypt it.
-      parking = SidekiqExecution.wrapping(SidekiqExecution.wrapped_id(payload))&.parking
+      parking = SidekiqExecution.current&.parking
       pushed = yield
       parking && parked_as_heir?(parking, pushed) ? false : pushed
     end
