@@ -1,6 +1,7 @@
 //! The settings of clients and locks, with their ranges.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::{Error, Result, Status};
@@ -235,6 +236,8 @@ pub struct LockOptions {
     pub(crate) linger: bool,
     /// Whether its holds get periods by other means than `hold_at_least`.
     pub(crate) expects_periods: bool,
+    /// The name of the semaphore, if this lock is a part of one. The program does not know the part's own name.
+    pub(crate) semaphore: Option<Arc<str>>,
     /// Whether it is the gate of a semaphore, whose holder still waits for a permit.
     pub(crate) is_gate: bool,
     pub(crate) fencing: bool,
@@ -265,6 +268,7 @@ impl Default for LockOptions {
             hold_at_most: Duration::ZERO,
             linger: true,
             expects_periods: false,
+            semaphore: None,
             is_gate: false,
             fencing: false,
             fencing_clock: false,

@@ -439,15 +439,10 @@ impl<C: Clone> Acquire<C> {
             None => Err("the timeout expired before the answers arrived".to_owned()),
         };
         let obstacle = attempt.obstacle.and_then(|obstacle| describe(obstacle, cx.now));
-        let holder = obstacle.unwrap_or_else(|| holder.to_owned());
-        self.policy.overdue(
-            cx.settings.names.channel(),
-            &holder,
-            is_blocked,
-            silence,
-            ahead,
-            cx.now,
-        )
+        // The holder of a semaphore's gate has no permit yet, and so cannot be the caller.
+        let holder = if cx.settings.is_gate { "somebody else" } else { holder };
+        let holder = obstacle.as_deref().unwrap_or(holder);
+        self.policy.overdue(cx.settings, holder, is_blocked, silence, ahead, cx.now)
     }
 
     fn blames_silence(&self, cx: &Context<'_>) -> bool {
@@ -492,7 +487,7 @@ impl<C: Clone> Acquire<C> {
             && cx.member.removals.may_have_blocked
             && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
         {
-            let unclear = orphan_error(cx.settings.names.channel());
+            let unclear = orphan_error(&cx.settings.subject());
             return self.policy.postpone(unclear, cx.now + AFTER_ORPHAN);
         }
         let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);

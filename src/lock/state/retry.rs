@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::settings::Settings;
 use crate::base::backoff::Backoff;
 use crate::base::error::{Error, Status};
 use crate::base::options::{MAX_SPAN, Wait};
@@ -19,6 +20,8 @@ pub(crate) const MOST_PAUSES: u8 = 3;
 
 /// The holder in a message, if it may be the very thread that waits.
 pub(crate) const THIS_PROCESS: &str = "this process";
+/// The library does not know which thread holds a lock. A binding that knows finds this clause by its last four words.
+const MAY_BE_NESTED: &str = "; that may be the caller itself, and locks are not reentrant";
 
 /// The retries of one acquire.
 pub(super) struct RetryPolicy {
@@ -247,7 +250,7 @@ impl RetryPolicy {
     /// or why that is unknown.
     pub fn overdue(
         &self,
-        name: &str,
+        settings: &Settings,
         holder: &str,
         queued: bool,
         silence: Option<Error>,
@@ -255,8 +258,11 @@ impl RetryPolicy {
         now: Instant,
     ) -> Error {
         let waited = self.elapsed(now).as_millis();
+        // A semaphore puts its own name before the message.
+        let subject = settings.semaphore.is_none().then(|| settings.subject());
         if queued {
-            return Error::new(Status::Locked, format!("{holder} holds lock {name:?}"));
+            let subject = subject.as_deref().unwrap_or("one");
+            return Error::new(Status::Locked, format!("{holder} holds {subject}"));
         }
         if let Some(silence) = silence {
             let text = format!("the server has not answered for {waited} ms: {silence}");
@@ -268,8 +274,9 @@ impl RetryPolicy {
             Ok(0) => format!("{holder} holds it, and no other waiter is ahead"),
             Ok(n) => format!("{holder} holds it (waiters ahead: {n})"),
         };
-        let hint = if holder == THIS_PROCESS { "; locks are not reentrant" } else { "" };
-        Error::new(status, format!("lock {name:?} not acquired in {waited} ms: {who}{hint}"))
+        let hint = if holder == THIS_PROCESS { MAY_BE_NESTED } else { "" };
+        let failure = subject.map(|subject| format!("{subject} not acquired in {waited} ms: "));
+        Error::new(status, format!("{}{who}{hint}", failure.unwrap_or_default()))
     }
 }
 

@@ -46,6 +46,8 @@ pub struct Settings {
     pub(super) lingers: bool,
     /// Whether it is the gate of a semaphore, whose recipe acts on a scan.
     pub(super) is_gate: bool,
+    /// The name of the semaphore that it is a part of.
+    pub(super) semaphore: Option<Arc<str>>,
     pub(super) tokens: Option<Tokens>,
     pub(super) usage: Usage,
 }
@@ -76,6 +78,7 @@ impl Settings {
             has_periods: options.has_periods(),
             lingers: options.linger,
             is_gate: options.is_gate,
+            semaphore: options.semaphore.clone(),
             tokens: options
                 .fencing_clock
                 .then_some(timed)
@@ -87,6 +90,14 @@ impl Settings {
     /// What the ids of its members announce. A waiter at the gate of a semaphore may be the next holder of a permit.
     pub(super) fn announced(&self) -> (HoldTimeouts, Usage) {
         (self.timeouts, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
+    }
+
+    /// What the program has asked for, for a message.
+    pub(super) fn subject(&self) -> String {
+        match &self.semaphore {
+            Some(name) => format!("a permit of {name:?}"),
+            None => format!("lock {:?}", self.names.channel()),
+        }
     }
 
     pub(super) fn reconnects(&self) -> bool {

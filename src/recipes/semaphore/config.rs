@@ -32,7 +32,7 @@ impl SemaphoreConfig {
         name: &str,
         shape: Shape,
         mut plain: Names,
-        options: LockOptions,
+        mut options: LockOptions,
         refusals: Arc<Refusals>,
     ) -> Result<Arc<Self>> {
         let permits = shape.slots();
@@ -55,6 +55,7 @@ impl SemaphoreConfig {
         {
             plain = plain.with_size(&Arc::new(size));
         }
+        options.semaphore = shape.size().map(|_| name.into());
         Ok(Arc::new(Self {
             name: name.to_owned(),
             shape,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Poll, Wake, Waker};
 
-use portalock::{Lock, Mode, Status, Wait};
+use portalock::{Lock, LockOptions, Mode, Status, Wait};
 
 use crate::support::locks::watch;
 use crate::support::{Server, wait_until};
@@ -98,6 +98,21 @@ fn dropped_futures_never_hold_the_lock_or_the_object() {
             assert_eq!(waiter.holder_id(), None);
         }
         assert!(wait_until(LONG, || server.members("jobs") == 0));
+    }
+}
+
+#[test]
+fn the_messages_of_a_semaphore_name_no_lock_of_its_own() {
+    let server = Server::start();
+    let permit = || client(&server.url()).semaphore("gpu", 1, LockOptions::default()).unwrap();
+    let (holder, waiter) = (permit(), permit());
+    holder.acquire(WAIT).unwrap();
+    let mut errors = Vec::from([Wait::Once, wait(200)].map(|limit| failure(waiter.acquire(limit))));
+    server.run::<u64>(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+    assert!(wait_until(LONG, || !holder.is_held()));
+    errors.push(failure(holder.release()));
+    for error in errors.iter().map(ToString::to_string) {
+        assert!(error.contains("\"gpu\"") && !error.contains("gpu-"), "{error}");
     }
 }
 

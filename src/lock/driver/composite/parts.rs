@@ -206,7 +206,11 @@ impl Part {
     }
 }
 
-/// The loss of a part as that of the whole. Its message names the part.
+/// The loss of a part as that of the whole. Its message names the semaphore, or the lock of a set.
 pub(super) fn loss_of_whole(part: &LockCore, loss: &Loss) -> Loss {
-    Loss { reason: loss.reason, message: format!("{} (lock {:?})", loss.message, part.handle.name) }
+    let message = match &part.handle.options.semaphore {
+        Some(name) => format!("{} (semaphore {name:?})", loss.message),
+        None => format!("{} (lock {:?})", loss.message, part.handle.name),
+    };
+    Loss { reason: loss.reason, message }
 }
