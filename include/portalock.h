@@ -887,6 +887,21 @@ pl_status pl_lock_outage(const struct pl_lock *lock,
                          struct pl_error **error);
 
 /**
+ * Returns whether a writer waits for this lock, which is held in shared mode. A binding asks this before it lets a
+ * further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
+ *
+ * Sends nothing until a writer has come. From then on each call asks the server, until that finds none. A writer that
+ * hangs counts for its session timeout and grace. An attempt of portalocker does not name its mode, and counts as a
+ * waiting writer for twice the unavailable timeout.
+ *
+ * @param lock        the lock
+ * @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0
+ * @return `true` also if the server does not answer in time; `false` if the lock is not held, and for `NULL`
+ */
+bool pl_lock_writer_waits(const struct pl_lock *lock,
+                          int64_t timeout_ms);
+
+/**
  * Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
  * server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter does.
  *
@@ -1692,6 +1707,8 @@ int64_t pl_lock_certain_for(const struct pl_lock *lock);
  * processes, of other languages, and of portalocker 4.2 or newer. A resource can remember the highest token
  * that it has seen, and refuse lower ones. Then a holder that acts late does no harm.
  *
+ * If the object was acquired again, a late thread gets the token of that later hold. Use `pl_hold_fencing_token`.
+ *
  * @param lock   the lock
  * @param token  receives the token
  * @param error  receives the error; may be `NULL`
@@ -2186,6 +2203,7 @@ pl_status pl_lock_options_set_hold_at_least(struct pl_lock_options *options,
 /**
  * Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps others
  * out for its grace. A longer `hold_at_least` goes on. The library cannot stop a thread that is still at work.
+ * Such a thread could see or end a later hold through the `pl_lock_` functions, so use a `pl_hold`.
  *
  * @param options  the options
  * @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
@@ -2271,7 +2289,7 @@ pl_status pl_lock_options_set_health_check_interval(struct pl_lock_options *opti
                                                     struct pl_error **error);
 
 /**
- * Sets whether every exclusive grant gets a fencing token. See `pl_lock_fencing_token`.
+ * Sets whether every exclusive grant gets a fencing token. See `pl_hold_fencing_token`.
  *
  * @param options  the options
  * @param yes      the default is `false`

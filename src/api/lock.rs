@@ -329,6 +329,12 @@ impl Lock {
         self.core.certainty()?.left.filter(|_| self.handle().generation.is_ours())
     }
 
+    /// Whether a writer waits for this lock, which a reader holds. `pl_lock_writer_waits` has the rules.
+    #[doc(hidden)]
+    pub fn writer_waits(&self, timeout: Duration) -> bool {
+        self.core.parts().iter().any(|part| part.writer_waits(timeout))
+    }
+
     /// Sets a number that the events of this lock contain. The library does not use it. It is 0 at first.
     pub fn set_tag(&self, tag: usize) {
         self.handle().set_tag(tag);

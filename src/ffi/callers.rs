@@ -7,7 +7,7 @@ use super::boundary::guard;
 use super::error::pl_error;
 use super::handle::get;
 use super::lock::{ours, pl_lock};
-use super::shield::complete;
+use super::shield::{complete, shield};
 use super::status::{PL_CANCELLED, PL_LOCKED, PL_OK, PL_TIMEOUT, pl_status};
 use crate::api::Lock;
 use crate::base::error::Status;
@@ -85,6 +85,22 @@ pub extern "C" fn pl_lock_cancel_overdue(lock: *mut pl_lock) {
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error) -> pl_status {
     guard(error, || ours(lock)?.lock.tally().outage().map_or(Ok(()), Err))
+}
+
+/// Returns whether a writer waits for this lock, which is held in shared mode. A binding asks this before it lets a
+/// further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
+///
+/// Sends nothing until a writer has come. From then on each call asks the server, until that finds none. A writer that
+/// hangs counts for its session timeout and grace. An attempt of portalocker does not name its mode, and counts as a
+/// waiting writer for twice the unavailable timeout.
+///
+/// @param lock        the lock
+/// @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0
+/// @return `true` also if the server does not answer in time; `false` if the lock is not held, and for `NULL`
+#[unsafe(no_mangle)]
+pub extern "C" fn pl_lock_writer_waits(lock: *const pl_lock, timeout_ms: i64) -> bool {
+    let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).min(MAX_SPAN);
+    shield(false, || ours(lock).is_ok_and(|handle| handle.lock.writer_waits(timeout)))
 }
 
 /// Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the

@@ -349,6 +349,8 @@ pub extern "C" fn pl_lock_certain_for(lock: *const pl_lock) -> i64 {
 /// processes, of other languages, and of portalocker 4.2 or newer. A resource can remember the highest token
 /// that it has seen, and refuse lower ones. Then a holder that acts late does no harm.
 ///
+/// If the object was acquired again, a late thread gets the token of that later hold. Use `pl_hold_fencing_token`.
+///
 /// @param lock   the lock
 /// @param token  receives the token
 /// @param error  receives the error; may be `NULL`

@@ -425,6 +425,7 @@ pub extern "C" fn pl_lock_options_set_hold_at_least(
 
 /// Sets how long after its grant a hold ends. The holder is then told of a loss with `PL_LOSS_EVICTED`, and keeps others
 /// out for its grace. A longer `hold_at_least` goes on. The library cannot stop a thread that is still at work.
+/// Such a thread could see or end a later hold through the `pl_lock_` functions, so use a `pl_hold`.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: up to 31622400000 (a year), or 0 for no limit, which is the default
@@ -538,7 +539,7 @@ pub extern "C" fn pl_lock_options_set_health_check_interval(
     })
 }
 
-/// Sets whether every exclusive grant gets a fencing token. See `pl_lock_fencing_token`.
+/// Sets whether every exclusive grant gets a fencing token. See `pl_hold_fencing_token`.
 ///
 /// @param options  the options
 /// @param yes      the default is `false`

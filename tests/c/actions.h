@@ -147,6 +147,7 @@ static void count_callers(uint64_t *dice)
     pl_lock_count_outcome(any_lock(dice), (pl_status)below(dice, 30) - 1, below(dice, 1000));
     pl_lock_note_lost_term(any_lock(dice));
     ONE_OF(ACQUIRE, pl_lock_outage(any_lock(dice), &error));
+    (void)pl_lock_writer_waits(any_lock(dice), soon(dice));
 }
 
 static void release(uint64_t *dice)

@@ -79,6 +79,7 @@ mod tries;
 mod trouble;
 mod unusable;
 mod verify;
+mod waiting_writers;
 mod wire;
 
 use std::time::Duration;

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use super::caller::Reader;
 use super::{Connection, Core, Guard, Rest, ServedBy};
 use crate::base::error::Result;
-use crate::connection::session::{Ask, AttemptId, Inquiry, Membership, Session, Stopped};
+use crate::connection::session::{
+    Ask, AttemptId, Inquiry, Membership, Session, Stopped, WriterSign,
+};
 use crate::protocol::{Entry, HoldTimeouts, HolderId, Names, Stop};
 use crate::redis::transport::Stream;
 
@@ -99,6 +101,11 @@ impl Connection {
         self.lock().session.progressed_at(names, attempt)
     }
 
+    /// What is known of writers that wait for a held lock.
+    pub(crate) fn writer_sign(&self, names: &Names) -> Option<WriterSign> {
+        self.lock().session.writer_sign(names, Instant::now())
+    }
+
     /// Reads everything that has arrived. Returns `true` if the server has answered a command that is younger than
     /// `limit`.
     pub(crate) fn catch_up(&self, limit: Duration) -> bool {
@@ -134,7 +141,7 @@ impl Connection {
         self.send(Session::fetch_full_list);
     }
 
-    /// Sends the question of a semaphore.
+    /// Sends a question beside the protocol of the locks.
     pub(crate) fn inquire(&self, inquiry: Inquiry) {
         self.send(|session, now| session.inquire(inquiry, now));
     }

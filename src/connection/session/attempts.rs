@@ -7,6 +7,7 @@ use super::events::AttemptId;
 use super::membership::Membership;
 use super::session::Session;
 use super::usage::Usage;
+use super::writer_signs::WriterSign;
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::protocol::{HoldTimeouts, Names, Phase, Stop, hold};
@@ -94,6 +95,11 @@ impl<T: Transport> Session<T> {
     /// Whether the lock is so busy that a ping is likely to cross its release.
     pub(crate) fn is_busy(&self, names: &Names) -> bool {
         self.channels.get(names).and_then(|it| it.follower()).is_some_and(Membership::has_ticket)
+    }
+
+    /// What is known of writers that wait for a held lock.
+    pub(crate) fn writer_sign(&self, names: &Names, now: Instant) -> Option<WriterSign> {
+        self.channels.get(names)?.writer_sign(now)
     }
 
     /// Sends a health check for a held lock.

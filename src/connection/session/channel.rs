@@ -16,6 +16,7 @@ use super::list_cache::Demand;
 use super::membership::Membership;
 use super::request::{Ended, Request};
 use super::usage::Usage;
+use super::writer_signs::WriterSign;
 use crate::base::error::Error;
 use crate::base::loss::LossReason;
 use crate::protocol::hold::{self, End};
@@ -124,6 +125,14 @@ impl ChannelState {
     pub(super) fn joined(&self, attempt: AttemptId) -> Option<Instant> {
         let own = self.position(attempt).map(|at| &self.memberships[at]);
         own.or(self.memberships.back())?.joined()
+    }
+
+    /// What is known of waiting writers. The server cannot count those that wait for their turn on this connection.
+    pub(super) fn writer_sign(&self, now: Instant) -> Option<WriterSign> {
+        if self.waiting.iter().any(|next| next.wants() == Mode::Exclusive) {
+            return Some(WriterSign::Waits);
+        }
+        self.follower()?.writer_sign(now)
     }
 
     /// When the next timer is due.

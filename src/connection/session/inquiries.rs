@@ -1,5 +1,5 @@
-//! What semaphores ask on a shared connection, beside the protocol of their locks. A refusal concerns only the one
-//! who has asked.
+//! What semaphores and holding readers ask on a connection, beside the protocol of their locks. A refusal concerns
+//! only the one who has asked.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};

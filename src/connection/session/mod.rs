@@ -33,6 +33,7 @@ mod side_requests;
 mod sweeps;
 mod timers;
 mod usage;
+mod writer_signs;
 
 pub use attempts::Ask;
 pub use busy_locks::{BusyLocks, Contention};
@@ -48,3 +49,4 @@ pub(crate) use membership::Membership;
 pub(crate) use request::{Ended, Request};
 pub(crate) use session::Session;
 pub use usage::{Comeback, Usage};
+pub(crate) use writer_signs::WriterSign;

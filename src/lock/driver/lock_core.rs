@@ -59,6 +59,8 @@ pub(super) struct Inner {
     pub(super) watcher: Option<Weak<dyn Watcher>>,
     /// Why an unused period could not be removed, until somebody asks.
     pub(super) unremoved: Option<Box<Error>>,
+    /// When the latest count was sent that found no waiting writer.
+    pub(super) no_writer_at: Option<Instant>,
     sleepers: usize,
     /// The alarms of started verifications and releases. They are woken like the threads that sleep.
     operations: Vec<Weak<Alarm>>,
@@ -89,6 +91,7 @@ impl LockCore {
             login: (0, pool.credentials().begin()),
             watcher: None,
             unremoved: None,
+            no_writer_at: None,
             sleepers: 0,
             operations: Vec::new(),
             listed: None,

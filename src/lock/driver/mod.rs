@@ -27,6 +27,7 @@ mod random;
 mod single;
 mod tally;
 mod wait_reason;
+mod writers;
 
 pub(crate) use awaited::start_async;
 pub use callbacks::{AcquiredCallback, LostCallback};

@@ -82,6 +82,9 @@ impl Membership {
 
     pub(super) fn feed(&mut self, now: Instant, input: Input) {
         self.report_wait(&input);
+        if let Input::Ping(ping) = &input {
+            self.writer_signs.note(&ping.asker, self.contender.timing().unavailable, now);
+        }
         let (was_scanning, was_resolved) =
             (self.contender.is_scanning(), self.contender.is_resolved());
         let suspected = self.contender.suspects_silence();

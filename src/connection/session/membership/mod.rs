@@ -24,6 +24,7 @@ use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
 use super::usage::Usage;
+use super::writer_signs::{WriterSign, WriterSigns};
 use crate::connection::session::context::Context;
 use crate::protocol::{
     Contender, Deadline, HoldTimeouts, HolderId, Mode, Mutation, Name, Names, Phase,
@@ -73,6 +74,7 @@ pub(crate) struct Membership {
     marks_turn: bool,
     /// Whether the contender has found that other members come first.
     is_queued: bool,
+    writer_signs: WriterSigns,
     /// The verifications that have not come back: the number of each, and when it was sent.
     verifying: VecDeque<(u32, Instant)>,
     /// When the verification was sent that has just come back.
@@ -109,6 +111,7 @@ impl Membership {
             has_seat: false,
             marks_turn: false,
             is_queued: false,
+            writer_signs: WriterSigns::default(),
             verifying: VecDeque::new(),
             verified: None,
             reaping: None,
@@ -191,6 +194,11 @@ impl Membership {
     /// Whether members of other processes may come before a request that waits for this membership.
     pub(super) fn has_rivals(&self) -> bool {
         self.contender.has_rivals()
+    }
+
+    /// What it has heard of writers on other connections.
+    pub(super) fn writer_sign(&self, now: Instant) -> Option<WriterSign> {
+        self.writer_signs.at(now)
     }
 
     /// Whether it has come through the line.

@@ -1,0 +1,52 @@
+//! What a holder has heard of writers. Their pings show that they have come, but not that they are still there.
+
+use std::time::{Duration, Instant};
+
+use crate::protocol::{Asker, Mode, announced_in};
+
+/// What a connection knows of writers that wait for a lock that it holds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WriterSign {
+    /// One waits, or may wait and cannot be counted.
+    Waits,
+    /// One has pinged at this time. Only the server can tell whether it has left.
+    Pinged(Instant),
+}
+
+/// What the pings that one membership has received say of writers.
+#[derive(Default)]
+pub(super) struct WriterSigns {
+    latest_writer: Option<Instant>,
+    /// When all writers count as dead, unless one pings again. The server goes on counting a writer that hangs.
+    writers_expire: Option<Instant>,
+    /// A foreign member does not name its mode, and leaves the lock channel between two attempts. So it counts as a
+    /// waiting writer until this time.
+    foreign_expires: Option<Instant>,
+}
+
+impl WriterSigns {
+    /// Notes a ping. The first waiter pings once in `unavailable`, and may announce that it can be silent for longer.
+    pub(super) fn note(&mut self, asker: &Asker, unavailable: Duration, now: Instant) {
+        let silence = unavailable * 2;
+        match asker {
+            Asker::Member { id, shared_id, wants: Mode::Exclusive, .. } => {
+                let announced = announced_in(shared_id.map_or(id.0, |shared_id| shared_id.0));
+                let expires = now + silence.max(announced.unwrap_or_default());
+                self.writers_expire = self.writers_expire.max(Some(expires));
+                self.latest_writer = Some(now);
+            }
+            Asker::Foreign => self.foreign_expires = Some(now + silence),
+            _ => {}
+        }
+    }
+
+    pub(super) fn at(&self, now: Instant) -> Option<WriterSign> {
+        if Some(now) < self.foreign_expires {
+            Some(WriterSign::Waits)
+        } else if Some(now) < self.writers_expire {
+            self.latest_writer.map(WriterSign::Pinged)
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! A reader that holds can tell whether a writer waits.
+
+use std::time::Duration;
+
+use portalock::{Client, Lock, Mode, Status, Wait};
+
+use crate::support::worker::Worker;
+use crate::support::{Server, wait_until};
+use crate::{LONG, client, lock, lone_lock, sharing_client, status};
+
+const NAME: &str = "catalogue";
+
+fn reading(client: &Client) -> Lock {
+    let reader = lock(client, NAME);
+    reader.acquire_mode(Mode::Shared, Wait::For(LONG)).unwrap();
+    reader
+}
+
+fn waiting(client: &Client) -> Lock {
+    let writer = lock(client, NAME);
+    writer.start_acquire(Some(Mode::Exclusive), Wait::Forever, Some(Box::new(|_| {}))).unwrap();
+    writer
+}
+
+fn learns(reader: &Lock, writer_waits: bool) -> bool {
+    wait_until(LONG, || reader.writer_waits(LONG) == writer_waits)
+}
+
+/// Runs a case with RESP3 and RESP2, each with an own and a shared connection.
+fn on_each_connection(case: impl Fn(&Server, &Client)) {
+    for server in [Server::start(), Server::without_resp3(&[])] {
+        case(&server, &client(&server.tcp_url()));
+        case(&server, &sharing_client(&server.tcp_url()));
+    }
+}
+
+#[test]
+fn a_writer_waits_until_it_gives_up() {
+    on_each_connection(|server, own| {
+        let readers = [reading(own), reading(own)];
+        for writers_client in [&client(&server.tcp_url()), own] {
+            let writer = waiting(writers_client);
+            assert!(readers.iter().all(|reader| learns(reader, true)));
+            writer.cancel();
+            assert!(readers.iter().all(|reader| learns(reader, false)));
+        }
+    });
+}
+
+#[test]
+fn a_writer_that_has_only_tried_does_not_wait() {
+    on_each_connection(|server, own| {
+        let (reader, writer) = (reading(own), lone_lock(&server.tcp_url(), NAME));
+        assert_eq!(status(writer.try_acquire()), Status::Locked);
+        assert!(wait_until(LONG, || server.members(NAME) == 1));
+        assert!(!reader.writer_waits(LONG));
+    });
+}
+
+#[test]
+fn writers_in_the_line_wait_after_those_before_them_have_died() {
+    on_each_connection(|server, own| {
+        let reader = reading(own);
+        let mut writers = Vec::new();
+        for members in 2..=6 {
+            let mut writer = Worker::spawn_with(&server.tcp_url(), NAME, &["session_ms=600000"]);
+            writer.tell("x 600000");
+            assert!(wait_until(LONG, || server.members(NAME) == members));
+            writers.push(writer);
+            server.await_waiters(NAME, members - 1);
+        }
+        // The fifth writer is in the line. While it is stopped, it cannot take a free seat.
+        writers[4].stop();
+        writers.drain(..4);
+        assert!(wait_until(LONG, || server.members(NAME) == 2));
+        assert!(reader.writer_waits(LONG));
+        writers.clear();
+        assert!(wait_until(LONG, || server.members(NAME) == 1));
+        assert!(!reader.writer_waits(LONG));
+    });
+}
+
+#[test]
+fn a_writer_that_hangs_stops_counting() {
+    let server = Server::start();
+    let (reader, mut writer) =
+        (reading(&client(&server.url())), Worker::spawn(&server.url(), NAME));
+    writer.tell("x 600000");
+    assert!(learns(&reader, true));
+    writer.stop();
+    assert!(learns(&reader, false));
+    writer.cont();
+    assert!(learns(&reader, true));
+}
+
+#[test]
+fn the_server_is_asked_only_after_a_writer_has_come() {
+    let server = Server::start();
+    let reader = reading(&client(&server.url()));
+    let says_unanswered = || {
+        server.stop();
+        let waits = reader.writer_waits(Duration::ZERO);
+        server.cont();
+        waits
+    };
+    assert!(!says_unanswered());
+    let writer = lone_lock(&server.url(), NAME);
+    assert!(
+        wait_until(LONG, || status(writer.try_acquire()) == Status::Locked && says_unanswered())
+    );
+    assert!(learns(&reader, false));
+    assert!(!says_unanswered());
+}
+
+#[test]
+fn a_foreign_member_counts_as_a_writer_until_it_falls_silent() {
+    let server = Server::start();
+    let reader = reading(&client(&server.url()));
+    let ping =
+        format!(r#"{{"message":"ping","response_channel":"{NAME}-{:032x}"}}"#, u128::MAX / 3);
+    assert!(wait_until(LONG, || {
+        server.run::<u64>(&["PUBLISH", NAME, &ping]);
+        reader.writer_waits(LONG)
+    }));
+    assert!(learns(&reader, false));
+}
