@@ -14,6 +14,8 @@ type purpose int
 
 const (
 	forCaller purpose = iota
+	// For a Hold, which alone can release it.
+	forHandle
 	// For a function, whose end releases it.
 	forFunction
 	// Likewise, in a campaign after a lost term.
@@ -21,33 +23,28 @@ const (
 )
 
 // acquire waits for the lock, without a thread of the operating system.
-func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (*holding, error) {
+func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (held *holding, err error) {
 	begun := time.Now()
-	if err := c.enter(ctx); err != nil {
-		return nil, err
+	c.warnIfNested(ctx, mode)
+	if err = c.enter(ctx); err == nil {
+		held, err = c.run(ctx, mode, c.waitLimit(ctx, begun), why)
 	}
-	limit := C.int64_t(C.PL_WAIT_FOREVER)
-	if c.timeout > 0 {
-		// Wait at least 1 ms, because 0 would mean one attempt.
-		if limit = milliseconds(c.timeout - time.Since(begun)); limit < 1 {
-			limit = 1
-		}
+	if err != nil {
+		return nil, c.explainBusy(ctx, mode, c.blameDeadline(ctx, err.(*Error)))
 	}
-	return c.run(ctx, mode, limit, why)
+	return held, nil
 }
 
-func (c *mutexCore) try(ctx context.Context, mode C.pl_mode) (bool, error) {
+// try returns nil without an error if another holder or waiter comes first.
+func (c *mutexCore) try(ctx context.Context, mode C.pl_mode, why purpose) (*holding, error) {
 	if entered, err := c.tryEnter(ctx); !entered {
-		return false, err
+		return nil, err
 	}
-	switch _, err := c.run(ctx, mode, 0, forCaller); {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, ErrLocked):
-		return false, nil
-	default:
-		return false, err
+	held, err := c.run(ctx, mode, 0, why)
+	if errors.Is(err, ErrLocked) {
+		return nil, nil
 	}
+	return held, err
 }
 
 // run makes one attempt after the gate. It returns when the attempt or ctx ends.
@@ -66,7 +63,7 @@ func (c *mutexCore) run(ctx context.Context, mode C.pl_mode, limit C.int64_t, wh
 	case <-a.done:
 	case <-ctx.Done():
 		if c.abandon(a, outcomeOf(ctx)) {
-			return nil, c.waitError(ctx, c.troubleOf(a))
+			return nil, contextError(ctx, c.name, c.troubleOf(a))
 		}
 		// The attempt ended before it could be cancelled.
 		<-a.done
@@ -98,6 +95,13 @@ func (c *mutexCore) outage() *Error {
 
 // enter waits for the gate. Other goroutines that use the same Mutex may come first.
 func (c *mutexCore) enter(ctx context.Context) error {
+	if c.failsWhenLocked {
+		entered, err := c.tryEnter(ctx)
+		if !entered && err == nil {
+			return c.gateError(StatusLocked)
+		}
+		return err
+	}
 	if ctx.Err() != nil {
 		c.tally.endsAtOnce(outcomeOf(ctx))
 		return contextError(ctx, c.name, nil)
@@ -121,7 +125,7 @@ func (c *mutexCore) enter(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		c.tally.ends(outcomeOf(ctx), since)
-		return c.waitError(ctx, c.outage())
+		return contextError(ctx, c.name, c.outage())
 	case <-c.shut:
 		c.tally.ends(StatusCancelled, since)
 		return c.closedError()
@@ -131,8 +135,12 @@ func (c *mutexCore) enter(ctx context.Context) error {
 			return outage
 		}
 		c.tally.ends(StatusTimeout, since)
-		return c.gateTimeout()
+		return c.gateError(StatusTimeout)
 	}
+}
+
+func (c *mutexCore) gateError(status Status) *Error {
+	return newError(status, c.name+" is locked by a goroutine that uses the same Mutex")
 }
 
 // tryEnter does not wait for the gate. It only waits for a cancelled attempt that is about to end.

@@ -77,7 +77,7 @@ func newClient(url string, options []ClientOption) (*Client, error) {
 	defer C.free(unsafe.Pointer(text))
 	core := &clientCore{
 		closed: make(chan struct{}), ended: make(chan struct{}), mutexes: map[uintptr]*mutexCore{},
-		threads: newClientThreads(), locked: lockedNames{counts: map[string]int{}},
+		threads: newClientThreads(), locked: lockedNames{counts: map[lockedName]int{}},
 	}
 	var e *C.pl_error
 	if err := failure(C.pl_client_new(text, raw, &core.handle, &e), e); err != nil {

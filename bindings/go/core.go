@@ -38,8 +38,12 @@ type mutexCore struct {
 	tally     tally
 	hasPeriod bool
 	limit     holdLimit
+
+	failsWhenLocked, isSemaphore bool
 	// All names of a lock set, and else only name.
 	names []string
+	// The names that a lock set holds exclusively; nil if this is no set.
+	written map[string]bool
 	// Full from the start of an attempt until the attempt has failed, its lock is released, or limit and grace are over.
 	gate chan struct{}
 	// shut is closed by Close, and freed when Close has nothing more to wait for.
@@ -58,6 +62,10 @@ type mutexCore struct {
 	attempt *attempt
 	held    *holding
 	late    lateReleases
+	// Who has begun the latest attempt.
+	taker taker
+	// True once the holding of a function was released before that function's end. See caller.
+	releasedEarly bool
 	// The latest one, which may have ended.
 	verification *verification
 	// The holding that unlock releases at present. It opens the gate next.
@@ -77,7 +85,14 @@ type attempt struct {
 	abandoned bool
 	trouble   *Error
 	scoped    bool
-	owner     goroutine
+}
+
+// taker says who can release a holding.
+type taker struct {
+	// The goroutine that has locked, if it is known. A Hold needs none.
+	owner goroutine
+	// True if only a Hold can release it.
+	needsHandle bool
 }
 
 // holding lasts from a grant to its release.
@@ -93,8 +108,10 @@ type holding struct {
 	denied bool
 	// True if UnlockUnused came after Close. The end of WithLock then gives the period back.
 	unused atomic.Bool
-	// With a limit: who has locked, the timer of the limit or the grace, and whether both are over.
-	owner      goroutine
+	taker
+	// True if an Unlock of its owner counted for an earlier holding, but may have been meant for this one.
+	mayBeUnlocked bool
+	// With a limit: the timer of the limit or the grace, and whether both are over.
 	timer      *time.Timer
 	openedGate bool
 }
@@ -104,7 +121,7 @@ func newMutexCore(
 ) *mutexCore {
 	return &mutexCore{
 		client: client, handle: handle, tag: tag, name: name, timeout: s.timeout, tally: tally{handle},
-		hasPeriod: s.hasPeriod, names: []string{name}, released: make(chan error, 1),
+		hasPeriod: s.hasPeriod, names: []string{name}, released: make(chan error, 1), failsWhenLocked: s.failsWhenLocked,
 		gate: make(chan struct{}, 1), shut: make(chan struct{}), freed: make(chan struct{}), limit: s.limit,
 	}
 }
@@ -133,17 +150,21 @@ func (c *mutexCore) begin(mode C.pl_mode, limit C.int64_t, why purpose) (*holdin
 	if why == forNextTerm {
 		C.pl_lock_note_lost_term(c.handle)
 	}
-	scoped := why != forCaller
+	scoped := why == forFunction || why == forNextTerm
+	if why == forHandle {
+		c.taker = taker{needsHandle: true}
+	} else {
+		c.taker = taker{owner: c.caller()}
+	}
 	held, err := c.beginOrStart(mode, limit)
 	if err != nil {
 		<-c.gate
 		return nil, nil, err
 	}
 	if held {
-		c.hold(scoped).owner = c.caller()
-		return c.held, nil, nil
+		return c.hold(scoped), nil, nil
 	}
-	c.attempt = &attempt{done: make(chan struct{}), scoped: scoped, owner: c.caller()}
+	c.attempt = &attempt{done: make(chan struct{}), scoped: scoped}
 	return nil, c.attempt, nil
 }
 
@@ -223,13 +244,12 @@ func (c *mutexCore) grant(a *attempt) {
 		return
 	}
 	c.attempt, a.holding = nil, c.hold(a.scoped)
-	a.holding.owner = a.owner
 	close(a.done)
 }
 
 // hold records that the lock is held from now on.
 func (c *mutexCore) hold(scoped bool) *holding {
-	held := &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped}
+	held := &holding{id: C.pl_lock_latest_hold(c.handle), scoped: scoped, taker: c.taker}
 	if c.limit.span > 0 {
 		c.late.settle()
 		held.timer = time.AfterFunc(c.limit.span, func() { c.onLimit(held) })
@@ -294,17 +314,25 @@ func (h *holding) ended() <-chan struct{} {
 	return h.over
 }
 
-// unlock does not hold mu during the release, because the release may wait for the server. own is the
-// holding of a WithLock that ends, or nil. With unused, the period is given back.
-func (c *mutexCore) unlock(own *holding, unused bool) error {
-	handle, held, err := c.letGo(own, unused)
+// releaseCall says who asks for a release.
+type releaseCall struct {
+	// The holding of a Hold if byHandle is set, and else that of a function that ends. Unlock names none.
+	own      *holding
+	byHandle bool
+	// True if the period is to be given back.
+	unused bool
+}
+
+// unlock does not hold mu during the release, because the release may wait for the server.
+func (c *mutexCore) unlock(call releaseCall) error {
+	handle, held, err := c.letGo(call)
 	if err != nil {
 		if handle != nil {
-			c.free(handle, own)
+			c.free(handle, call.own)
 		}
 		return err
 	}
-	if unused {
+	if call.unused {
 		err = c.releaseUnused(handle, held.id)
 	} else {
 		err = c.release(handle, held.id)
@@ -333,38 +361,42 @@ func (c *mutexCore) endRelease(held *holding, err error) (bool, error) {
 	return c.kept != nil, err
 }
 
-// letGo takes the holding to release. With an error it returns a handle only if Close has kept that for own.
-func (c *mutexCore) letGo(own *holding, unused bool) (*C.pl_lock, *holding, error) {
+// letGo takes the holding to release. With an error it returns a handle only if Close has kept that for the function
+// that ends.
+func (c *mutexCore) letGo(call releaseCall) (*C.pl_lock, *holding, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.handle == nil {
-		if unused && c.keptFor != nil && (len(c.late.holdings) == 0 || c.keptFor.belongsTo(c.caller())) {
-			c.keptFor.unused.Store(true)
-		}
-		if own != nil && own == c.keptFor {
-			return c.kept, nil, c.closedError()
-		}
-		return nil, nil, c.closedError()
+		return c.letGoAfterClose(call), nil, c.closedError()
 	}
-	if c.limit.span > 0 {
-		if err := c.admitRelease(own); err != nil {
-			return nil, nil, err
-		}
-	}
-	// The function of WithLock may itself unlock and lock again. But after a loss, or in another WithLock, the
-	// next holding is not its own.
-	replaced := own != nil && own != c.held
-	if replaced && own.err != nil {
-		return nil, nil, own.err
-	}
-	if c.held == nil || replaced && c.held.scoped {
-		return nil, nil, c.notHeldError()
+	if err := c.admitRelease(call); err != nil {
+		return nil, nil, err
 	}
 	held := c.held
+	if !c.regainGate() {
+		return nil, nil, held.err
+	}
+	if held.scoped && (call.own == nil || call.byHandle) {
+		c.releasedEarly = true
+	}
 	held.stopTimer()
 	c.setHeld(nil)
 	c.releasing = held
 	return c.handle, held, nil
+}
+
+// letGoAfterClose returns the handle that Close has kept, if the call is the end of its function. The caller holds mu.
+func (c *mutexCore) letGoAfterClose(call releaseCall) *C.pl_lock {
+	if c.keptFor == nil || call.own != nil && call.own != c.keptFor {
+		return nil
+	}
+	if call.own != nil && !call.byHandle {
+		return c.kept
+	}
+	if call.unused && (call.byHandle || len(c.late.holdings) == 0 || c.keptFor.belongsTo(c.caller())) {
+		c.keptFor.unused.Store(true)
+	}
+	return nil
 }
 
 // close returns whether this call closed the Mutex, and whether the lock was held.

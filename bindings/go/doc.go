@@ -24,7 +24,9 @@
 // has the grace ([WithGrace]) to stop its work, before another client can get the lock.
 //
 // A holder that stalls for a while may notice the loss too late, when another holder already works. A
-// resource is safe from this if it refuses old values of [Mutex.FencingToken].
+// resource is safe from this if it refuses old values of [Hold.FencingToken]. A [Hold] stands for one grant, and
+// comes from [Mutex.Acquire] or [HoldOf]. Do not ask the Mutex for the token: a late goroutine can get that of the next
+// holder.
 //
 // # Errors
 //
@@ -35,6 +37,11 @@
 //
 // Warnings go to standard error, once for each kind. SetLogger sends the log to log/slog instead, and
 // [SetLogHandler] to any function.
+//
+// # Tests
+//
+// The URL memory:// needs no server. It does not work under testing/synctest, because the library has its own threads
+// and uses the real clock.
 //
 // # Building
 //

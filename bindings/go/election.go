@@ -15,7 +15,7 @@ import (
 // learned of the loss, and whatever it returns.
 //
 // To resign, end ctx, or return from lead during the term. Campaign then returns what WithLock returns. Watchers see
-// the label of [WithLabel].
+// the label of [WithLabel]. [HoldOf] finds the [Hold] of a term in its context.
 func (m *Mutex) Campaign(ctx context.Context, lead func(term context.Context) error) error {
 	for why := forFunction; ; why = forNextTerm {
 		held, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, why, lead)

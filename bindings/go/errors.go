@@ -158,6 +158,9 @@ func (e *Error) As(target any) bool {
 	return false
 }
 
+// isBusy returns whether an acquire has failed because of another holder or waiter.
+func (e *Error) isBusy() bool { return e.Status == StatusTimeout || e.Status == StatusLocked }
+
 func newError(status Status, message string, causes ...error) *Error {
 	return &Error{status, message, status.retryable(), causes}
 }

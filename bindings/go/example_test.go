@@ -90,8 +90,9 @@ func ExampleMutex_Lost() {
 	// Output: worked, and left: <nil>
 }
 
-// A resource that remembers the highest token can refuse a holder that acts too late.
-func ExampleMutex_FencingToken() {
+// A resource that remembers the highest token can refuse a holder that acts too late. Ask the Hold for the token, and
+// not the Mutex, which could give a late goroutine that of the next holder.
+func ExampleHold_FencingToken() {
 	client, err := portalock.NewClient(url())
 	if err != nil {
 		log.Fatal(err)
@@ -100,15 +101,16 @@ func ExampleMutex_FencingToken() {
 	mutex, _ := client.NewMutex("ledger", portalock.WithFencing())
 	var tokens []uint64
 	for i := 0; i < 2; i++ {
-		if err := mutex.Lock(context.Background()); err != nil {
+		hold, err := mutex.Acquire(context.Background())
+		if err != nil {
 			log.Fatal(err)
 		}
-		token, err := mutex.FencingToken()
+		token, err := hold.FencingToken()
 		if err != nil {
 			log.Fatal(err)
 		}
 		tokens = append(tokens, token)
-		mutex.Unlock()
+		hold.Release()
 	}
 	fmt.Println(tokens[1] > tokens[0])
 	// Output: true

@@ -15,25 +15,33 @@ type holdLimit struct{ span, grace time.Duration }
 
 const defaultGrace = 500 * time.Millisecond
 
-// goroutine is the runtime's number of a goroutine; 0 if it is not known.
-type goroutine uint64
+// goroutine is the runtime's number of a goroutine.
+type goroutine int64
 
-// caller returns the calling goroutine if the Mutex has a limit. Unlock has no argument, so nothing else can tell a
-// late call from that of the next holder. Go shows the number only in a stack trace.
-func (c *mutexCore) caller() goroutine {
-	if c.limit.span == 0 {
-		return 0
-	}
+const unknownGoroutine, anyGoroutine goroutine = 0, -1
+
+// currentGoroutine is slow, because Go shows the number only in a stack trace.
+func currentGoroutine() goroutine {
 	var trace [40]byte
 	var id goroutine
 	if _, err := fmt.Sscanf(string(trace[:runtime.Stack(trace[:], false)]), "goroutine %d", &id); err != nil {
-		return 0
+		return unknownGoroutine
 	}
 	return id
 }
 
+// caller returns the calling goroutine if a release can come after the end of its holding: with a limit, and at the end
+// of a function that has unlocked. Nothing else can tell such a release from that of the next holder. The caller
+// holds mu.
+func (c *mutexCore) caller() goroutine {
+	if c.limit.span == 0 && !c.releasedEarly {
+		return unknownGoroutine
+	}
+	return currentGoroutine()
+}
+
 func (h *holding) belongsTo(caller goroutine) bool {
-	return h != nil && caller != 0 && h.owner == caller
+	return h != nil && caller != unknownGoroutine && h.owner == caller
 }
 
 func (h *holding) stopTimer() {
@@ -74,7 +82,9 @@ func (c *mutexCore) onLimit(held *holding) {
 // overtake sets the holding aside, because another goroutine has passed the gate. The caller holds mu.
 func (c *mutexCore) overtake() {
 	C.pl_hold_release_nowait(c.handle, c.held.id, nil)
-	c.late.holdings = append(c.late.holdings, c.held)
+	if !c.held.needsHandle {
+		c.late.holdings = append(c.late.holdings, c.held)
+	}
 	c.setHeld(nil)
 }
 
@@ -85,45 +95,57 @@ func (c *mutexCore) overtakenCaller() *holding {
 		return nil
 	}
 	if caller := c.caller(); !c.held.belongsTo(caller) {
-		return c.late.of(caller)
+		return c.late.of(caller, c.held)
 	}
 	return nil
 }
 
-// lossOfCaller returns the loss of the holding of overtakenCaller, or nil. It locks mu.
-func (c *mutexCore) lossOfCaller() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if late := c.overtakenCaller(); late != nil {
-		return late.err
-	}
-	return nil
-}
-
-// admitRelease returns an error if a release may belong to an overtaken holding, and so must not end the present one.
-// own is as in unlock. The caller holds mu.
-func (c *mutexCore) admitRelease(own *holding) error {
-	if own != nil && own != c.held && own.err != nil {
+// admitRelease returns an error unless the call is to end the present holding. The caller holds mu.
+func (c *mutexCore) admitRelease(call releaseCall) error {
+	own := call.own
+	switch {
+	case own != nil && own == c.held:
+		return nil
+	case call.byHandle:
+		return c.endError(own)
+	case own != nil && own.err != nil:
 		c.late.remove(own)
 		return own.err
 	}
-	if own == nil || own != c.held {
-		if err := c.admitCaller(own != nil); err != nil {
-			return err
-		}
+	if err := c.admitCaller(own != nil); err != nil {
+		return err
 	}
-	held := c.held
-	if held == nil || !held.openedGate {
-		return nil
+	if c.held == nil {
+		return c.notHeldError()
+	}
+	if c.held.needsHandle {
+		return newError(StatusNotHeld, c.name+" is held by a Hold, and only its Release ends that")
+	}
+	return nil
+}
+
+// endError returns the error for a call about a holding that has ended.
+func (c *mutexCore) endError(ended *holding) error {
+	if ended.err != nil {
+		return ended.err
+	}
+	return c.notHeldError()
+}
+
+// regainGate closes the gate again if the grace has opened it. If another goroutine has passed already, it drops the
+// present holding, and returns false. The caller holds mu.
+func (c *mutexCore) regainGate() bool {
+	if !c.held.openedGate {
+		return true
 	}
 	select {
 	case c.gate <- struct{}{}:
-		held.openedGate = false
-		return nil
+		c.held.openedGate = false
+		return true
 	default:
-		C.pl_hold_release_nowait(c.handle, held.id, nil)
+		C.pl_hold_release_nowait(c.handle, c.held.id, nil)
 		c.setHeld(nil)
-		return held.err
+		return false
 	}
 }
 
@@ -133,7 +155,10 @@ func (c *mutexCore) admitCaller(endsFunction bool) error {
 		return nil
 	}
 	caller := c.caller()
-	if late := c.late.of(caller); late != nil && !(endsFunction && late.scoped) {
+	if late := c.late.of(caller, c.held); late != nil && !(endsFunction && late.scoped) {
+		if c.held.belongsTo(caller) {
+			c.held.mayBeUnlocked = true
+		}
 		c.late.remove(late)
 		return late.err
 	}
@@ -154,9 +179,11 @@ type lateReleases struct {
 	unmatched int
 }
 
-func (l *lateReleases) of(caller goroutine) *holding {
+// of returns the oldest holding for which this goroutine owes a release. If the goroutine has also locked the present
+// holding, one that it may have unlocked does not count. Otherwise one missing Unlock would spoil all later holdings.
+func (l *lateReleases) of(caller goroutine, present *holding) *holding {
 	for _, held := range l.holdings {
-		if held.belongsTo(caller) {
+		if held.belongsTo(caller) && !(held.mayBeUnlocked && present.belongsTo(caller)) {
 			return held
 		}
 	}

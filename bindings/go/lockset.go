@@ -22,7 +22,8 @@ type SetEntry struct {
 // stronger mode. It sends nothing to the server. It fails with [ErrInvalid] or [ErrClosed].
 //
 // Sets never deadlock with each other, and do not starve. The loss of one lock is the loss of the set. Each name has
-// its own mode, so RLock fails with [ErrInvalid]. The name of the Mutex is the first name in the order of their bytes.
+// its own mode, so RLock and RAcquire fail with [ErrInvalid]. The name of the Mutex is the first name in the order of
+// their bytes.
 func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex, error) {
 	// One more, so that an empty set has an address too.
 	names, modes := make([]*C.char, len(entries)+1), make([]C.pl_mode, len(entries)+1)
@@ -48,29 +49,18 @@ func (c *Client) NewLockSet(entries []SetEntry, options ...MutexOption) (*Mutex,
 		return nil, err
 	}
 	set.core.names = make([]string, len(entries))
+	set.core.written = map[string]bool{}
 	for i, entry := range entries {
 		set.core.names[i] = entry.Name
+		if entry.Mode != ModeShared {
+			set.core.written[entry.Name] = true
+		}
 	}
 	return set, nil
 }
 
-// FencingTokenOf is [Mutex.FencingToken] for one name of a lock set. A set has no token as a whole.
+// FencingTokenOf is [Mutex.FencingToken] for one name of a lock set, with the same risk. Prefer [Hold.FencingTokenOf].
 func (m *Mutex) FencingTokenOf(name string) (uint64, error) {
 	defer runtime.KeepAlive(m)
-	handle, err := m.core.use()
-	if err != nil {
-		return 0, err
-	}
-	text, err := cString(name)
-	if err != nil {
-		return 0, err
-	}
-	defer C.free(unsafe.Pointer(text))
-	var token C.uint64_t
-	var e *C.pl_error
-	err = failure(C.pl_lock_fencing_token_of(handle, text, &token, &e), e)
-	if m.core.lossOfCaller() != nil {
-		return 0, m.core.notHeldError()
-	}
-	return uint64(token), err
+	return m.core.token(nil, &name)
 }

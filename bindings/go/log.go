@@ -5,10 +5,12 @@ import "C"
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -101,6 +103,11 @@ type logReader struct {
 	ready *os.File
 	// Closed when the goroutine has ended.
 	ended chan struct{}
+
+	// Held during a call of the sink, which gets one line at a time.
+	passing sync.Mutex
+	// The number of this package's own warnings that wait for the sink.
+	ownWarnings atomic.Int32
 }
 
 var logging logReader
@@ -180,13 +187,35 @@ func (r *logReader) handleNext() bool {
 	}
 	line := logLineOf(raw)
 	C.pl_event_free(raw)
+	r.pass(line)
+	return true
+}
+
+func (r *logReader) pass(line LogLine) {
+	r.passing.Lock()
+	defer r.passing.Unlock()
 	r.mu.Lock()
 	sink := r.sink
 	r.mu.Unlock()
 	if line.Level <= sink.level {
 		sink.handle(line)
 	}
-	return true
+}
+
+// warn logs a warning of this package about a lock. It does not wait for the sink, and drops the line if many wait.
+func (r *logReader) warn(message, name string) {
+	const mostWaiting, ownKind = 64, math.MaxUint64
+	if r.ownWarnings.Add(1) > mostWaiting {
+		r.ownWarnings.Add(-1)
+		return
+	}
+	go func() {
+		defer r.ownWarnings.Add(-1)
+		r.pass(LogLine{
+			Level: LogWarn, Message: message, Fields: []LogField{{"channel", name}},
+			whole: fmt.Sprintf("%s channel=%q", message, name), kind: ownKind,
+		})
+	}()
 }
 
 func logLineOf(raw *C.pl_event) LogLine {

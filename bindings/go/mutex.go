@@ -13,6 +13,9 @@ import (
 // Mutex is a lock on a server. All goroutines can use the same Mutex. As with sync.Mutex, one goroutine may
 // unlock what another has locked, but see [WithHoldAtMost]. It is not reentrant.
 //
+// Unlock, Lost, Held, Verify and FencingToken name no grant, so a late call can reach the grant of the next
+// goroutine. With fencing or a time limit, use the [Hold] of [Mutex.Acquire] or [HoldOf].
+//
 // Only one goroutine at a time holds a Mutex, even for reading. The others wait in this process. Goroutines
 // that want to read together need a Mutex each, with the same name.
 //
@@ -37,15 +40,13 @@ func (m *Mutex) Name() string { return m.core.name }
 // [ErrDenied], [ErrNotRedis], [ErrUnsupported] and [ErrFence]. With [WithTimeout] there is also the reason
 // why the server could not be used, such as [ErrRefused].
 func (m *Mutex) Lock(ctx context.Context) error {
-	_, err := m.acquire(ctx, C.PL_MODE_EXCLUSIVE)
-	return err
+	return m.lock(ctx, C.PL_MODE_EXCLUSIVE)
 }
 
 // RLock acquires the lock together with other readers. Otherwise it is like [Mutex.Lock]. While a writer
 // waits, later readers wait behind it.
 func (m *Mutex) RLock(ctx context.Context) error {
-	_, err := m.acquire(ctx, C.PL_MODE_SHARED)
-	return err
+	return m.lock(ctx, C.PL_MODE_SHARED)
 }
 
 // TryLock makes one attempt to acquire the lock exclusively, and returns whether it is held now. It returns
@@ -61,14 +62,16 @@ func (m *Mutex) TryRLock(ctx context.Context) (bool, error) {
 	return m.try(ctx, C.PL_MODE_SHARED)
 }
 
-func (m *Mutex) acquire(ctx context.Context, mode C.pl_mode) (*holding, error) {
+func (m *Mutex) lock(ctx context.Context, mode C.pl_mode) error {
 	defer runtime.KeepAlive(m)
-	return m.core.acquire(ctx, mode, forCaller)
+	_, err := m.core.acquire(ctx, mode, forCaller)
+	return err
 }
 
 func (m *Mutex) try(ctx context.Context, mode C.pl_mode) (bool, error) {
 	defer runtime.KeepAlive(m)
-	return m.core.try(ctx, mode)
+	held, err := m.core.try(ctx, mode, forCaller)
+	return held != nil, err
 }
 
 // Unlock releases the lock. It fails with [ErrNotHeld], with [ErrClosed], and with [ErrLost] if the lock was
@@ -79,7 +82,7 @@ func (m *Mutex) try(ctx context.Context, mode C.pl_mode) (bool, error) {
 // waits for the longest of these two timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
 func (m *Mutex) Unlock() error {
 	defer runtime.KeepAlive(m)
-	return m.core.unlock(nil, false)
+	return m.core.unlock(releaseCall{})
 }
 
 // UnlockUnused releases a lock whose job has not started, and gives its period of [WithHoldAtLeast] back, so that
@@ -87,7 +90,7 @@ func (m *Mutex) Unlock() error {
 // reader stays: it may be another reader's too. The errors are those of [Mutex.Unlock].
 func (m *Mutex) UnlockUnused() error {
 	defer runtime.KeepAlive(m)
-	return m.core.unlock(nil, true)
+	return m.core.unlock(releaseCall{unused: true})
 }
 
 // Lost returns a channel that is closed when the held lock is lost, or when the Mutex is closed. Unlock does
@@ -122,27 +125,11 @@ func (m *Mutex) Held() bool {
 	return m.core.held != nil && m.core.tell(bool(C.pl_lock_is_held(m.core.handle)))
 }
 
-// FencingToken returns the token of the exclusive grant that is held. It needs [WithFencing], and fails with
-// [ErrNotHeld] if there is no token: the lock is not held, or is held together with readers, or WithFencing
-// is not set.
-//
-// Every exclusive grant gets a higher token than all grants before it, also those of other processes and
-// languages. A resource can remember the highest token that it has seen, and refuse lower ones. Then a holder
-// that acts late does no harm.
+// FencingToken is [Hold.FencingToken] for the grant that is held at present. Prefer that method: here a goroutine
+// that asks late, such as the child of a hung job, can get the token of the next holder. Its write then passes the fence.
 func (m *Mutex) FencingToken() (uint64, error) {
 	defer runtime.KeepAlive(m)
-	m.core.mu.Lock()
-	defer m.core.mu.Unlock()
-	if m.core.handle == nil {
-		return 0, m.core.closedError()
-	}
-	if m.core.overtakenCaller() != nil {
-		return 0, m.core.notHeldError()
-	}
-	var token C.uint64_t
-	var e *C.pl_error
-	err := failure(C.pl_lock_fencing_token(m.core.handle, &token, &e), e)
-	return uint64(token), err
+	return m.core.token(nil, nil)
 }
 
 // VerifiedAge returns how long ago the lock was last known to be held, rounded up to milliseconds. The second
@@ -180,7 +167,7 @@ func (m *Mutex) CertainFor() (time.Duration, bool) {
 // does not give it up.
 func (m *Mutex) Verify(ctx context.Context) error {
 	defer runtime.KeepAlive(m)
-	return m.core.verify(ctx)
+	return m.core.verify(ctx, nil)
 }
 
 // Holders returns the holders and waiters of the lock. See [Client.Holders].

@@ -26,6 +26,10 @@ type mutexSettings struct {
 	timeout   time.Duration
 	hasPeriod bool
 	limit     holdLimit
+
+	failsWhenLocked bool
+	// Why this package refuses an option that the library would accept.
+	refusal error
 }
 
 // WithConnectTimeout sets the limit for one attempt to connect with the login, and for each answer of the
@@ -138,12 +142,14 @@ func textOption(value string, set func(*C.pl_client_options, *C.char, **C.pl_err
 
 // WithTimeout sets a limit for every Lock and RLock, beside their context: 1 ms to a year. After that time
 // they return [ErrTimeout], or the reason why the server could not be used. Without this option only the
-// context limits them.
+// context limits them. For one attempt without a wait, use [Mutex.TryLock].
 func WithTimeout(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.timeout = d
 		if d <= 0 {
-			d = -time.Hour // The library refuses this, but would accept 0.
+			s.refusal = newError(StatusInvalid, "the timeout must be positive, not "+d.String()+
+				"; use TryLock for one attempt, or leave WithTimeout out for no limit")
+			return C.PL_OK
 		}
 		return C.pl_lock_options_set_timeout(s.raw, milliseconds(d), e)
 	}}
@@ -214,12 +220,16 @@ func WithHoldAtLeast(d time.Duration) MutexOption {
 // holder is told of a loss, and keeps others out for its grace. A longer period of [WithHoldAtLeast] goes on. The
 // library cannot stop a goroutine that is still at work.
 //
-// After the grace, the next goroutine gets the same Mutex even without an Unlock. The goroutine that had locked still
-// has to call Unlock, which returns [ErrLost] and leaves the next hold alone. Until then, Held, Lost, Verify and
-// FencingToken answer that goroutine for its own hold.
+// After the grace, the next goroutine gets the same Mutex even without a release. So use [Mutex.Acquire], or
+// [Mutex.WithLock] and [HoldOf]: a [Hold] never reaches the next grant.
 //
-// So unlock in the goroutine that has locked, or use [Mutex.WithLock]. While a late Unlock is missing, a call by a
-// goroutine that has not locked could be that one. It returns ErrLost, and the present hold may last until its limit.
+// With Lock and Unlock, the Mutex has to guess from the calling goroutine. The goroutine that had locked still has to
+// call Unlock, which returns [ErrLost] and leaves the next hold alone. Until then, Held, Lost, Verify and FencingToken
+// answer that goroutine for its own hold, but any other goroutine for the next one.
+//
+// While a late Unlock is missing, a call by a goroutine that has not locked could be that one. It returns ErrLost, and
+// the present hold may last until its limit. If one goroutine has locked both holds, that happens to one of its calls.
+// Afterwards its Unlock ends its newest hold, even if it is the very late one.
 func WithHoldAtMost(d time.Duration) MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		s.limit.span = d
@@ -257,7 +267,7 @@ func WithTake(permits int) MutexOption {
 	}}
 }
 
-// WithFencing gives every exclusive grant a fencing token. See [Mutex.FencingToken].
+// WithFencing gives every exclusive grant a fencing token. See [Hold.FencingToken].
 func WithFencing() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
 		return C.pl_lock_options_set_fencing(s.raw, true, e)
@@ -291,9 +301,10 @@ func WithReconnect() MutexOption {
 
 // WithFailWhenLocked makes Lock and RLock fail with [ErrLocked] as soon as they see another holder or waiter.
 // After trouble with the server they still try again, until the time of [WithTimeout] is up or the context
-// ends.
+// ends. While another goroutine uses the same Mutex, they fail at once: with ErrLocked, or with that trouble.
 func WithFailWhenLocked() MutexOption {
 	return MutexOption{func(s *mutexSettings, e **C.pl_error) C.pl_status {
+		s.failsWhenLocked = true
 		return C.pl_lock_options_set_fail_when_locked(s.raw, true, e)
 	}}
 }
@@ -359,7 +370,11 @@ func settings(options []MutexOption) (*mutexSettings, error) {
 		return nil, err
 	}
 	for _, option := range options {
-		if err := failure(option.apply(s, &e), e); err != nil {
+		err := failure(option.apply(s, &e), e)
+		if err == nil {
+			err = s.refusal
+		}
+		if err != nil {
 			C.pl_lock_options_free(s.raw)
 			return nil, err
 		}

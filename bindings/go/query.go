@@ -18,14 +18,20 @@ const (
 	// A call is cancelled this long after its context has ended. Until then it usually ends by itself, or shows that the
 	// server is silent. Cancelled at once, each caller at a stalled server would open another connection.
 	overtime = time.Second
+	// The library refuses a longer timeout.
+	longestWait = 365 * 24 * time.Hour
 )
 
 // patienceOf returns how long the library may wait for a caller with this context.
 func patienceOf(ctx context.Context, withoutDeadline time.Duration) time.Duration {
-	if deadline, some := ctx.Deadline(); some {
-		return timeLeft(deadline) + slack
+	deadline, some := ctx.Deadline()
+	if !some {
+		return withoutDeadline
 	}
-	return withoutDeadline
+	if left := timeLeft(deadline); left < longestWait-slack {
+		return left + slack
+	}
+	return longestWait
 }
 
 func timeLeft(end time.Time) time.Duration {

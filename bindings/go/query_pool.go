@@ -49,6 +49,10 @@ func newQueryPool(threads, perTopic, spareTurns int) *queryPool {
 	}
 }
 
+// A caller without a deadline takes the timeout of another one only after this wait. It is longer than one probe, so
+// that a short stall fails only the queries that were at the server.
+const leastWaitToShare = 1500 * time.Millisecond
+
 // run waits for a thread, and makes the call. It returns nil if ctx ends before that.
 //
 // A caller that has waited can get the result of another one instead: an answer that was asked for after it came, or a
@@ -58,9 +62,11 @@ func (p *queryPool) run(
 	call func(timeout time.Duration) (any, error),
 ) *queryResult {
 	came := time.Now()
+	_, hasDeadline := ctx.Deadline()
 	sharesTimeout := func(other *queryResult) bool {
-		own := timeout()
-		return other != nil && other.timedOut && other.timeout >= own && time.Since(came) >= own
+		own, waited := timeout(), time.Since(came)
+		hasWaited := waited >= own && (hasDeadline || waited >= leastWaitToShare)
+		return hasWaited && other != nil && other.timedOut && other.timeout >= own
 	}
 	queue := p.join(about)
 	defer p.leave(about, queue)
@@ -78,7 +84,7 @@ func (p *queryPool) run(
 	}
 	defer p.threads.leave()
 	// Without a deadline, nothing else ends the wait behind other topics. Their silent members say nothing about this one.
-	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+	if !hasDeadline {
 		if _, other := p.latestResults(queue); sharesTimeout(other) && !errors.Is(other.err, ErrUnclear) {
 			return other
 		}

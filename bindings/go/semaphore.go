@@ -27,8 +27,7 @@ type Permit struct {
 	Slot int
 
 	mutex *Mutex
-	// A pointer, so that a Permit stays comparable.
-	slots *[]int
+	hold  *Hold
 }
 
 // NewSemaphore makes a Semaphore with 1 to 256 permits. It sends nothing to the server. It fails with [ErrInvalid]
@@ -59,32 +58,52 @@ func (s *Semaphore) newMutex(ctx context.Context) (*Mutex, error) {
 	construct := func(k *C.pl_client, o *C.pl_lock_options, l **C.pl_lock, e **C.pl_error) C.pl_status {
 		return C.pl_semaphore_new(k, text, C.uint32_t(s.permits), o, l, e)
 	}
-	return s.client.newMutex(s.options, construct)
+	mutex, err := s.client.newMutex(s.options, construct)
+	if err == nil {
+		mutex.core.isSemaphore = true
+	}
+	return mutex, err
 }
 
 // Acquire waits for a permit. The errors are those of [Mutex.Lock], and [ErrInvalid] if holders have another number
 // of permits and [WithResizable] is not set.
 func (s *Semaphore) Acquire(ctx context.Context) (*Permit, error) {
-	return s.permit(ctx, func(m *Mutex) (bool, error) { return true, m.Lock(ctx) })
+	return permitOf(s.AcquireHold(ctx))
 }
 
 // TryAcquire makes one attempt. It returns nil without an error if no permit is free.
 func (s *Semaphore) TryAcquire(ctx context.Context) (*Permit, error) {
-	return s.permit(ctx, func(m *Mutex) (bool, error) { return m.TryLock(ctx) })
+	return permitOf(s.TryAcquireHold(ctx))
 }
 
-func (s *Semaphore) permit(ctx context.Context, lock func(*Mutex) (bool, error)) (*Permit, error) {
+func permitOf(hold *Hold, err error) (*Permit, error) {
+	if hold == nil {
+		return nil, err
+	}
+	return &Permit{hold.slots[0], hold.mutex, hold}, nil
+}
+
+// AcquireHold is like [Semaphore.Acquire], and returns the permit as a [Hold].
+func (s *Semaphore) AcquireHold(ctx context.Context) (*Hold, error) {
+	return s.acquire(ctx, (*Mutex).Acquire)
+}
+
+// TryAcquireHold is like [Semaphore.TryAcquire], and returns the permit as a [Hold].
+func (s *Semaphore) TryAcquireHold(ctx context.Context) (*Hold, error) {
+	return s.acquire(ctx, (*Mutex).TryAcquire)
+}
+
+func (s *Semaphore) acquire(ctx context.Context, lock func(*Mutex, context.Context) (*Hold, error)) (*Hold, error) {
 	mutex, err := s.newMutex(ctx)
 	if err != nil {
 		return nil, err
 	}
-	held, err := lock(mutex)
-	if held && err == nil {
-		var slots []int
-		if slots, err = mutex.slots(); err == nil {
-			return &Permit{slots[0], mutex, &slots}, nil
+	hold, err := lock(mutex, ctx)
+	if hold != nil {
+		if err = hold.readSlots(); err == nil {
+			hold.ownsMutex = true
+			return hold, nil
 		}
-		_ = mutex.UnlockUnused()
 	}
 	mutex.Close()
 	return nil, err
@@ -103,12 +122,11 @@ func (s *Semaphore) WithPermits(ctx context.Context, f func(ctx context.Context,
 	}
 	defer mutex.Close()
 	return mutex.WithLock(ctx, func(ctx context.Context) error {
-		slots, err := mutex.slots()
-		if err != nil {
-			_ = mutex.UnlockUnused()
+		hold := HoldOf(ctx)
+		if err := hold.readSlots(); err != nil {
 			return err
 		}
-		return f(ctx, slots)
+		return f(ctx, hold.Slots())
 	})
 }
 
@@ -152,6 +170,14 @@ func (p Permits) clone() Permits {
 	return p
 }
 
+// readSlots stores the slots before the program sees the Hold. If that fails, it gives the permit back.
+func (h *Hold) readSlots() (err error) {
+	if h.slots, err = h.mutex.slots(); err != nil {
+		_ = h.ReleaseUnused()
+	}
+	return err
+}
+
 // slots returns at least one slot, or an error.
 func (m *Mutex) slots() ([]int, error) {
 	defer runtime.KeepAlive(m)
@@ -171,19 +197,13 @@ func (m *Mutex) slots() ([]int, error) {
 }
 
 // Slots returns all slots of [WithTake], in their order.
-func (p *Permit) Slots() []int { return append([]int(nil), *p.slots...) }
+func (p *Permit) Slots() []int { return p.hold.Slots() }
 
 // Release gives the permit back, as [Mutex.Unlock] does. A second call fails with [ErrClosed].
-func (p *Permit) Release() error {
-	defer p.mutex.Close()
-	return p.mutex.Unlock()
-}
+func (p *Permit) Release() error { return p.hold.Release() }
 
 // ReleaseUnused gives the permit and its period back, as [Mutex.UnlockUnused] does.
-func (p *Permit) ReleaseUnused() error {
-	defer p.mutex.Close()
-	return p.mutex.UnlockUnused()
-}
+func (p *Permit) ReleaseUnused() error { return p.hold.ReleaseUnused() }
 
 // Lost is [Mutex.Lost] for the permit.
 func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
@@ -191,5 +211,5 @@ func (p *Permit) Lost() <-chan struct{} { return p.mutex.Lost() }
 // Held is [Mutex.Held] for the permit.
 func (p *Permit) Held() bool { return p.mutex.Held() }
 
-// FencingToken is [Mutex.FencingToken] for the permit. Each slot has tokens of its own, and this one belongs to Slot.
+// FencingToken is [Hold.FencingToken] for the permit. Each slot has tokens of its own, and this one belongs to Slot.
 func (p *Permit) FencingToken() (uint64, error) { return p.mutex.FencingToken() }

@@ -19,17 +19,10 @@ type verification struct {
 	err   error
 }
 
-// verify waits for the server without a thread of the operating system.
-func (c *mutexCore) verify(ctx context.Context) error {
-	c.mu.Lock()
-	// A verification that began before this call does not prove that the lock is still held.
-	handle, stale := c.handle, c.verification
-	hold := C.pl_lock_latest_hold(handle)
-	c.mu.Unlock()
-	if handle == nil {
-		return c.closedError()
-	}
-	if err := c.lossOfCaller(); err != nil {
+// verify waits for the server without a thread of the operating system. own is as in endedHolding.
+func (c *mutexCore) verify(ctx context.Context, own *holding) error {
+	hold, stale, err := c.toVerify(own)
+	if err != nil {
 		return err
 	}
 	end := time.Now().Add(patienceOf(ctx, defaultPatience))
@@ -62,6 +55,20 @@ func (c *mutexCore) verify(ctx context.Context) error {
 	return contextError(ctx, c.name, nil)
 }
 
+// toVerify returns the hold to ask about, and the latest verification. That began before this call, and so does not
+// prove that the lock is still held.
+func (c *mutexCore) toVerify(own *holding) (C.pl_hold, *verification, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.handle == nil {
+		return 0, nil, c.closedError()
+	}
+	if ended := c.endedHolding(own); ended != nil {
+		return 0, nil, c.endError(ended)
+	}
+	return C.pl_lock_latest_hold(c.handle), c.verification, nil
+}
+
 // nextVerification returns the verification to wait for, and whether this call has begun it. If the result is known at
 // once, it returns only that.
 func (c *mutexCore) nextVerification(hold C.pl_hold, stale *verification, end time.Time) (*verification, bool, error) {
@@ -72,7 +79,7 @@ func (c *mutexCore) nextVerification(hold C.pl_hold, stale *verification, end ti
 	}
 	var e *C.pl_error
 	if latest := c.verification; latest != nil && (latest != stale || !latest.ended) {
-		if !c.holds() {
+		if !c.holds() || hold != C.pl_lock_latest_hold(c.handle) {
 			// The library knows why, and needs no server for that.
 			return nil, false, failure(C.pl_hold_verify(c.handle, hold, 0, &e), e)
 		}

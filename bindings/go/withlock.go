@@ -13,10 +13,13 @@ import (
 // WithLock acquires the lock, calls f, and releases the lock, also if f panics.
 //
 // The context of f ends when ctx ends, and when the lock is lost. After a loss, [Cause] of this context, and
-// of every context made from it, is [ErrLost]. It is [ErrClosed] if the Mutex was closed.
+// of every context made from it, is [ErrLost]. It is [ErrClosed] if the Mutex was closed. [HoldOf] finds the
+// [Hold] in that context, with its fencing token. An acquire of the same lock with that context logs a warning, and
+// waits: locks are not reentrant.
 //
 // WithLock returns the error of [Mutex.Lock] if that fails, and else the error of f. If the lock was lost,
 // errors.Is finds both ErrLost and the error of f in the result. A hold that began after the loss is left alone.
+// If f unlocks, WithLock releases a later hold only if the goroutine of f has taken it with Lock or a similar method.
 func (m *Mutex) WithLock(ctx context.Context, f func(ctx context.Context) error) error {
 	_, err := m.with(ctx, C.PL_MODE_EXCLUSIVE, forFunction, f)
 	return err
@@ -46,13 +49,12 @@ func (m *Mutex) with(
 	ctx context.Context, mode C.pl_mode, why purpose, f func(context.Context) error,
 ) (held *holding, err error) {
 	defer runtime.KeepAlive(m)
-	if held, err = m.core.acquire(ctx, mode, why); err != nil {
+	hold, err := m.acquire(ctx, mode, why)
+	if err != nil {
 		return nil, err
 	}
-	m.core.mu.Lock()
-	over := held.ended()
-	m.core.mu.Unlock()
-	inner, cancel := withCause(ctx)
+	held, over := hold.held, hold.Lost()
+	inner, cancel := withCause(hold.addTo(ctx))
 	left := make(chan struct{})
 	go func() {
 		select {
@@ -64,7 +66,7 @@ func (m *Mutex) with(
 	defer func() {
 		close(left)
 		cancel(nil)
-		err = joined(m.core.unlock(held, false), err)
+		err = joined(m.core.unlock(releaseCall{own: held}), err)
 	}()
 	return held, f(inner)
 }

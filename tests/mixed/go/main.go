@@ -61,7 +61,7 @@ func (w *worker) section() error {
 		return err
 	}
 	return w.mutex.WithLock(context.Background(), func(ctx context.Context) error {
-		token, err := w.mutex.FencingToken()
+		token, err := portalock.HoldOf(ctx).FencingToken()
 		if err != nil {
 			return err
 		}
