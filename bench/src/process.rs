@@ -156,6 +156,9 @@ pub fn installed(program: &str) -> Command {
     Command::new(format!("{}/{program}", std::env::var("PORTALOCK_BENCH_PAIR").unwrap()))
 }
 
+/// The form of the gem that makes a lock object for each pair.
+pub const RUBY_BLOCK: &str = "Ruby: `Portalock.synchronize`";
+
 /// A measured process. It ends with this value.
 pub struct Worker {
     child: Child,
@@ -177,7 +180,7 @@ impl Worker {
                 program.env("LD_LIBRARY_PATH", baseline().unwrap());
                 program
             }
-            "Ruby" => {
+            "Ruby" | RUBY_BLOCK => {
                 let mut ruby = Command::new("ruby");
                 ruby.args(["-I", concat!(env!("CARGO_MANIFEST_DIR"), "/../bindings/ruby/lib")]);
                 ruby.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/pair/pair.rb"));

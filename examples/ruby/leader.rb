@@ -28,6 +28,6 @@ rounds.to_i.times do
     say "leads"
     # The work of the leader goes here.
     lost = term.wait(milliseconds.to_f / 1000)
-    say lost ? "lost it: #{term.lock.loss || "the server does not answer"}" : "steps down"
+    say lost ? "lost it: #{term.hold.loss || "the server does not answer"}" : "steps down"
   end
 end

@@ -36,8 +36,8 @@ abort "#{LABEL}: cannot begin" unless $stdin.gets
 sections.to_i.times do
   note("want")
   # synchronize raises if the lock was lost. Dir.mkdir raises if another process is in its section.
-  lock.synchronize(timeout: nil) do
-    token = lock.fencing_token
+  lock.synchronize(timeout: nil, hold: true) do |hold|
+    token = hold.fencing_token
     Dir.mkdir("inside")
     note("enter", token)
     count(inside.to_f / 1000)

@@ -59,6 +59,21 @@ fn a_hung_thread_loses_its_hold_at_the_time_limit() {
 }
 
 #[test]
+fn a_late_thread_never_uses_a_newer_hold() {
+    passes("test_holds.rb");
+}
+
+#[test]
+fn a_busy_lock_names_reentrancy_only_where_it_can_be_the_cause() {
+    passes("test_reentry.rb");
+}
+
+#[test]
+fn locks_take_few_calls_and_no_growing_memory() {
+    passes("test_costs.rb");
+}
+
+#[test]
 fn a_hold_outlives_its_connection() {
     passes("test_reconnect.rb");
 }

@@ -41,18 +41,18 @@ module Portalock
         milliseconds(seconds)
       end
 
-      # @param shared [Boolean, nil] nil for the mode of the lock's options
+      # @param shared [Boolean]
       def mode(shared)
-        return Native::MODE_NONE if shared.nil?
-
         shared ? Native::MODE_SHARED : Native::MODE_EXCLUSIVE
       end
 
       # Makes a set of options, yields it, and frees it.
       # @param kind [Symbol] :client or :lock
-      # @param settings [Hash] settings that are nil keep their defaults
+      # @param settings [Hash, nil] settings that are nil keep their defaults. Without any, this yields nil
       def options(kind, settings)
-        pointer = Native.fetch(:"pl_#{kind}_options_new", :pointer)
+        return yield nil unless settings
+
+        pointer = Native.make(:"pl_#{kind}_options_new")
         settings.compact.each { |name, value| set(kind, pointer, name, value) }
         yield pointer
       ensure
@@ -77,7 +77,7 @@ module Portalock
       # @raise [Invalid]
       # @raise [TypeError] the argument is not a text
       def text(string, what)
-        words = plain(string, what).encode(Encoding::UTF_8)
+        words = (string.instance_of?(String) ? string : plain(string, what)).encode(Encoding::UTF_8)
         raise Invalid, "#{what} is not valid UTF-8" unless words.valid_encoding?
         raise Invalid, "#{what} must not contain a NUL" if words.include?("\0")
 

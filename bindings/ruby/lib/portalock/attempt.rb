@@ -23,12 +23,8 @@ module Portalock
     def initialize(mutex)
       @place = FFI::MemoryPointer.new(1).write_uint8(NOT_STARTED)
       @mutex = mutex
-      @ended = nil
-      @over = false
-      @status = nil
-      @under_way = false
-      @kept = false
-      @orphaned = false
+      @ended = @status = nil
+      @over = @under_way = @kept = @orphaned = false
     end
 
     # Records whether it was started, for a function that does not write to {#place}.
@@ -72,9 +68,8 @@ module Portalock
     end
 
     # @return [Boolean] whether {#keep} was called. Then there is nothing left to undo
-    def kept?
-      @kept
-    end
+    attr_reader :kept
+    alias kept? kept
 
     # @return [Boolean] whether it was started, and neither {#keep} nor {#orphan} was called
     def to_be_undone?

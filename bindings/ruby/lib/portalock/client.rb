@@ -59,7 +59,7 @@ module Portalock
     #   for no limit. The default is 5
     # @param fail_when_locked [Boolean] give up as soon as another holder or waiter is seen. After trouble
     #   with the server the acquire still tries again until the time is up
-    # @param fencing [Boolean] give every exclusive grant a fencing token: {Lock#fencing_token}
+    # @param fencing [Boolean] give every exclusive grant a fencing token: {Hold#fencing_token}
     # @param hold_at_least [Numeric] how long after its grant the lock stays taken, even if it is released or
     #   closed earlier. The release does not wait. The server keeps this time, also beyond the end of the process.
     #   The default is 0
@@ -92,25 +92,28 @@ module Portalock
     # @param health_check_interval [Numeric] the longest time between two checks of a held lock: 0.1 or more, or
     #   0 for no limit. The default is 10. A lock that sets this or unavailable_timeout, but neither
     #   session_timeout nor grace, has no session timeout, and may learn of a loss after the next grant
-    # @yieldparam lock [Lock] the held lock. The block runs as in {Lock#synchronize}; then the lock is closed
+    # @param hold [Boolean] give the block the {Hold} in place of the lock
+    # @yieldparam lock [Lock, Hold] the held lock. The block runs as in {Lock#synchronize}; then the lock is closed
     # @return [Lock, Object] the lock, or the result of the block
     # @raise [Invalid] an argument is out of range, or the client is closed
     # @raise [TypeError] an argument has a wrong type
     def lock(name, shared: nil, timeout: :default, fail_when_locked: nil, fencing: nil, label: nil,
              disclose: nil, check_interval: nil, unavailable_timeout: nil, health_check_interval: nil,
              session_timeout: nil, grace: nil, hold_at_least: nil, reconnect: nil, fencing_clock: nil,
-             fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, &block)
-      made = Lock.new(
-        self, name,
+             fencing_expiry: nil, linger: nil, resizable: nil, take: nil, hold_at_most: nil, hold: false, &block)
+      raise ArgumentError, "hold: true needs a block" if hold && !block
+
+      settings = {
         mode: (Arguments.mode(shared) unless shared.nil?),
-        timeout: (Arguments.timeout(timeout) unless timeout == :default),
         hold_at_least: hold_at_least, hold_at_most: hold_at_most, linger: linger, resizable: resizable, take: take,
         fail_when_locked: fail_when_locked, fencing: fencing, label: label, disclose: disclose,
         check_interval: check_interval, unavailable_timeout: unavailable_timeout,
         health_check_interval: health_check_interval, session_timeout: session_timeout, grace: grace,
         reconnect: reconnect, fencing_clock: fencing_clock, fencing_expiry: fencing_expiry
-      )
-      block ? made.synchronize(&block) : made
+      }
+      settings.compact!
+      made = Lock.new(self, name, (settings unless settings.empty?), timeout)
+      block ? made.synchronize(hold:, &block) : made
     ensure
       made&.close if block
     end
@@ -200,17 +203,22 @@ module Portalock
     end
 
     # @api private
-    def register(inbox)
-      @pump.register(inbox)
+    # @return [Inbox] the inbox for a new lock of this client
+    def register(lock, name, settings, names)
+      @pump.register(Inbox.new(Handle.new(lock, :pl_lock_free, name), @pump, settings, names), lock)
     end
 
     # @api private
     def pointer
-      @renewal.synchronize { make_handle if @handle.inherited? } if @handle.inherited?
-      @handle.pointer
+      @handle.usable || renewed_pointer
     end
 
     private
+
+    def renewed_pointer
+      @renewal.synchronize { make_handle if @handle.inherited? } if @handle.inherited?
+      @handle.pointer
+    end
 
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle

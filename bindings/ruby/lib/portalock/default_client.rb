@@ -54,6 +54,10 @@ module Portalock
 
     # @return [Client] the default client. It is made at its first use, and works in forked children too
     def client
+      known = @client
+      known = nil if known&.closed?
+      return known if known
+
       @making.synchronize do
         @client = nil if @client&.closed?
         @client ||= Client.new(@configuration.url, **@configuration.client_options)
@@ -63,16 +67,18 @@ module Portalock
     # Runs the block under a lock of the default client, as {Client#lock} does.
     #
     # @param permits [Integer, nil] take a permit of a {Semaphore} in place of the lock
+    # @param hold [Boolean] give the block the {Hold} in place of the lock
     # @param options [Hash] those of {Client#lock}
-    # @yieldparam lock [Lock]
+    # @yieldparam lock [Lock, Hold]
     # @return [Object] the result of the block
     # @raise [Busy] somebody else has the lock
     # @raise [Error] as {Lock#synchronize} does
-    def synchronize(name, permits: nil, **options, &block)
+    def synchronize(name, permits: nil, hold: false, **options, &block)
       raise ArgumentError, "Portalock.synchronize needs a block" unless block
 
-      options = @configuration.lock_options.merge(options)
-      use(permits ? client.semaphore(name, permits, **options).permit : client.lock(name, **options), &block)
+      defaults = @configuration.lock_options
+      lock = new_lock(name, permits, defaults.empty? ? options : defaults.merge(options))
+      hold ? use(lock) { yield lock.hold } : use(lock, &block)
     end
 
     # Runs the block under this lock, reports that, and closes the lock.
@@ -100,6 +106,16 @@ module Portalock
     # off, error, warn, info or debug writes all lines up to this level.
     def logger=(logger)
       Log.logger = logger
+    end
+
+    private
+
+    def new_lock(name, permits, options)
+      return client.semaphore(name, permits, **options).permit if permits
+
+      # Most calls have no other option, and {Client#lock} would take a tenth of their time to find that out.
+      timeout = options.delete(:timeout) { :default }
+      options.empty? ? Lock.new(client, name, nil, timeout) : client.lock(name, timeout:, **options)
     end
   end
 end

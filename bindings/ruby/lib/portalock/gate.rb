@@ -21,20 +21,23 @@ module Portalock
       @turn = nil
       @queue = []
       # Owners that must not take the present hold for theirs: :lost until their release, else :passed.
-      @former = ObjectSpace::WeakMap.new
+      # Most lock objects serve only one thread, and never need this.
+      @former = nil
       # Lost turns whose release is still to come, perhaps from a thread to which they were handed.
       @owed = []
+      # The latest turn whose release may have been counted for a lost turn of the same owner.
+      @doubted = nil
     end
 
     # Waits until it is this turn. The caller calls {#leave} unless it keeps the lock.
     # @param timeout [Integer] milliseconds, 0, or Native::WAIT_FOREVER
     # @return [Integer] what is left of the timeout
     # @raise [Active, Locked, Timeout, Cancelled, ConnectionError]
-    def enter(turn, timeout, patient:)
-      raise Active, "this thread already uses the lock; locks are not reentrant" if nested?(turn.owner)
+    def enter(turn, timeout, impatient:)
+      raise Active, "this thread already uses the lock; locks are not reentrant" if @turn && nested?(turn.owner)
 
       @queue << turn
-      admit?(turn) ? timeout : wait(turn, timeout, patient)
+      admit?(turn) ? timeout : wait(turn, timeout, impatient)
     end
 
     # Records that the caller has released the lock or has given up. May be called again.
@@ -42,7 +45,7 @@ module Portalock
       turn.tally&.finish(Native::CANCELLED)
       return if @queue.empty?
 
-      @former[turn.owner] ||= :passed
+      former[turn.owner] ||= :passed
       @queue.delete(turn)
       wake
     end
@@ -54,7 +57,7 @@ module Portalock
     def release(owner, own: false, &block)
       exclusively { refusal(owner, own) || end_hold(owner, &block) }
     ensure
-      wake
+      @queue.first&.wake
     end
 
     # Yields to release the hold of exactly this turn.
@@ -76,23 +79,26 @@ module Portalock
       turn.tap(&:exact!)
     end
 
+    # @return [Thread, Fiber, nil] who uses the present hold; nil if it may have been handed to another thread
+    def holder = @turn&.then { |turn| turn.owner if turn.block? || !turn.exact? }
+
     def waive_period(owner) = @turn.then { |turn| turn.waive_period if turn&.of?(owner) }
 
     # @return [Boolean] whether the caller has competed for the lock, and another thread has the turn
     def passed?
       owner = Turn.owner
-      !@former[owner].nil? && !@turn&.of?(owner)
+      !@former&.[](owner).nil? && !@turn&.of?(owner)
     end
 
     # @return [Boolean] whether a block of another thread runs under the lock
     def foreign_block?
       turn = @turn
-      !turn.nil? && turn.used? && turn.running? && !turn.of?(Turn.owner)
+      turn ? turn.running? && turn.used? && !turn.of?(Turn.owner) : false
     end
 
     # @return [Lost, nil] the error for an owner that lost the lock before another thread acquired it
     def loss_of(owner)
-      lost_error if @former[owner] == :lost
+      lost_error if @former && @former[owner] == :lost
     end
 
     # @return [Boolean] whether a block of another thread runs, which a time limit may have let in
@@ -109,6 +115,8 @@ module Portalock
       @queue.dup.each(&:cancel)
     end
 
+    def waiting? = @queue.any?
+
     # Lets the first waiter look whether the gate is open.
     def wake
       @queue.first&.wake
@@ -116,10 +124,13 @@ module Portalock
 
     private
 
-    def wait(turn, timeout, patient)
+    # No other thread can run between the second look and the assignment.
+    def former = @former || Marks.new.then { |made| @former ||= made }
+
+    def wait(turn, timeout, impatient)
       turn.tally = Tally.new(@inbox.handle)
       turn.tally.start
-      raise Locked, "another thread of this process comes first" if timeout.zero? || !patient
+      raise Locked, "another thread of this process comes first" if timeout.zero? || impatient
 
       turn.await(timeout, RECHECK) { admit?(turn) }.tap { turn.tally.pass }
     rescue Busy => e
@@ -140,9 +151,10 @@ module Portalock
       using?(owner) || @queue.any? { |waiter| waiter.of?(owner) } || (@limit&.in_block?(owner) && loss_of(owner))
     end
 
+    # The owner of a doubted turn may rightly believe that it is released. So it waits for the limit.
     def using?(owner)
       turn = @turn
-      turn&.of?(owner) && busy? && turn.equal?(@turn)
+      turn&.of?(owner) && busy? && turn.equal?(@turn) && !turn.equal?(@doubted)
     end
 
     # In the order in which an acquire goes through these states, because it may move on meanwhile.
@@ -151,7 +163,7 @@ module Portalock
     end
 
     def open_to?(following)
-      return !busy? unless @limit && @turn
+      return !busy? unless @limit
 
       note_end
       return @turn.used? && @limit.over?(@turn) if busy?
@@ -169,25 +181,30 @@ module Portalock
     end
 
     def admit?(turn)
-      # A release can have the mutex for longer than the caller wants to wait.
-      return false if !@queue.first.equal?(turn) || !open_to?(turn) || @mutex.locked? || @inbox.releaser.pending?
+      return false unless @queue.first.equal?(turn)
+      return false if @turn && !ready_for?(turn)
 
-      @mutex.synchronize { begin_turn(turn) }
+      @mutex.synchronize do
+        end_turn(turn) if @turn
+        @former&.delete(turn.owner)
+        @turn = turn
+        @inbox.expect(turn)
+      end
       @queue.delete(turn)
       true
     end
 
-    def begin_turn(turn)
-      note_loss(@turn, turn) if overtakes?(turn)
-      @limit&.readmit(turn.owner)
-      @former[turn.owner] &&= nil
-      @turn = turn
-      @inbox.expect(turn.attempt)
+    # A release can have the mutex for longer than the caller wants to wait.
+    def ready_for?(following) = open_to?(following) && !@mutex.locked? && !@inbox.releaser.pending?
+
+    def end_turn(following)
+      note_loss(@turn, following) if overtakes?(following)
+      @limit&.readmit(following.owner)
     end
 
     def note_loss(lost, following)
       @limit&.overtake(lost)
-      @former[lost.owner] = :lost
+      former[lost.owner] = :lost
       # The question also makes a permit or a set notice the loss of a part. Until then it would refuse an acquire.
       return unless @inbox.loss_unreleased?
 
@@ -196,29 +213,37 @@ module Portalock
     end
 
     def refusal(owner, own)
-      if (loss = loss_of(owner))
-        @owed.reject! { |turn| turn.of?(owner) }
-        @former[owner] = :passed
-        loss
-      elsif !@turn&.of?(owner)
-        foreign_refusal(own || @limit&.overtaken?(owner))
-      end
+      return late_refusal(owner) if @former && @former[owner] == :lost
+
+      foreign_refusal(own || @limit&.overtaken?(owner)) unless owner.equal?(@turn&.owner)
+    end
+
+    def late_refusal(owner)
+      @owed.reject! { |turn| turn.of?(owner) }
+      @former[owner] = :passed
+      lost_error
     end
 
     def foreign_refusal(own)
       return not_held_error if own
+
+      note_doubt
       return lost_error if @owed.shift || (reporting_loss? && busy?)
 
       not_held_error if @turn&.in_block?
     end
 
+    def note_doubt
+      @doubted = @turn if @limit && @owed.any? { |lost| lost.of?(@turn.owner) } && !@turn.block?
+    end
+
     def end_hold(owner)
       failure = yield
-      @turn&.released! if ends_turn?(owner, failure)
+      ended = @turn&.released! if failure.nil? || ends_turn?(owner, failure)
       failure
     ensure
       # An interrupt has ended only the wait.
-      @turn&.released! if @inbox.releaser.pending?
+      ended || (@turn&.released! if @inbox.releaser.pending?)
     end
 
     # The owner has to learn of a loss, too.

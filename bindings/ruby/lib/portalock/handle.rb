@@ -5,6 +5,12 @@ module Portalock
   # that made it. Thread-safe.
   # @api private
   class Handle
+    # @return [String, nil] the name, if this is a lock
+    attr_reader :name
+    # @return [Boolean]
+    attr_reader :closed
+    alias closed? closed
+
     # @param name [String, nil] the name, if this is a lock
     # @yield after the handle is freed. The block must not refer to the handle or its owner
     def initialize(pointer, free, name = nil, &freed)
@@ -12,17 +18,17 @@ module Portalock
       @free = free
       @name = name
       @freed = freed
+      @closed = false
       @pid = Process.pid
       @closing = Mutex.new
-      ObjectSpace.define_finalizer(self, Handle.releaser(free, pointer.address, @pid, name, freed))
+      ObjectSpace.define_finalizer(self, Handle.releaser(free, pointer, @pid, name, freed))
     end
 
     # This is a class method, so that the proc refers only to its arguments, and not to the handle.
-    def self.releaser(free, address, pid, name, freed)
+    def self.releaser(free, pointer, pid, name, freed)
       proc do
         next unless Process.pid == pid
 
-        pointer = FFI::Pointer.new(address)
         # Finalizers also run after the end of the main thread. To hold a lock until then is no mistake.
         leaked = name && Thread.main.alive? && Native.pl_lock_is_held(pointer)
         Native.public_send(free, pointer)
@@ -34,20 +40,19 @@ module Portalock
     # @return [FFI::Pointer]
     # @raise [Forked, Invalid]
     def pointer
-      pointer = @pointer or raise Invalid, "the object is closed"
-      raise Forked, "a parent of this process acquired the lock before the fork, and keeps it" if forked?
+      raise Invalid, "the object is closed" if @closed
+      return @pointer if Process.pid == @pid
 
-      pointer
+      raise Forked, "a parent of this process acquired the lock before the fork, and keeps it"
     end
+
+    # @return [FFI::Pointer, nil] nil where {#pointer} raises
+    def usable = @closed ? nil : (@pointer if Process.pid == @pid)
 
     # For functions that themselves ignore the handles of a parent process.
     # @return [FFI::Pointer] NULL if the handle is closed
     def pointer_or_null
-      @pointer || FFI::Pointer::NULL
-    end
-
-    def address
-      @pointer&.address
+      @closed ? FFI::Pointer::NULL : @pointer
     end
 
     def forked?
@@ -62,25 +67,22 @@ module Portalock
     # @return [String, nil] the name, if this is a lock that this process holds
     def held_name = (@name if @name && Native.pl_lock_is_held(pointer_or_null))
 
-    def closed?
-      @pointer.nil?
-    end
-
     # @return [Boolean] whether the library has no more events for it in this process
     def gone? = @unfreed.nil? || forked?
 
     # Lets the handle count as closed. {#close} has to follow.
     def retire
-      @pointer = nil
+      @closed = true
     end
 
     # Frees the handle. A forked child only forgets it.
     def close
-      return @pointer = nil if forked?
+      @closed = true
+      return unless Process.pid == @pid
 
       @closing.synchronize do
         pointer = @unfreed
-        @pointer = @unfreed = nil
+        @unfreed = nil
         next unless pointer
 
         ObjectSpace.undefine_finalizer(self)

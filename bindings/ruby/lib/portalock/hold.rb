@@ -1,8 +1,8 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Exactly one grant of a {Lock}. {Lock#hold} returns it. Any thread can use it, and it neither sees nor ends a
-  # later hold of the same lock object.
+  # Exactly one grant of a {Lock}. {Lock#synchronize} yields it with +hold: true+, and {Lock#hold} returns it. Any
+  # thread can use it, and it neither sees nor ends a later hold of the same lock object.
   class Hold
     # @return [Lock]
     attr_reader :lock
@@ -17,11 +17,38 @@ module Portalock
 
     # Like {Lock#held?}, for this hold.
     # @return [Boolean]
-    def held? = Native.pl_hold_is_held(@inbox.handle.pointer_or_null, @number)
+    def held? = tell(Native.pl_hold_is_held(@inbox.handle.pointer_or_null, @number))
+
+    # @return [Loss, nil] why this hold was lost; nil before a loss, and after the release. The reason is +:unknown+
+    #   until the client's thread has learned of it, and after a later loss of another kind
+    def loss
+      return if held?
+
+      failure = Native.attempt(:pl_hold_verify, @inbox.handle.pointer_or_null, @number, 0)
+      return unless failure.is_a?(Lost)
+
+      known = @inbox.loss
+      known && failure.message.include?(known.message) ? known : Loss.for(nil, failure.message)
+    end
+
+    # Like {Lock#certain_for}, for this hold.
+    # @return [Float, nil]
+    def certain_for = tell(own(Native.seconds(Native.pl_lock_certain_for(@inbox.handle.pointer_or_null))))
+
+    # Like {Lock#verified_age}, for this hold.
+    # @return [Float, nil]
+    def verified_age = own(Native.seconds(Native.pl_lock_verified_age(@inbox.handle.pointer_or_null)))
 
     # Like {Lock#fencing_token}, for this hold.
     # @return [Integer]
     def fencing_token = Native.fetch(:pl_hold_fencing_token, :uint64, pointer, @number)
+
+    # Like {Lock#fencing_token_of}, for this hold.
+    # @return [Integer]
+    def fencing_token_of(name)
+      token = Native.fetch(:pl_lock_fencing_token_of, :uint64, pointer, Arguments.text(name, "the name"))
+      own(token) or raise NotHeld, "this hold has ended"
+    end
 
     # Like {Lock#slot}, for this hold.
     # @return [Integer, nil]
@@ -29,11 +56,7 @@ module Portalock
 
     # Like {Lock#slots}, for this hold.
     # @return [Array<Integer>]
-    def slots
-      lock = @inbox.handle.pointer_or_null
-      own = Native.slots(lock)
-      Native.pl_lock_latest_hold(lock) == @number ? own : []
-    end
+    def slots = own(Native.slots(@inbox.handle.pointer_or_null)) || []
 
     # Like {Lock#verify}, for this hold.
     # @return [self]
@@ -45,8 +68,10 @@ module Portalock
 
     # Like {Lock#release}, for this hold.
     # @return [self]
-    def release
-      end_turn { |lock| @inbox.releaser.release(lock, @number) }
+    def release(confirm: nil)
+      timeout = Arguments.milliseconds(confirm) unless confirm.nil?
+      releaser = @inbox.releaser
+      end_turn { |lock| timeout ? releaser.confirm(lock, @number, timeout) : releaser.release(lock, @number) }
     end
 
     # Like {Lock#release_unused}, for this hold.
@@ -56,6 +81,18 @@ module Portalock
     end
 
     private
+
+    def latest? = Native.pl_lock_latest_hold(@inbox.handle.pointer_or_null) == @number
+
+    # Returns what the lock object has answered, unless a later acquire had begun by then.
+    def own(answer) = (answer if latest?)
+
+    # Like {Inbox#tell}. Reads the term first, so that it cannot be that of a later hold.
+    def tell(answer)
+      term = @inbox.term
+      term.over! if term && !answer && latest?
+      answer
+    end
 
     def end_turn
       lock = pointer

@@ -13,24 +13,32 @@ module Portalock
     attr_reader :gate
     # @return [Releaser]
     attr_reader :releaser
+    # @return [Pump] that of the client
+    attr_reader :pump
     # @return [Loss, nil] the latest loss
     attr_reader :loss
     # @return [Proc, nil] the callback for a {Loss}
     attr_accessor :on_lost
     # The present {Term}, if this is the lock of an election. It does not use on_lost, which belongs to the program
     # and may be slow.
-    attr_writer :term
+    attr_accessor :term
 
     # @param handle [Handle]
-    # @param settings [Hash] the options of the lock
-    def initialize(handle, settings)
+    # @param settings [Hash, nil] the options of the lock
+    # @param names [Array<String>, nil] those of a set
+    def initialize(handle, pump, settings, names)
       @handle = handle
-      @releaser = Releaser.new(handle) { after_release }
-      @has_periods = !settings[:hold_at_least].nil?
+      @pump = pump
+      @names = names
       @mutex = Mutex.new
+      @releaser = Releaser.new(self, handle, pump, @mutex)
+      @has_periods = settings && settings[:hold_at_least]
       @attempt = @term = nil
-      @gate = Gate.new(self, TimeLimit.of(settings))
+      @gate = Gate.new(self, settings && TimeLimit.of(settings))
     end
+
+    # @return [Array<String>] the names that a hold takes
+    def names = @names || [@handle.name]
 
     # Records the start of an attempt.
     def expect(attempt)
@@ -83,10 +91,15 @@ module Portalock
       @mutex.synchronize { @attempt = nil if @attempt.equal?(attempt) }
     end
 
-    # Records that an attempt got the lock at its start. There is no event in this case. May be called again, also after
-    # a signal has interrupted it. So it forgets the attempt last.
-    def granted(attempt)
-      return unless @attempt.equal?(attempt)
+    # Records that a started attempt is running, or got the lock at its start. There is no event in the second case. May
+    # be called again, also after a signal has interrupted it. So it forgets the attempt last.
+    # @return [Boolean] whether this call has given the lock to the attempt
+    def take_up(attempt)
+      unless attempt.held_at_once?
+        attempt.under_way!
+        return false
+      end
+      return false unless @attempt.equal?(attempt)
 
       taken = @mutex.synchronize do
         next unless attempt.take
@@ -94,10 +107,11 @@ module Portalock
         @attempt = nil
         true
       end
-      return if taken
+      return true if taken
 
       attempt.finish(Native::OK, "") { release_unused } unless attempt.granted?
       forget(attempt)
+      false
     end
 
     # Records the end of an attempt. Releases the lock if it was granted and no thread waits for it.
@@ -143,13 +157,6 @@ module Portalock
       @mutex.synchronize { @attempt }&.finish(Native::CANCELLED, message) { nil }
     end
 
-    # Records that the block of this turn begins. In this order, either this method or {#close} sees the other.
-    # @raise [Invalid]
-    def begin_block(turn)
-      turn.used!
-      raise Invalid, "the object is closed" if @handle.closed?
-    end
-
     # Ends a turn, and a close that has left the lock to its block. May be called again.
     def leave(turn)
       @gate.leave(turn)
@@ -165,6 +172,9 @@ module Portalock
         @handle.retire
         free_unless_needed
       end
+      @releaser.wake
+      # A thread leaves the queue of the gate only after its attempt is known here.
+      return unless @gate.waiting? || @attempt || @term
       return if @handle.forked?
 
       @gate.cancel
@@ -172,16 +182,17 @@ module Portalock
       give_up("the lock was closed")
     end
 
+    # Called after each release that was pending.
+    def after_release
+      free_unless_needed if @handle.closed?
+      @gate.wake
+    end
+
     private
 
     # A freed handle would drop the event of a pending release.
     def free_unless_needed
       @handle.close unless @gate.foreign_block? || @releaser.pending?
-    end
-
-    def after_release
-      free_unless_needed if @handle.closed?
-      @gate.wake
     end
 
     # The attempt is forgotten last, because the library would refuse the next acquire during the release.

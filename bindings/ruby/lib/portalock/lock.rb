@@ -16,19 +16,22 @@ module Portalock
     UNINTERRUPTED = { Object => :never }.compare_by_identity.freeze
     # The default of the library, in milliseconds. The wait for other threads counts against it.
     DEFAULT_TIMEOUT = 5000
-    private_constant :UNINTERRUPTED, :DEFAULT_TIMEOUT
+    RENEWAL = Mutex.new
+    private_constant :UNINTERRUPTED, :DEFAULT_TIMEOUT, :RENEWAL
 
     # @return [String]
     attr_reader :name
 
     # @api private
-    def initialize(client, name, settings)
-      @maker = name.is_a?(Maker) ? name : Maker.plain(name)
-      @name = @maker.name.dup.freeze
+    # @param settings [Hash, nil] the options that the library needs, if there are any
+    # @param timeout [Numeric, nil, :default] the library does not need this one, because each acquire passes its own
+    def initialize(client, name, settings, timeout)
+      @maker = (name if name.is_a?(Maker))
+      @name = (@maker ? @maker.name.dup : Arguments.text(name, "the name")).freeze
       # This reference keeps the client from being garbage collected before its locks.
       @client = client
       @settings = settings
-      @renewal = Mutex.new
+      @timeout = timeout == :default ? DEFAULT_TIMEOUT : Arguments.timeout(timeout)
       make_handle
     end
 
@@ -38,18 +41,24 @@ module Portalock
     #   limit, :default for the timeout of the lock's options (5 by default)
     # @param shared [Boolean, nil] true to share the lock with other readers, false to hold it exclusively,
     #   nil for the mode of the lock's options
-    # @yieldparam lock [Lock] this lock
+    # @param hold [Boolean] give the block the {Hold} in place of the lock. Use that with fencing or a time limit:
+    #   a thread that the block has started may otherwise act under the next hold of this object
+    # @yieldparam lock [Lock, Hold] this lock, or its hold
     # @return [Object] the result of the block
     # @raise [Lost] at the end of the block, if the lock was lost meanwhile. If the block itself raised an
     #   error, that error is raised instead, with the {Lost} as its cause unless it has one
     # @raise [NotHeld, Invalid] at the end of the block, if the block has released the lock, or that is closed
     # @raise [Error] as {#acquire} does; then the block is not called
-    def synchronize(timeout: :default, shared: nil)
-      turn = new_turn(block: true)
+    def synchronize(timeout: :default, shared: nil, hold: false)
+      renewed_pointer unless @handle.usable
+      turn = Turn.new(@inbox.mutex, true)
       undone_at_the_end(turn) do
         contend(turn, timeout, shared)
-        @inbox.begin_block(turn)
-        yield self
+        # In this order, either this thread sees a close, or the close sees the block.
+        turn.used!
+        raise Invalid, "the object is closed" if @handle.closed?
+
+        yield hold ? self.hold : self
       end
     end
 
@@ -74,10 +83,11 @@ module Portalock
     def acquire(timeout: :default, shared: nil, &block)
       return synchronize(timeout: timeout, shared: shared, &block) if block
 
-      turn = new_turn(block: false)
+      renewed_pointer unless @handle.usable
+      turn = Turn.new(@inbox.mutex, false)
       undone_at_the_end(turn) do
         contend(turn, timeout, shared)
-        turn.attempt.keep
+        turn.keep
       end
       self
     end
@@ -109,7 +119,7 @@ module Portalock
     # @raise [NotHeld, Invalid]
     def hold
       number = Native.pl_lock_latest_hold(holder_pointer)
-      Hold.new(self, @inbox, @inbox.gate.turn_of(Turn.owner), number)
+      Hold.new(self, @inbox, @gate.turn_of(Turn.owner), number)
     end
 
     # Releases the lock. Any thread can release what {#acquire} got. Only its own thread can release the lock of
@@ -117,6 +127,7 @@ module Portalock
     # for that hold. {#hold} leaves no such doubt.
     #
     # With +hold_at_most+, a thread that has lost the object to another one releases nothing until it acquires again.
+    # After that, its very late release ends its newer hold, which {Hold#release} never does.
     #
     # A signal handler may call this, and counts as the main thread.
     #
@@ -136,8 +147,8 @@ module Portalock
       pointer = holder_pointer
       number = Native.pl_lock_latest_hold(pointer)
       timeout = Arguments.milliseconds(confirm) unless confirm.nil?
-      failure = @inbox.gate.release(Turn.owner) do
-        timeout ? @inbox.releaser.confirm(pointer, number, timeout) : @inbox.releaser.release(pointer, number)
+      failure = @gate.release(Turn.owner) do
+        timeout ? @releaser.confirm(pointer, number, timeout) : @releaser.release(pointer, number)
       end
       raise failure if failure
 
@@ -152,7 +163,7 @@ module Portalock
     def release_unused
       pointer = holder_pointer
       number = Native.pl_lock_latest_hold(pointer)
-      failure = @inbox.gate.release(Turn.owner) { @inbox.releaser.release(pointer, number, unused: true) }
+      failure = @gate.release(Turn.owner) { @releaser.release(pointer, number, unused: true) }
       failure ? raise(failure) : self
     end
 
@@ -163,8 +174,7 @@ module Portalock
     # @yieldparam loss [Loss]
     # @return [self]
     def on_lost(&block)
-      renew
-      @handle.pointer
+      renewed_pointer
       @inbox.on_lost = block
       self
     end
@@ -188,12 +198,14 @@ module Portalock
     #
     # @return [Boolean]
     def held?
-      @inbox.tell(Native.pl_lock_is_held(@handle.pointer_or_null)) && !@inbox.gate.passed?
+      @inbox.tell(Native.pl_lock_is_held(@handle.pointer_or_null)) && !@gate.passed?
     end
 
     # Returns the fencing token, which is higher than the token of every exclusive grant before. A resource
     # can refuse a lower token than it has seen. Then a holder that acts late does no harm. Needs the option
     # fencing.
+    #
+    # A thread that has not acquired this object gets the token of whoever holds it now. So prefer {Hold#fencing_token}.
     #
     # @return [Integer]
     # @raise [NotHeld] there is no token: the lock is not held, or is held together with readers, or fencing
@@ -218,7 +230,7 @@ module Portalock
     # @return [Array<Integer>] all slots of the option +take+, in their order. Empty unless a permit is held
     def slots
       own = Native.slots(@handle.pointer_or_null)
-      @inbox.gate.passed? ? [] : own
+      @gate.passed? ? [] : own
     end
 
     # @return [String] the holder id of the acquire that is running or that got the lock: 32 hex digits
@@ -243,7 +255,7 @@ module Portalock
 
     # Like {Client#locked?}. A set is locked if one of its locks is, and a permit if too few are free.
     # @return [Boolean]
-    def locked?(timeout: 1) = @maker.locked?(@client, timeout)
+    def locked?(timeout: 1) = @maker ? @maker.locked?(@client, timeout) : @client.locked?(@name, timeout:)
 
     # Asks the server whether the lock is still held, and waits for the answer.
     #
@@ -256,7 +268,7 @@ module Portalock
       pointer = holder_pointer
       timeout = Arguments.milliseconds(timeout)
       failure, = Native.aside { [Native.attempt(:pl_lock_verify, pointer, timeout)] }
-      failure = @inbox.gate.loss_of(Turn.owner) || failure
+      failure = @gate.loss_of(Turn.owner) || failure
       raise failure if failure
 
       true
@@ -267,7 +279,7 @@ module Portalock
     # @return [Float, nil] seconds; nil if the lock is not held
     def verified_age
       age = Native.seconds(Native.pl_lock_verified_age(@handle.pointer_or_null))
-      age unless @inbox.gate.passed?
+      age unless @gate.passed?
     end
 
     # Returns how long the hold is still certain if the server falls silent now. The grace comes after this
@@ -277,7 +289,7 @@ module Portalock
     # @return [Float, nil] seconds; nil unless {#held?}
     def certain_for
       left = @inbox.tell(Native.seconds(Native.pl_lock_certain_for(@handle.pointer_or_null)))
-      left unless @inbox.gate.passed?
+      left unless @gate.passed?
     end
 
     # Cancels the acquires that are running in other threads or fibers. Each raises {Cancelled}, unless it
@@ -288,7 +300,7 @@ module Portalock
     def cancel
       return self if @handle.inherited?
 
-      @inbox.gate.cancel
+      @gate.cancel
       Native.pl_lock_cancel(@handle.pointer)
       self
     end
@@ -303,9 +315,7 @@ module Portalock
     end
 
     # @return [Boolean]
-    def closed?
-      @handle.closed? || @client.closed?
-    end
+    def closed? = @handle.closed? || @client.closed?
 
     # @return [String]
     def inspect
@@ -317,7 +327,7 @@ module Portalock
 
     # Lets the end of the caller's block give the period of +hold_at_least+ back.
     # @api private
-    def waive_period = @inbox.gate.waive_period(Turn.owner)
+    def waive_period = @gate.waive_period(Turn.owner)
 
     # @api private
     def begin_term = (@inbox.term = Term.new(self))
@@ -330,18 +340,20 @@ module Portalock
     # Sets the handle last, because other threads go on as soon as they see it.
     def make_handle
       pointer = Arguments.options(:lock, @settings) do |options|
-        @maker.make(@client.pointer, options)
+        @maker ? @maker.make(@client.pointer, options) : Native.make(:pl_lock_new, @client.pointer, @name, options)
       end
-      inbox = Inbox.new(Handle.new(pointer, :pl_lock_free, @name), @settings)
-      inbox.on_lost = @inbox&.on_lost
-      @client.register(inbox)
+      inbox = @client.register(pointer, @name, @settings, @maker&.names)
+      inbox.on_lost = @inbox.on_lost if @inbox
       @inbox = inbox
+      @gate = inbox.gate
+      @releaser = inbox.releaser
       @handle = inbox.handle
     end
 
-    # Gives a forked child a handle of its own.
-    def renew
-      @renewal.synchronize { make_handle if @handle.inherited? } if @handle.inherited?
+    # Gives a forked child a handle of its own, and raises {Invalid} if the lock is closed.
+    def renewed_pointer
+      RENEWAL.synchronize { make_handle if @handle.inherited? } if @handle.inherited?
+      @handle.pointer
     end
 
     # The pointer for a call that needs a hold.
@@ -354,20 +366,14 @@ module Portalock
     # Asks the gate last, because another thread can take the object over at any moment.
     def own_token
       token = yield
-      raise NotHeld, "this thread has lost the lock" if @inbox.gate.loss_of(Turn.owner)
+      raise NotHeld, "this thread has lost the lock" if @gate.loss_of(Turn.owner)
 
       token
-    end
-
-    def new_turn(block:)
-      renew
-      Turn.new(Attempt.new(@inbox.mutex), block: block)
     end
 
     # Releases the lock, or cancels the acquire of the block, however the block ends. The first undo runs
     # where no interrupt can come. The second one is for an interrupt that came before the first.
     def undone_at_the_end(turn)
-      attempt = turn.attempt
       unfinished = true
       begin
         yield
@@ -375,21 +381,21 @@ module Portalock
         error = e
         raise
       ensure
-        Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error) } unless attempt.kept?
-        unfinished = !attempt.kept?
+        Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error) } unless turn.kept?
+        unfinished = !turn.kept?
         await_release(turn, error) if turn.release
       end
     ensure
       # Nothing else may come before the undo: Ruby can handle another interrupt at the end of each method,
       # and at each jump. It does not jump if this condition is true.
       if unfinished
-        Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error || $!) unless attempt.kept? } # rubocop:disable Style/SpecialGlobalVars
-        await_undo(attempt) unless attempt.kept?
+        Thread.handle_interrupt(UNINTERRUPTED) { undo(turn, error || $!) unless turn.kept? } # rubocop:disable Style/SpecialGlobalVars
+        await_undo(turn) unless turn.kept?
       end
     end
 
     def await_release(turn, error)
-      failure = @inbox.releaser.await(turn.release)
+      failure = @releaser.await(turn.release)
       BlockEnd.report(failure, error) if failure
     end
 
@@ -413,15 +419,15 @@ module Portalock
     # Releases the lock, or cancels the acquire. May be called again after a signal whose default action has
     # interrupted it: Ruby does not defer that.
     def undo(turn, error)
-      attempt = turn.attempt
-      return @inbox.forget(attempt) unless attempt.started?
-      return unless attempt.to_be_undone?
+      unless turn.used?
+        return @inbox.forget(turn) unless turn.started?
+        return unless turn.to_be_undone?
 
-      take_up(attempt)
-      return abandon(turn) unless attempt.granted?
-
+        @inbox.take_up(turn)
+        return abandon(turn) unless turn.granted?
+      end
       failure = release_failure(turn)
-      attempt.keep
+      turn.keep
       BlockEnd.report(failure, error) if failure
     ensure
       @inbox.leave(turn)
@@ -429,31 +435,26 @@ module Portalock
 
     # Runs the attempt until the lock is held. The caller has to undo the attempt if this fails.
     def contend(turn, timeout, shared)
-      attempt = turn.attempt
-      timeout = timeout == :default ? @settings[:timeout] || DEFAULT_TIMEOUT : Arguments.timeout(timeout)
-      mode = Arguments.mode(shared)
-      pointer = @handle.pointer
+      timeout = timeout == :default ? @timeout : Arguments.timeout(timeout)
+      mode = shared.nil? ? Native::MODE_NONE : Arguments.mode(shared)
+      pointer = @handle.pointer_or_null
       @client.start_pump
       @inbox.settle
-      left = @inbox.gate.enter(turn, timeout, patient: !@settings[:fail_when_locked])
-      start(attempt, pointer, mode, left)
-      await_grant(attempt) unless attempt.granted?
+      left = @gate.enter(turn, timeout, impatient: @settings && @settings[:fail_when_locked])
+      # An interrupt can come at the end of each call. So the attempt itself records whether it was started.
+      failure = begin_or_start(turn, pointer, mode, left)
+      raise failure if failure
+
+      await_grant(turn) unless @inbox.take_up(turn) || turn.granted?
       Records.granted(@name)
+    rescue Busy => e
+      raise Reentry.explain(e, @inbox), cause: e.cause
     end
 
     def await_grant(attempt)
       @client.start_pump # Again, because it may have been killed meanwhile.
       error = attempt.wait
       raise error if error
-    end
-
-    # Starts the attempt. An interrupt can come at the end of each call. So the attempt itself records whether
-    # it was started.
-    def start(attempt, pointer, mode, timeout)
-      failure = begin_or_start(attempt, pointer, mode, timeout)
-      raise failure if failure
-
-      take_up(attempt)
     end
 
     # Starts the acquire, and waits up to 3 ms for its end. If there is a fiber scheduler it does not wait,
@@ -467,33 +468,25 @@ module Portalock
       end
     end
 
-    # Records that the started attempt is running, or holds the lock. May be called again.
-    def take_up(attempt)
-      return @inbox.granted(attempt) if attempt.held_at_once?
-
-      attempt.under_way!
-    end
-
     # Cancels the attempt after an interrupt. If the lock is granted meanwhile, the pump releases it.
     #
     # The caller waits for the end of the acquire later, where interrupts are allowed. This method runs where
     # interrupts are deferred, and a wait here would defer them for all fibers of the thread.
     def abandon(turn)
-      attempt = turn.attempt
-      ended = attempt.orphan
-      return release_failure(turn) if ended && attempt.granted?
+      ended = turn.orphan
+      return release_failure(turn) if ended && turn.granted?
 
-      @inbox.cancel(attempt)
+      @inbox.cancel(turn)
     end
 
     # Returns the error in place of raising it. Ruby would make the error of the block its cause, and then it
     # could not become the cause of the error of the block.
     def release_failure(turn)
       pointer = @handle.pointer
-      outcome = @inbox.gate.release(turn.owner, own: true) do
-        @inbox.releaser.start(pointer, Native.pl_lock_latest_hold(pointer), unused: !turn.keeps_period?)
+      outcome = @gate.release(turn.owner, own: true) do
+        @releaser.start(pointer, Native.pl_lock_latest_hold(pointer), unused: turn.returns_period?)
       end
-      return outcome unless outcome.is_a?(Release)
+      return outcome unless outcome&.is_a?(Release)
 
       turn.release = outcome
       nil

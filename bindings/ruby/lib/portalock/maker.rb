@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Portalock
-  # Makes the handle of a {Lock}: of one lock, of a permit, or of a lock set. A forked child needs a new one.
+  # Makes the handle of a {Lock} that has parts: of a permit, or of a lock set. A forked child needs a new one.
   # @api private
   class Maker
     MODES = { shared: Native::MODE_SHARED, exclusive: Native::MODE_EXCLUSIVE }.freeze
@@ -10,17 +10,12 @@ module Portalock
     private_constant :MODES, :MAX_NAME_BYTES, :BUILDING
 
     class << self
-      def plain(name)
-        name = Arguments.text(name, "the name")
-        new(name, :pl_lock_new, name, &any_locked([name]))
-      end
-
       def permit(name, permits, take = 1)
         raise TypeError, "the permits must be an Integer, not #{permits.class}" unless permits.is_a?(Integer)
         raise Invalid, "a semaphore has 1 to 256 permits, not #{permits}" unless permits.between?(1, 256)
 
         name = Arguments.text(name, "the name")
-        new(name, :pl_semaphore_new, name, permits) do |client, timeout|
+        new([name], :pl_semaphore_new, name, permits) do |client, timeout|
           # Holders with a greater number may have slots that this one cannot take.
           client.permits(name, timeout:).holders.count { |holder| holder.slot < permits } + take > permits
         end
@@ -28,7 +23,7 @@ module Portalock
 
       def place(name, places)
         name = Arguments.text(name, "the name")
-        new(name, :pl_places_new, name, places) do |client, timeout|
+        new([name], :pl_places_new, name, places) do |client, timeout|
           Holder.of_places(client.pointer, name, places, timeout).size >= places
         end
       end
@@ -40,12 +35,12 @@ module Portalock
         modes = locks.map { |_, mode| mode_of(mode || :exclusive) }
         texts = names.map { |name| FFI::MemoryPointer.from_string(name) }
         arguments = [array(:pointer, texts), array(:int32, modes), names.size]
-        new(names.min || "", :pl_lockset_new, *arguments, kept: texts, &any_locked(names))
+        new(names, :pl_lockset_new, *arguments, kept: texts) do |client, timeout|
+          names.any? { |name| client.locked?(name, timeout:) }
+        end
       end
 
       private
-
-      def any_locked(names) = ->(client, timeout) { names.any? { |name| client.locked?(name, timeout:) } }
 
       # The library checks the length too, but it takes long to copy many huge names.
       def name_in_set(name)
@@ -64,25 +59,28 @@ module Portalock
       end
     end
 
-    # @return [String]
-    attr_reader :name
+    # @return [Array<String>]
+    attr_reader :names
 
     # @param kept [Object] what the arguments point to
     # @yield [client, timeout] for {#locked?}
-    def initialize(name, function, *arguments, kept: nil, &locked)
-      @name = name
+    def initialize(names, function, *arguments, kept: nil, &locked)
+      @names = names
       @function = function
       @arguments = arguments
       @kept = kept
       @locked = locked
     end
 
+    # @return [String]
+    def name = @names.min || ""
+
     # @return [Boolean] whether holders stand in the way of such a lock
     def locked?(client, timeout) = @locked.call(client, timeout)
 
     # @return [FFI::Pointer]
     def make(client, options)
-      in_turn { Native.fetch(@function, :pointer, client, *@arguments, options) }
+      in_turn { Native.make(@function, client, *@arguments, options) }
     end
 
     private
@@ -90,7 +88,7 @@ module Portalock
     # A permit or a set takes long to build. One thread at a time does it, without the GVL, and the others sleep.
     # Otherwise the thread that reports losses would have to wait behind all of them.
     def in_turn(&)
-      @function == :pl_lock_new ? yield : BUILDING.synchronize(&)
+      BUILDING.synchronize(&)
     rescue ThreadError
       yield # This is a signal handler.
     end

@@ -31,7 +31,7 @@ module Portalock
     end
     NO_CALLBACK = AcquiredCallback.new
 
-    # Memory for the addresses of errors, which no call uses at present.
+    # Memory for one address each, which no call uses at present.
     SPARES = [] # rubocop:disable Style/MutableConstant
     private_constant :SPARES
 
@@ -197,14 +197,33 @@ module Portalock
       def begin_acquire(lock, mode, timeout, place)
         out = SPARES.pop || FFI::MemoryPointer.new(:pointer)
         status = pl_lock_acquire_begin(lock, mode, timeout, place, out)
-        status == OK ? spare(out) : error(status, out.read_pointer)
+        return error(status, out.read_pointer) unless status == OK
+
+        SPARES.push(out)
+        nil
       end
 
       # @return [Error, nil]
       def begin_release(function, arguments, place)
         out = SPARES.pop || FFI::MemoryPointer.new(:pointer)
         status = public_send(function, *arguments, place, out)
-        status == OK ? spare(out) : error(status, out.read_pointer)
+        return error(status, out.read_pointer) unless status == OK
+
+        SPARES.push(out)
+        nil
+      end
+
+      # Calls a function that makes a handle, and reuses memory in the same way.
+      # @return [FFI::Pointer]
+      def make(function, *arguments)
+        made = SPARES.pop || FFI::MemoryPointer.new(:pointer)
+        out = SPARES.pop || FFI::MemoryPointer.new(:pointer)
+        status = public_send(function, *arguments, made, out)
+        raise error(status, out.read_pointer) unless status == OK
+
+        pointer = made.read_pointer
+        SPARES.push(made, out)
+        pointer
       end
 
       # Calls a function that writes one value.
@@ -247,12 +266,6 @@ module Portalock
       end
 
       private
-
-      # Keeps the memory for the next call, because new memory takes longer than most of a call.
-      def spare(out)
-        SPARES.push(out)
-        nil
-      end
 
       def error(status, pointer)
         message = text(pl_error_message(pointer))

@@ -8,20 +8,29 @@ module Portalock
   # ends when the client is closed or garbage collected.
   # @api private
   class Pump
+    # @return [Boolean]
+    attr_reader :running
+    alias running? running
+
     # @param client [FFI::Pointer] only the pointer, because a reference to the handle would keep the client
     #   alive
     def initialize(client)
       @client = client
+      # The library uses the address of a freed lock again. So that cannot be the key here: before Ruby 3.3, the
+      # collection of the old inbox would remove the entry of the new one.
       @inboxes = ObjectSpace::WeakMap.new
+      @keys = {}
+      @latest_key = 0
       @mutex = Mutex.new
       @running = false
       @io = @closed_client = nil
       @callbacks = Callbacks.new
     end
 
-    def register(inbox)
-      inbox.releaser.pump = self
-      @inboxes[inbox.handle.address] = inbox
+    # @param lock [FFI::Pointer]
+    # @return [Inbox]
+    def register(inbox, lock)
+      @inboxes[@keys[lock.address] = (@latest_key += 1)] = inbox
     end
 
     # Starts the thread if it is not running. It may have been killed.
@@ -56,8 +65,6 @@ module Portalock
     def finish_close
       @closed_client.close if @closed_client && inboxes.none? { |inbox| inbox.releaser.expecting? }
     end
-
-    def running? = @running
 
     # Fetches the events in the calling thread if the pump was killed. At exit, Ruby kills it and starts no new thread.
     # @return [Boolean] false if the client is freed, so that there are no more events
@@ -141,7 +148,7 @@ module Portalock
     end
 
     def dispatch(event)
-      inbox = @inboxes[Native.pl_event_lock(event).address]
+      inbox = @inboxes[@keys[Native.pl_event_lock(event).address]]
       return unless inbox
 
       message = Native.text(Native.pl_event_message(event))

@@ -29,11 +29,13 @@ module Portalock
     # Makes a semaphore. Sends nothing to the server.
     #
     # @param permits [Integer] 1 to 256
-    # @yieldparam permit [Lock] a held permit. The block runs as in {Semaphore#synchronize}
+    # @yieldparam permit [Lock, Hold] a held permit. The block runs as in {Semaphore#synchronize}
     # @return [Semaphore, Object] the semaphore, or the result of the block
-    def semaphore(name, permits, **options, &block)
+    def semaphore(name, permits, hold: false, **options, &block)
+      raise ArgumentError, "hold: true needs a block" if hold && !block
+
       made = Semaphore.new(self, Maker.permit(name, permits, options[:take] || 1), options)
-      block ? made.synchronize(&block) : made
+      block ? made.synchronize(hold:, &block) : made
     end
 
     # Returns who uses the semaphore with this name. It asks as {Client#holders} does, and raises the same errors.

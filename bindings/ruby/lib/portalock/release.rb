@@ -17,9 +17,8 @@ module Portalock
 
     def initialize
       @place = FFI::MemoryPointer.new(1)
-      @woken = Thread::Queue.new
-      @failure = nil
-      @over = false
+      @failure = @sleeper = nil
+      @over = @woken = false
     end
 
     # @return [Boolean] whether the library has announced an event
@@ -27,8 +26,7 @@ module Portalock
 
     def pending? = deferred? && !@over
 
-    # Most releases end at once. The next one then uses the same object, because new memory takes longer than the call.
-    def reusable? = !deferred? && !@woken.closed?
+    def reusable? = !deferred? && !@woken
 
     # Reports the end. Only the first report counts.
     def finish(failure)
@@ -38,8 +36,17 @@ module Portalock
     end
 
     # Waits for the first {#wake}, and after that only for a moment.
-    def pause = @woken.closed? ? sleep(RECHECK) : @woken.pop
+    def pause
+      return sleep(RECHECK) if @woken
 
-    def wake = @woken.close
+      # In this order, either this method sees the wake, or the wake sees the queue.
+      @sleeper ||= Thread::Queue.new
+      @sleeper.pop unless @woken
+    end
+
+    def wake
+      @woken = true
+      @sleeper&.close
+    end
   end
 end

@@ -10,14 +10,13 @@ module Portalock
                  pl_hold_release_unused_begin: :pl_hold_release_unused }.freeze
     private_constant :BLOCKING
 
-    attr_writer :pump
-
-    # @yield after each release that was pending
-    def initialize(handle, &ended)
+    # @param mutex [Mutex] that of the inbox
+    def initialize(inbox, handle, pump, mutex)
+      @inbox = inbox
       @handle = handle
-      @ended = ended
-      @mutex = Mutex.new
-      @pump = @latest = nil
+      @pump = pump
+      @mutex = mutex
+      @latest = @spare = nil
     end
 
     # Releases a hold. Other threads and fibers run while this waits.
@@ -25,13 +24,14 @@ module Portalock
     def release(pointer, hold, unused: false) = await(start(pointer, hold, unused:))
 
     # The same, but always waits for the server. An interrupt ends the wait, and the release goes on.
-    def confirm(pointer, hold, timeout) = await(call(:pl_hold_release_wait_begin, pointer, hold, timeout))
+    def confirm(pointer, hold, timeout) = await(call(:pl_hold_release_wait_begin, [pointer, hold, timeout]))
 
     # Like {#release}, for a caller that defers interrupts. A scheduled fiber must not wait there, because that would
     # defer them for all fibers of its thread. It gets the pending release, for {#await}.
     # @return [Release, Error, nil]
     def start(pointer, hold, unused:)
-      outcome = call(unused ? :pl_hold_release_unused_begin : :pl_hold_release_begin, pointer, hold)
+      outcome = call(unused ? :pl_hold_release_unused_begin : :pl_hold_release_begin, [pointer, hold])
+      return unless outcome
       return outcome if !outcome.is_a?(Release) || Fiber.current_scheduler
 
       # So an interrupted thread can acquire the object again at once.
@@ -47,7 +47,7 @@ module Portalock
     end
 
     # @return [Boolean] whether a release has not ended yet. The library would refuse an acquire meanwhile
-    def pending? = awaits_event?(@latest)
+    def pending? = @latest ? awaits_event?(@latest) : false
 
     # Like {#pending?}, but does not look for the event.
     def expecting? = !@handle.gone? && @latest&.pending?
@@ -60,11 +60,17 @@ module Portalock
 
     private
 
-    def call(function, *arguments)
+    def call(function, arguments)
       release = prepare
       return Native.attempt(BLOCKING.fetch(function), *arguments) unless release
 
-      Native.begin_release(function, arguments, release.place) || (release if release.deferred?)
+      failure = Native.begin_release(function, arguments, release.place)
+      return release if release.deferred?
+
+      # The next release uses the same object, because new memory takes longer than most releases.
+      @latest = nil
+      @spare = release
+      failure
     end
 
     # Asks the pump last. In this order, either this method sees its end, or its end wakes the release.
@@ -73,7 +79,7 @@ module Portalock
       @mutex.synchronize do
         next if @latest&.pending?
 
-        @latest = Release.new unless @latest&.reusable?
+        @latest = @spare&.reusable? ? @spare : Release.new
         @latest if @pump.running?
       end
     rescue ThreadError
@@ -89,7 +95,7 @@ module Portalock
 
     def finish(release, failure)
       release&.finish(failure)
-      @ended.call
+      @inbox.after_release
       @pump.finish_close
     end
   end

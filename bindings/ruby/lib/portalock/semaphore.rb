@@ -26,10 +26,10 @@ module Portalock
 
     # Like {Lock#synchronize}, with a new permit.
     #
-    # @yieldparam permit [Lock]
-    def synchronize(timeout: :default, &block)
+    # @yieldparam permit [Lock, Hold]
+    def synchronize(timeout: :default, hold: false, &block)
       own = permit
-      own.synchronize(timeout:, &block)
+      own.synchronize(timeout:, hold:, &block)
     ensure
       own&.close
     end

@@ -3,12 +3,15 @@
 module Portalock
   # The time for which a candidate leads. {Recipes#campaign} yields it. Thread-safe.
   class Term
-    # @return [Lock] the lock of the election, for example for its {Lock#fencing_token}
+    # @return [Lock] the lock of the election, which all terms of a campaign share
     attr_reader :lock
+    # @return [Hold] the grant of this term, for example for its {Hold#fencing_token}
+    attr_reader :hold
 
     # @api private
     def initialize(lock)
       @lock = lock
+      @hold = lock.hold
       @mutex = Mutex.new
       @ended = ConditionVariable.new
       @over = false

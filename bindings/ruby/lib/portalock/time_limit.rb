@@ -20,7 +20,7 @@ module Portalock
       @span = span
       @grace = grace
       # The owners that were overtaken, until their next turn.
-      @overtaken = ObjectSpace::WeakMap.new
+      @overtaken = Marks.new
       # The overtaken turns whose blocks may still run.
       @blocks = []
     end
@@ -42,7 +42,7 @@ module Portalock
 
     # Records that this owner has a new turn.
     def readmit(owner)
-      @overtaken[owner] &&= false
+      @overtaken.delete(owner)
     end
 
     def overtaken?(owner) = @overtaken[owner] || false

@@ -1,11 +1,13 @@
 # frozen_string_literal: true
 
 module Portalock
-  # One use of a lock object by a thread or fiber, from its wait at the {Gate} to its release.
+  # One use of a lock object by a thread or fiber, from its wait at the {Gate} to its release. It
+  # begins as an attempt to acquire.
   # @api private
-  class Turn
+  class Turn < Attempt
     # That thread may in turn wait for the caller, which holds the same name through another object.
-    TIME_IS_UP = "the time is up, and another thread of this process comes first (locks are not reentrant)"
+    TIME_IS_UP = "the time is up, and another thread of this process comes first; if that one waits for this thread, " \
+                 "note that locks are not reentrant"
     private_constant :TIME_IS_UP
 
     # Without a scheduler, the fibers of a thread cannot wait for each other. So they count as one owner.
@@ -14,7 +16,7 @@ module Portalock
       Fiber.current_scheduler ? Fiber.current : Thread.current
     end
 
-    attr_reader :attempt, :owner
+    attr_reader :owner
     # @return [Tally, nil] nil if the gate was open
     attr_accessor :tally
     # @return [Release, nil] the release at the end of its block, if its fiber still has to wait for that
@@ -23,11 +25,11 @@ module Portalock
     attr_reader :used_at, :ended_at
 
     # @param block [Boolean] whether the end of a block releases the lock
-    def initialize(attempt, block:)
-      @attempt = attempt
+    def initialize(mutex, block)
+      super(mutex)
       @block = block
       @owner = Turn.owner
-      @released = @exact = @cancelled = @period_waived = false
+      @used = @released = @exact = @cancelled = @period_waived = false
       @woken = @tally = @release = @used_at = @ended_at = nil
     end
 
@@ -36,11 +38,11 @@ module Portalock
     def block? = @block
 
     # @return [Boolean] whether its acquire or its block still needs the lock object, even after a loss
-    def running? = @attempt.to_be_undone? && !(@block && @released)
+    def running? = @block && @released ? false : to_be_undone?
 
     def in_block? = @block && !@released
 
-    def unreleased? = @attempt.granted? && !@attempt.orphaned? && !@released
+    def unreleased? = granted? && !orphaned? && !@released
 
     # @return [Boolean] whether it has a {Hold}, through which other threads release it
     def exact? = @exact
@@ -50,18 +52,20 @@ module Portalock
     end
 
     # @return [Boolean] whether its block has begun
-    def used? = !@used_at.nil?
+    attr_reader :used
+    alias used? used
 
     def used!
-      @used_at = now
+      @used_at = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+      @used = true
     end
 
     def waive_period
       @period_waived = true
     end
 
-    # @return [Boolean] whether the period of +hold_at_least+ stays after the end of its block
-    def keeps_period? = used? && !@period_waived
+    # @return [Boolean] whether the end of its block gives the period of +hold_at_least+ back
+    def returns_period? = @used ? @period_waived : true
 
     def ended!
       @ended_at = now if @ended_at.nil?

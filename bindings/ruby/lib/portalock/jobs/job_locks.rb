@@ -11,6 +11,12 @@ module Portalock
       @locks = locks
     end
 
+    # @return [JobLocks] the {Lock#hold} of all locks, which is held as long as all are
+    def hold = JobLocks.new(@locks.map(&:hold))
+
+    # @return [Loss, nil] the loss of any of the locks
+    def loss = @locks.filter_map(&:loss).last
+
     # @return [Boolean] whether all locks are held
     def held? = @locks.all?(&:held?)
 

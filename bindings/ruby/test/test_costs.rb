@@ -1,0 +1,75 @@
+# frozen_string_literal: true
+
+require_relative "helper"
+
+# The work and the memory that the gem needs for a lock.
+class CostsTest < PortalockTest
+  def test_a_block_under_a_free_lock_takes_few_method_calls
+    Portalock.configure { |config| config.url = "memory://#{name}" }
+    counts = Array.new(200) do
+      calls = 0
+      trace = TracePoint.new(:call) { calls += 1 }
+      trace.enable(target_thread: Thread.current) { Portalock.synchronize(lock_name) { nil } }
+      calls
+    end
+    # A grant that is late comes through the client's thread, which takes more calls.
+    assert_operator counts.min, :<=, 80
+  end
+
+  def test_threads_that_take_turns_need_no_more_memory
+    assert_operator measured(<<~RUBY), :<, 20_000
+      lock = client.lock("x", timeout: nil)
+      jobs, ended = Queue.new, Queue.new
+      4.times { Thread.new { loop { jobs.pop.times { lock.synchronize { Thread.pass } }; ended << 1 } } }
+      first, *, last = [200, 1500, 1500].map { |turns| 4.times { jobs << turns }; 4.times { ended.pop }; size }
+      p last - first
+    RUBY
+  end
+
+  def test_a_lock_forgets_the_threads_that_have_ended
+    assert_operator measured(<<~RUBY), :<, 50
+      lock = client.lock("x").acquire
+      500.times { Thread.new { lock.try_acquire }.join }
+      size
+      p ObjectSpace.each_object(Thread).count
+    RUBY
+  end
+
+  # The memory that Ruby 3.1 loses with each such map belongs to no object, so only the maps can be counted exactly.
+  def test_a_lock_object_has_no_weak_map
+    assert_equal 0, measured(<<~RUBY)
+      GC.disable
+      before = ObjectSpace.each_object(ObjectSpace::WeakMap).count
+      lock = client.lock("x", hold_at_most: 3600).acquire
+      Thread.new { lock.try_acquire }.join
+      p ObjectSpace.each_object(ObjectSpace::WeakMap).count - before
+    RUBY
+  end
+
+  # The library uses the address of a freed lock again after a thousand others.
+  def test_the_collection_of_closed_locks_leaves_the_events_of_new_ones_alone
+    own = client
+    closed = Array.new(1500) { own.lock(lock_name).tap(&:close) }
+    locks = Array.new(20) { own.lock(lock_name, shared: true).acquire(timeout: LONG) }
+    closed.clear
+    3.times { GC.start }
+    server.cut(lock_name)
+    eventually("all losses") { locks.all?(&:loss) }
+    assert_equal [:disconnected], locks.map { |lock| lock.loss.reason }.uniq
+  end
+
+  private
+
+  # Returns the number that this code prints in a process of its own.
+  def measured(code)
+    child = ruby(<<~RUBY)
+      require "objspace"
+      client = Portalock::Client.new("memory://costs")
+      def size = 2.times { GC.start } && ObjectSpace.memsize_of_all
+      #{code}
+    RUBY
+    Integer(child.read)
+  ensure
+    child&.close
+  end
+end
