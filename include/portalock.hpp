@@ -20,6 +20,10 @@
  * - Callables are moved into the library. It calls them on its callback thread, and destroys them exactly once,
  *   also if the function that takes them fails. If a callable throws, the program ends with std::terminate, as
  *   for a std::thread, because no caller could catch the exception.
+ * - Versions. A program and its shared libraries may be built with different versions of this header, if no object
+ *   passes between them. Errors may pass. But the linker keeps only one copy of a template that both use with the same
+ *   types, such as std::make_unique<portalock::lock>. Threads that share such a lock can then get errc::active in
+ *   place of a wait, so build both with one version. Do that for static libraries too.
  * - The rules of portalock.h for signal handlers, the signal mask and the stack apply here too.
  */
 #ifndef PORTALOCK_HPP
@@ -39,6 +43,7 @@
 #include <exception>
 #include <functional>
 #include <iterator>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -64,6 +69,44 @@
 /// Defined if the compiler has exceptions. Without exceptions, the program ends where one would be thrown.
 #define PORTALOCK_HAS_EXCEPTIONS 1
 #endif
+
+/// @cond
+// The linker keeps one copy of each inline function, also if two versions of this header have defined it. So the
+// version is in the symbol of each function that depends on the layout of an object: by a namespace in `detail`, and
+// elsewhere by the attribute PORTALOCK_ABI. The public classes cannot be in that namespace, because programs declare
+// them ahead. A class without the attribute has to keep its layout for ever.
+#define PORTALOCK_JOIN(major, minor, patch) v##major##_##minor##_##patch
+#define PORTALOCK_NAME(major, minor, patch) PORTALOCK_JOIN(major, minor, patch)
+#define PORTALOCK_RELEASE PORTALOCK_NAME(PORTALOCK_VERSION_MAJOR, PORTALOCK_VERSION_MINOR, PORTALOCK_VERSION_PATCH)
+#define PORTALOCK_QUOTE(name) #name
+#define PORTALOCK_TEXT(name) PORTALOCK_QUOTE(name)
+#define PORTALOCK_ABI gnu::abi_tag(PORTALOCK_TEXT(PORTALOCK_RELEASE))
+
+// The symbols of std::lock_guard<portalock::mutex> and the like cannot have the version. So each program and shared
+// library keeps its own copy of their functions that lock and unlock. libc++ does that by itself. A hidden class
+// would do it too, but with gcc it also hides the program's functions that take a lock.
+#if defined(__ELF__) && defined(__GLIBCXX__)
+#define PORTALOCK_HIDE(symbol) ".weak " symbol "\n.hidden " symbol "\n"
+#define PORTALOCK_HIDE_GUARD(guard) \
+    PORTALOCK_HIDE(guard "C1ERS1_") PORTALOCK_HIDE(guard "C2ERS1_") \
+    PORTALOCK_HIDE(guard "D1Ev") PORTALOCK_HIDE(guard "D2Ev")
+#define PORTALOCK_HIDE_TIMED(guard, ratio) \
+    PORTALOCK_HIDE(guard "C1IlSt5ratioI" ratio "EEERS1_RKNSt6chrono8durationIT_T0_EE") \
+    PORTALOCK_HIDE(guard "C2IlSt5ratioI" ratio "EEERS1_RKNSt6chrono8durationIT_T0_EE") \
+    PORTALOCK_HIDE(guard "12try_lock_forIlSt5ratioI" ratio "EEEbRKNSt6chrono8durationIT_T0_EE")
+#define PORTALOCK_HIDE_MOVABLE(guard) \
+    PORTALOCK_HIDE_GUARD(guard) PORTALOCK_HIDE(guard "aSEOS2_") \
+    PORTALOCK_HIDE(guard "C1ERS1_St13try_to_lock_t") PORTALOCK_HIDE(guard "C2ERS1_St13try_to_lock_t") \
+    PORTALOCK_HIDE(guard "4lockEv") PORTALOCK_HIDE(guard "8try_lockEv") PORTALOCK_HIDE(guard "6unlockEv") \
+    PORTALOCK_HIDE_TIMED(guard, "Ll1ELl1E") PORTALOCK_HIDE_TIMED(guard, "Ll1ELl1000E")
+#define PORTALOCK_HIDE_GUARDS(type) \
+    PORTALOCK_HIDE_GUARD("_ZNSt10lock_guardI" type "E") PORTALOCK_HIDE_GUARD("_ZNSt11scoped_lockIJ" type "EE") \
+    PORTALOCK_HIDE_MOVABLE("_ZNSt11unique_lockI" type "E") PORTALOCK_HIDE_MOVABLE("_ZNSt11shared_lockI" type "E")
+__asm__(PORTALOCK_HIDE_GUARDS("N9portalock5mutexE"));
+__asm__(PORTALOCK_HIDE_GUARDS("N9portalock9semaphoreE"));
+__asm__(PORTALOCK_HIDE_GUARDS("N9portalock8lock_setE"));
+#endif
+/// @endcond
 
 namespace portalock {
 
@@ -242,6 +285,7 @@ inline bool retryable(const std::error_code &code) noexcept
 }
 
 namespace detail {
+inline namespace PORTALOCK_RELEASE {
 
 template <auto Free> struct deleter {
     template <class Handle> void operator()(Handle *handle) const noexcept { Free(handle); }
@@ -264,22 +308,18 @@ public:
     {
     }
 
+    /// Makes a result with a message of this header. The text has to be a literal.
+    static outcome saying(pl_status status, const char *text) noexcept
+    {
+        outcome told(status);
+        told.text_ = text;
+        return told;
+    }
+
     /// Returns the loss of a hold that the library has forgotten, because another thread has had its turn since.
     static outcome overtaken() noexcept
     {
-        outcome lost(PL_LOST);
-        lost.text_ = "the lock was lost: the hold has reached its limit (hold_at_most)";
-        return lost;
-    }
-
-    /// Returns the timeout of a wait behind other users of the same object. The caller may be in its own way: as one
-    /// of the readers, or through another object.
-    static outcome no_turn() noexcept
-    {
-        outcome late(PL_TIMEOUT);
-        late.text_ = "the lock is in use, and the timeout has passed: this process holds or awaits it "
-                     "(locks are not reentrant)";
-        return late;
+        return saying(PL_LOST, "the lock was lost: the hold has reached its limit (hold_at_most)");
     }
 
     /// Returns the same result. It must not outlive this one.
@@ -397,6 +437,7 @@ template <class Callable> void destroy(void *context) noexcept
     delete static_cast<Callable *>(context);
 }
 
+} // namespace PORTALOCK_RELEASE
 } // namespace detail
 
 // --- Common types ------------------------------------------------------------------------------------
@@ -488,6 +529,7 @@ inline constexpr timeout forever = timeout::of_c(PL_WAIT_FOREVER);
 inline constexpr timeout by_options = timeout::of_c(PL_DEFAULT);
 
 namespace detail {
+inline namespace PORTALOCK_RELEASE {
 
 /// The base of all options: a handle, and the first error of a setter. The client or lock that is made from
 /// the options reports this error.
@@ -532,6 +574,7 @@ private:
     outcome wrong_;
 };
 
+} // namespace PORTALOCK_RELEASE
 } // namespace detail
 
 /// The settings of a client. Change what should differ from the defaults. The client keeps a copy. A setter
@@ -541,12 +584,18 @@ class client_options
     : public detail::options<pl_client_options, pl_client_options_new, pl_client_options_free> {
 public:
     /// Makes options with the defaults.
-    client_options() noexcept {}
+    [[PORTALOCK_ABI]] client_options() noexcept {}
+    /// Frees the options.
+    [[PORTALOCK_ABI]] ~client_options() = default;
+    /// Takes the options over.
+    [[PORTALOCK_ABI]] client_options(client_options &&) noexcept = default;
+    /// Takes the options over, in place of its own.
+    [[PORTALOCK_ABI]] client_options &operator=(client_options &&) noexcept = default;
 
     /// Sets the limit for one attempt to connect with the login, and for each answer of the server: above 0,
     /// at most a year. The default is 5 s.
     template <class Rep, class Period>
-    client_options &connect_timeout(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] client_options &connect_timeout(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_client_options_set_connect_timeout, span);
         return *this;
@@ -554,7 +603,7 @@ public:
 
     /// Sets how many unused connections the client keeps open for later acquires: 0 to 1024. The default is
     /// 8.
-    client_options &pool_size(std::uint32_t connections) noexcept
+    [[PORTALOCK_ABI]] client_options &pool_size(std::uint32_t connections) noexcept
     {
         set(pl_client_options_set_pool_size, connections);
         return *this;
@@ -564,7 +613,7 @@ public:
     /// connection: 4 s to 12 h, or 0 for the default of the system. If this is not set, it follows from the
     /// session timeout and the grace. See pl_client_options_set_keepalive.
     template <class Rep, class Period>
-    client_options &keepalive(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] client_options &keepalive(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_client_options_set_keepalive, span);
         return *this;
@@ -573,14 +622,14 @@ public:
     /// Sets after how long the client closes a connection that no lock uses: up to a year, or 0 for never. The
     /// default is 30 s.
     template <class Rep, class Period>
-    client_options &idle_timeout(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] client_options &idle_timeout(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_client_options_set_idle_timeout, span);
         return *this;
     }
 
     /// Sets a text that stands before all lock names of the client on the server, such as "staging:".
-    client_options &prefix(const std::string &text) noexcept
+    [[PORTALOCK_ABI]] client_options &prefix(const std::string &text) noexcept
     {
         set(pl_client_options_set_prefix, detail::whole(text));
         return *this;
@@ -588,7 +637,7 @@ public:
 
     /// Sets a file whose first line is the password. The URL then has none. The client reads the file again each
     /// second, and uses a new password as soon as the server accepts it.
-    client_options &password_file(const std::string &file) noexcept
+    [[PORTALOCK_ABI]] client_options &password_file(const std::string &file) noexcept
     {
         set(pl_client_options_set_password_file, detail::whole(file));
         return *this;
@@ -596,7 +645,7 @@ public:
 
     /// Sets whether all locks of the client share one connection; in a cluster, one to each master. The
     /// default is no. See pl_client_options_set_shared_connection.
-    client_options &shared_connection(bool yes = true) noexcept
+    [[PORTALOCK_ABI]] client_options &shared_connection(bool yes = true) noexcept
     {
         set(pl_client_options_set_shared_connection, yes);
         return *this;
@@ -604,7 +653,7 @@ public:
 
     /// Sets the PEM file of the CAs that the client trusts, instead of the
     /// system's CAs. See pl_client_options_set_tls_ca_file.
-    client_options &tls_ca_file(const std::string &file) noexcept
+    [[PORTALOCK_ABI]] client_options &tls_ca_file(const std::string &file) noexcept
     {
         set(pl_client_options_set_tls_ca_file, detail::whole(file));
         return *this;
@@ -612,20 +661,21 @@ public:
 
     /// Sets the PEM files of the certificate and of the private key that the client sends to a server that
     /// asks for them.
+    [[PORTALOCK_ABI]]
     client_options &tls_client_certificate(const std::string &certificate, const std::string &key) noexcept
     {
         set(pl_client_options_set_tls_client_certificate, detail::whole(certificate), detail::whole(key));
         return *this;
     }
     /// The same, for one file with the certificate and the key.
-    client_options &tls_client_certificate(const std::string &both) noexcept
+    [[PORTALOCK_ABI]] client_options &tls_client_certificate(const std::string &both) noexcept
     {
         return tls_client_certificate(both, both);
     }
 
     /// Sets the host name or IP address that the server's certificate must contain. The default is the URL's
     /// host.
-    client_options &tls_server_name(const std::string &name) noexcept
+    [[PORTALOCK_ABI]] client_options &tls_server_name(const std::string &name) noexcept
     {
         set(pl_client_options_set_tls_server_name, detail::whole(name));
         return *this;
@@ -633,7 +683,7 @@ public:
 
     /// Sets whether the client accepts any certificate of a server. The default is no. This is for tests
     /// only.
-    client_options &tls_insecure_no_verification(bool yes = true) noexcept
+    [[PORTALOCK_ABI]] client_options &tls_insecure_no_verification(bool yes = true) noexcept
     {
         set(pl_client_options_set_tls_insecure_no_verification, yes);
         return *this;
@@ -646,10 +696,16 @@ class lock_options
     : public detail::options<pl_lock_options, pl_lock_options_new, pl_lock_options_free> {
 public:
     /// Makes options with the defaults.
-    lock_options() noexcept {}
+    [[PORTALOCK_ABI]] lock_options() noexcept {}
+    /// Frees the options.
+    [[PORTALOCK_ABI]] ~lock_options() = default;
+    /// Takes the options over.
+    [[PORTALOCK_ABI]] lock_options(lock_options &&) noexcept = default;
+    /// Takes the options over, in place of its own.
+    [[PORTALOCK_ABI]] lock_options &operator=(lock_options &&) noexcept = default;
 
     /// Sets the mode of acquires that do not name one. The default is exclusive.
-    lock_options &mode(portalock::mode wanted) noexcept
+    [[PORTALOCK_ABI]] lock_options &mode(portalock::mode wanted) noexcept
     {
         mode_ = static_cast<pl_mode>(wanted);
         set(pl_lock_options_set_mode, mode_);
@@ -657,7 +713,7 @@ public:
     }
 
     /// Sets how long an acquire with by_options waits. The default is 5 s.
-    lock_options &timeout(portalock::timeout limit) noexcept
+    [[PORTALOCK_ABI]] lock_options &timeout(portalock::timeout limit) noexcept
     {
         timeout_ms_ = limit.to_c();
         set(pl_lock_options_set_timeout, timeout_ms_);
@@ -667,7 +723,7 @@ public:
     /// Sets the longest time between two looks of a waiter for a crashed holder: above 0, at most a year. For
     /// portalocker, a waiter backs off for one to three times this time at most. The default is 250 ms.
     template <class Rep, class Period>
-    lock_options &check_interval(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &check_interval(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_check_interval, span);
         return *this;
@@ -677,7 +733,7 @@ public:
     /// by default. The lock survives a stall of holder, network or server of less than three quarters of this
     /// time.
     template <class Rep, class Period>
-    lock_options &session_timeout(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &session_timeout(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_session_timeout, span);
         return *this;
@@ -686,7 +742,7 @@ public:
     /// Sets how long the program has to stop its work after the session timeout, before another client can get
     /// the lock: 0 to a year, 500 ms by default.
     template <class Rep, class Period>
-    lock_options &grace(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &grace(std::chrono::duration<Rep, Period> span) noexcept
     {
         grace_ = std::chrono::milliseconds(detail::to_ms(span));
         set_span(pl_lock_options_set_grace, span);
@@ -700,7 +756,7 @@ public:
     /// A lock that sets this, but neither session_timeout() nor grace(), has no session timeout, and may learn
     /// of a loss after the next grant.
     template <class Rep, class Period>
-    lock_options &unavailable_timeout(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &unavailable_timeout(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_unavailable_timeout, span);
         return *this;
@@ -713,7 +769,7 @@ public:
     /// a check does not come back within the interval, or within the unavailable timeout if that is shorter.
     /// That may be after the next grant.
     template <class Rep, class Period>
-    lock_options &health_check_interval(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &health_check_interval(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_health_check_interval, span);
         return *this;
@@ -722,7 +778,7 @@ public:
     /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: 0 to a year, 0
     /// by default. The release does not wait. The server keeps this time, also beyond the end of the process.
     template <class Rep, class Period>
-    lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &hold_at_least(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_hold_at_least, span);
         return *this;
@@ -732,15 +788,19 @@ public:
     /// told of a loss with loss_reason::evicted, and keeps others out for its grace. A longer hold_at_least() goes on.
     /// Readers that hold one object together share one limit. The library cannot stop a thread that is still at work.
     ///
-    /// After the grace, the next thread gets the same object even without a release. The thread that had locked still
-    /// has to release, which reports errc::lost and leaves the next hold alone. Until then, mutex::is_held() and the
-    /// like answer that thread for its own hold.
+    /// After the grace, the next thread gets the same object even without a release. So hold it with a hold_guard,
+    /// which never sees or ends a later hold.
     ///
-    /// So release in the thread that has locked, or use mutex::release_hold(). While a late release is missing, one
-    /// by a thread that has not locked could be that one. It reports errc::lost, and the present hold may last until
-    /// its limit.
+    /// unlock() and the other functions of the mutex name no hold, and have to guess it from the calling thread:
+    /// - The thread that had locked still has to release, which reports errc::lost and leaves the next hold alone.
+    ///   Until then, mutex::is_held() and the like answer that thread for its own hold. All other threads, also those
+    ///   that it has started, get the answers and the fencing token of the next hold.
+    /// - If that thread locks again first, its next release counts as the late one, and its new hold may last until
+    ///   the limit. Each later release ends its newest hold, even if it is the late one after all.
+    /// - While a late release is missing, one by a thread that has not locked could be that one. It reports
+    ///   errc::lost, and the present hold may last until its limit.
     template <class Rep, class Period>
-    lock_options &hold_at_most(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &hold_at_most(std::chrono::duration<Rep, Period> span) noexcept
     {
         hold_at_most_ = std::chrono::milliseconds(detail::to_ms(span));
         set_span(pl_lock_options_set_hold_at_most, span);
@@ -749,7 +809,7 @@ public:
 
     /// Sets whether a lock that is released within its period stays subscribed until that ends, which keeps out
     /// clients that know no periods. The default is yes. It ends when the client and its locks are destroyed.
-    lock_options &linger(bool yes) noexcept
+    [[PORTALOCK_ABI]] lock_options &linger(bool yes) noexcept
     {
         set(pl_lock_options_set_linger, yes);
         return *this;
@@ -757,21 +817,22 @@ public:
 
     /// Sets whether a semaphore accepts holders with another number of permits. The default is no. Each client takes
     /// only slots below its own number, so the holders never exceed the greatest one in use.
-    lock_options &resizable(bool yes = true) noexcept
+    [[PORTALOCK_ABI]] lock_options &resizable(bool yes = true) noexcept
     {
         set(pl_lock_options_set_resizable, yes);
         return *this;
     }
 
     /// Sets how many permits of a semaphore each acquire takes, all or none: 1 to its permits. The default is 1.
-    lock_options &take(std::uint32_t count) noexcept
+    [[PORTALOCK_ABI]] lock_options &take(std::uint32_t count) noexcept
     {
         set(pl_lock_options_set_take, count);
         return *this;
     }
 
-    /// Sets whether every exclusive grant gets a fencing token. The default is no.
-    lock_options &fencing(bool yes = true) noexcept
+    /// Sets whether every exclusive grant gets a fencing token. The default is no. Take the token from a hold_guard:
+    /// mutex::fencing_token() can return that of a later hold.
+    [[PORTALOCK_ABI]] lock_options &fencing(bool yes = true) noexcept
     {
         set(pl_lock_options_set_fencing, yes);
         return *this;
@@ -779,7 +840,7 @@ public:
 
     /// Sets whether a fencing token is at least the server's time in microseconds. This turns fencing on. The
     /// default is no. See pl_lock_options_set_fencing_clock.
-    lock_options &fencing_clock(bool yes = true) noexcept
+    [[PORTALOCK_ABI]] lock_options &fencing_clock(bool yes = true) noexcept
     {
         set(pl_lock_options_set_fencing_clock, yes);
         return *this;
@@ -788,7 +849,7 @@ public:
     /// Sets how long the server keeps the fencing counter after the latest token: 1 ms to a year, or zero for
     /// ever. The default is zero. It needs fencing_clock().
     template <class Rep, class Period>
-    lock_options &fencing_expiry(std::chrono::duration<Rep, Period> span) noexcept
+    [[PORTALOCK_ABI]] lock_options &fencing_expiry(std::chrono::duration<Rep, Period> span) noexcept
     {
         set_span(pl_lock_options_set_fencing_expiry, span);
         return *this;
@@ -796,7 +857,7 @@ public:
 
     /// Sets whether a hold outlives its connection: a reset, a restart or a failover. The default is no. See
     /// pl_lock_options_set_reconnect.
-    lock_options &reconnect(bool yes = true) noexcept
+    [[PORTALOCK_ABI]] lock_options &reconnect(bool yes = true) noexcept
     {
         set(pl_lock_options_set_reconnect, yes);
         return *this;
@@ -805,7 +866,7 @@ public:
     /// Sets whether an acquire fails with errc::locked as soon as it sees another holder or waiter, whatever
     /// its timeout is. The default is no. After trouble with the server the acquire still tries again until
     /// the time is up.
-    lock_options &fail_when_locked(bool yes = true) noexcept
+    [[PORTALOCK_ABI]] lock_options &fail_when_locked(bool yes = true) noexcept
     {
         fail_when_locked_ = yes;
         set(pl_lock_options_set_fail_when_locked, yes);
@@ -813,7 +874,7 @@ public:
     }
 
     /// Sets a text that is shown to people who ask who holds the lock: at most 256 bytes of UTF-8.
-    lock_options &label(const std::string &text) noexcept
+    [[PORTALOCK_ABI]] lock_options &label(const std::string &text) noexcept
     {
         set(pl_lock_options_set_label, detail::whole(text));
         return *this;
@@ -821,7 +882,7 @@ public:
 
     /// Sets whether people who ask who holds the lock see the host name, the process id, the label and the
     /// time. The default is yes.
-    lock_options &disclose(bool yes) noexcept
+    [[PORTALOCK_ABI]] lock_options &disclose(bool yes) noexcept
     {
         set(pl_lock_options_set_disclose, yes);
         return *this;
@@ -841,6 +902,7 @@ private:
 // --- The threads of this process -----------------------------------------------------------------------
 
 namespace detail {
+inline namespace PORTALOCK_RELEASE {
 
 using steady = std::chrono::steady_clock;
 
@@ -850,7 +912,11 @@ struct want {
     std::int64_t timeout_ms;
     bool stopped = false;
     std::uint64_t epoch = 0;
+    /// Whether a hold_guard will own the grant.
+    bool is_guarded = false;
     want *next = nullptr;
+    /// Each waiter has its own, so that a hand-over wakes only the first.
+    std::condition_variable woken{};
     /// How long it has waited for its turn.
     std::int64_t waited_us = 0;
     /// The grant, after a success.
@@ -870,6 +936,14 @@ using thread_mark = std::pair<std::thread::id, steady::time_point>;
     return {std::this_thread::get_id(), first_call};
 }
 
+/// What a hold_guard knows of its grant.
+struct grant {
+    pl_hold hold = 0;
+    /// 0 if it has none.
+    std::uint64_t token = 0;
+    thread_mark locker{};
+};
+
 /// The releases that threads owe to an object with `hold_at_most`. unlock() names no hold, so only its thread tells
 /// a late release from that of the next holder.
 class owed_releases {
@@ -881,8 +955,15 @@ public:
         return std::any_of(owed_.begin(), owed_.end(), [hold](const entry &one) { return one.hold == hold; });
     }
 
+    /// Returns whether a release has counted as a late one, although it may have been meant for this hold.
+    bool is_excused(pl_hold hold) const noexcept
+    {
+        const auto is_it = [hold](const entry &one) { return one.hold == hold && one.is_excused; };
+        return std::any_of(owed_.begin(), owed_.end(), is_it);
+    }
+
     /// Notes that the calling thread has got this hold.
-    void add(pl_hold hold) { owed_.push_back({hold, this_thread_mark()}); }
+    void add(pl_hold hold) { owed_.push_back({hold, this_thread_mark(), false}); }
 
     /// Returns the latest hold that the calling thread has not released.
     std::optional<pl_hold> latest_of_caller() const noexcept
@@ -891,12 +972,15 @@ public:
         return own == owed_.rend() ? std::nullopt : std::optional(own->hold);
     }
 
-    /// Notes a release of this hold. Returns whether one was owed.
-    bool remove(pl_hold hold) noexcept
+    /// Notes a release of this hold, by this thread or on its behalf. Returns whether one was owed.
+    bool remove(pl_hold hold, thread_mark thread) noexcept
     {
         const auto is_same = [hold](const entry &one) { return one.hold == hold; };
-        const auto is_own = [&](const entry &one) { return is_same(one) && is_of_caller(one); };
-        auto found = std::find_if(owed_.begin(), owed_.end(), is_own);
+        const auto is_own = [&](const entry &one) { return is_same(one) && one.thread == thread; };
+        const auto is_due = [&](const entry &one) { return is_own(one) && !one.is_excused; };
+        auto found = std::find_if(owed_.begin(), owed_.end(), is_due);
+        if (found == owed_.end())
+            found = std::find_if(owed_.begin(), owed_.end(), is_own);
         if (found == owed_.end())
             found = std::find_if(owed_.begin(), owed_.end(), is_same);
         if (found == owed_.end())
@@ -910,15 +994,14 @@ public:
     /// Notes a release that names no hold, while some are owed. Returns the hold that it may end, if that is certain.
     std::optional<pl_hold> remove_unnamed() noexcept
     {
-        // The oldest comes first: a thread that has locked again may still be at work under the newer hold.
-        const auto own = std::find_if(owed_.begin(), owed_.end(), is_of_caller);
-        const pl_hold hold = own == owed_.end() ? owed_.back().hold : own->hold;
+        const std::optional<pl_hold> own = choose_of_caller();
+        const pl_hold hold = own.value_or(owed_.back().hold);
         const bool is_last = unmatched_ + 1 == owed_.size();
-        if (own == owed_.end() && owed_.front().hold != hold && !is_last) {
+        if (!own && owed_.front().hold != hold && !is_last) {
             unmatched_++;
             return std::nullopt;
         }
-        remove(hold);
+        remove(hold, this_thread_mark());
         return hold;
     }
 
@@ -926,14 +1009,48 @@ private:
     struct entry {
         pl_hold hold;
         thread_mark thread;
+        bool is_excused;
     };
 
     static bool is_of_caller(const entry &one) noexcept { return one.thread == this_thread_mark(); }
+
+    /// Returns which of the calling thread's holds its release counts for.
+    ///
+    /// The oldest comes first, because the thread may still be at work under its newest hold. But the release may also
+    /// be meant for that one, so the thread is excused from it. Otherwise one missing release would make all later
+    /// ones late.
+    std::optional<pl_hold> choose_of_caller() noexcept
+    {
+        const auto newest = std::find_if(owed_.rbegin(), owed_.rend(), is_of_caller);
+        if (newest == owed_.rend())
+            return std::nullopt;
+        const auto is_due = [](const entry &one) { return !one.is_excused && is_of_caller(one); };
+        const auto oldest = std::find_if(owed_.begin(), owed_.end(), is_due);
+        if (oldest == owed_.end() || oldest->hold == newest->hold)
+            return newest->hold;
+        newest->is_excused = true;
+        return oldest->hold;
+    }
 
     /// In the order of the grants.
     std::vector<entry> owed_;
     /// How many of them have come from threads that had not locked. It is not known which.
     std::size_t unmatched_ = 0;
+};
+
+/// Says which version of this header has made a turnstile. A template such as std::unique_ptr<portalock::mutex> has the
+/// same symbols with every version, so the linker can give one version's object to another version's code. That code
+/// then uses only the handle, and the threads take no turns.
+struct stamp {
+    /// Versions up to 0.6.0 have a `bool` in the place of the first byte, so that byte has to be read first.
+    bool is_of_this_version() const noexcept
+    {
+        return std::equal(std::begin(version), std::end(version), stamp().version, std::equal_to<>());
+    }
+
+    unsigned char version[4] = {'v', PORTALOCK_VERSION_MAJOR, PORTALOCK_VERSION_MINOR, PORTALOCK_VERSION_PATCH};
+    /// Versions up to 0.6.0 find their process id among these. With 0 they take the object for an inherited one.
+    pid_t no_process[6] = {};
 };
 
 /// Lets the threads of this process share a lock of the C interface, which runs only one acquire at a time.
@@ -951,18 +1068,18 @@ public:
 
     pl_lock *handle() const noexcept { return handle_.get(); }
 
-    /// Returns whether this process inherited the object in a fork. The object may then be in any state, and
-    /// must not be touched.
-    bool is_inherited() const noexcept { return getpid() != process_; }
+    /// Returns whether only handle() may be used: this process has inherited the object in a fork, which leaves it in
+    /// any state, or another version of this header has made it.
+    bool is_opaque() const noexcept { return !stamp_.is_of_this_version() || getpid() != process_; }
 
     outcome acquire(want &mine) noexcept
     {
-        if (is_inherited())
-            return ask(pl_lock_acquire_mode, handle(), mine.mode, mine.timeout_ms);
+        if (is_opaque())
+            return ask(pl_hold_acquire, handle(), mine.mode, mine.timeout_ms, &mine.hold);
         std::unique_lock<std::mutex> guard(mutex_);
         overtake_if_due();
-        if (phase_ == phase::exclusive && owner_ == std::this_thread::get_id())
-            return outcome(PL_ACTIVE);
+        if (phase_ == phase::exclusive && is_held_by_caller() && !owed_.is_excused(hold_))
+            return outcome::saying(PL_ACTIVE, held_by_caller);
         mine.epoch = epoch_;
         if (!is_cancelled(mine) && first_ == nullptr && phase_ == phase::idle)
             return enter(mine, guard);
@@ -974,21 +1091,23 @@ public:
         }
         pl_lock_count_outcome(handle(), turn.status(), mine.waited_us);
         if (turn.ok()) {
-            readers_++;
             mine.hold = hold_;
-            if (has_limit())
-                owed_.add(hold_);
+            add_holder(mine);
         }
         return turn;
     }
 
-    /// With `pending`, a result that needs the server comes as an event.
-    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, leaving how, bool *pending) noexcept
+    /// With `pending`, a result that needs the server comes as an event. A hold_guard passes `only`, and as `guard_of`
+    /// the thread that has made it.
+    outcome release(std::int64_t confirm_ms, std::optional<pl_hold> only, leaving how, bool *pending,
+        std::optional<thread_mark> guard_of = {}) noexcept
     {
-        if (is_inherited())
-            return ask(pl_lock_release, handle());
+        if (is_opaque())
+            return ask(pl_hold_release, handle(), only.value_or(pl_lock_latest_hold(handle())));
+        const thread_mark locker = guard_of.value_or(this_thread_mark());
         std::unique_lock<std::mutex> guard(mutex_);
-        if (!owed_.empty() && is_late(only))
+        owed_releases &owed = guard_of ? guarded_ : owed_;
+        if (!owed.empty() && is_late(owed, only, locker))
             return outcome::overtaken();
         const pl_hold hold = only.value_or(is_counted(hold_) ? hold_ : pl_lock_latest_hold(handle()));
         if (is_counted(hold) && has_other_readers()) {
@@ -996,7 +1115,7 @@ public:
             outcome held = how == leaving::nowait ? believed_held(hold) : still_held(hold);
             guard.lock();
             if (is_counted(hold) && has_other_readers()) {
-                readers_--;
+                remove_reader(locker);
                 return held;
             }
         }
@@ -1026,21 +1145,24 @@ public:
     /// Returns whether this hold, or else that of the calling thread, has lost its turn and is not released yet.
     bool is_overtaken(std::optional<pl_hold> only = {}) const noexcept
     {
-        if (overtaken_ == 0 || is_inherited())
+        // is_opaque() makes a system call, so it comes last.
+        if (!stamp_.is_of_this_version() || overtaken_ == 0 || is_opaque())
             return false;
         const std::lock_guard<std::mutex> guard(mutex_);
-        const std::optional<pl_hold> own = only ? only : owed_.latest_of_caller();
-        return own && owed_.has(*own) && !is_counted(*own);
+        const std::optional<pl_hold> own =
+            only ? only : std::max(owed_.latest_of_caller(), guarded_.latest_of_caller());
+        return own && (owed_.has(*own) || guarded_.has(*own)) && !is_counted(*own);
     }
 
     /// Cancels every acquire that is running.
     void cancel() noexcept
     {
-        if (is_inherited())
+        if (is_opaque())
             return;
         std::unique_lock<std::mutex> guard(mutex_);
         const std::uint64_t now = ++epoch_;
-        changed_.notify_all();
+        for (want *waiter = first_; waiter != nullptr; waiter = waiter->next)
+            waiter->woken.notify_one();
         pl_lock_cancel(handle());
         while (current_ != nullptr && current_->epoch < now)
             cancel_again(guard);
@@ -1049,11 +1171,11 @@ public:
     /// Cancels one acquire, or prevents its start.
     void stop(want &mine) noexcept
     {
-        if (is_inherited())
+        if (is_opaque())
             return;
         std::unique_lock<std::mutex> guard(mutex_);
         mine.stopped = true;
-        changed_.notify_all();
+        mine.woken.notify_one();
         while (current_ == &mine)
             cancel_again(guard);
     }
@@ -1072,34 +1194,57 @@ private:
     }
 
     /// Notes a release, and fills in its hold. Returns whether it must leave the present hold alone.
-    bool is_late(std::optional<pl_hold> &hold) noexcept
+    bool is_late(owed_releases &owed, std::optional<pl_hold> &hold, thread_mark locker) const noexcept
     {
         if (hold)
-            return owed_.remove(*hold) && !is_counted(*hold);
-        hold = owed_.remove_unnamed();
+            return owed.remove(*hold, locker) && !is_counted(*hold);
+        hold = owed.remove_unnamed();
         return !hold || !is_counted(*hold);
     }
 
-    /// Waits for a change, or until this time. A hung holder wakes nobody, so this also ends at its limit and grace.
-    void await_change(std::unique_lock<std::mutex> &guard, std::optional<steady::time_point> until) noexcept
+    /// Waits for a change, or until this time. Nobody announces that a holder hangs, or that a writer of another
+    /// object has given up. So the first waiter also wakes for these, on behalf of all.
+    void await_change(want &mine, std::unique_lock<std::mutex> &guard, std::optional<steady::time_point> until) noexcept
     {
+        const auto wake_by = [&until](steady::time_point time) { until = std::min(until.value_or(time), time); };
         const pl_hold hold = hold_;
-        const bool is_limited = has_limit() && is_counted(hold);
+        const bool watches_limit = first_ == &mine && has_limit() && is_counted(hold);
         const steady::time_point limit_ends = since_ + limit_;
-        const bool awaits_limit = is_limited && steady::now() < limit_ends;
-        if (is_limited) {
-            const steady::time_point next = awaits_limit ? limit_ends : grace_ends_;
-            until = std::min(until.value_or(next), next);
-        }
+        const bool awaits_limit = watches_limit && steady::now() < limit_ends;
+        if (watches_limit)
+            wake_by(awaits_limit ? limit_ends : grace_ends_);
+        if (wants_to_join(mine) && (first_ == &mine || is_held_by_caller()))
+            wake_by(steady::now() + join_retry);
         if (until)
-            changed_.wait_until(guard, *until);
+            mine.woken.wait_until(guard, *until);
         else
-            changed_.wait(guard);
+            mine.woken.wait(guard);
         // If the process has stalled past the limit, the holder learns of its loss only now.
         if (awaits_limit && is_counted(hold))
             grace_ends_ = std::max(grace_ends_, steady::now() + grace_);
-        overtake_if_due();
+        if (watches_limit)
+            overtake_if_due();
     }
+
+    void add_holder(const want &mine) noexcept
+    {
+        readers_++;
+        lockers_[this_thread_mark()]++;
+        if (has_limit())
+            (mine.is_guarded ? guarded_ : owed_).add(hold_);
+    }
+
+    /// A thread that has not locked could unlock for any reader. They all stay listed then, because a reader that is
+    /// taken for a newcomer would wait for a writer that waits for it.
+    void remove_reader(thread_mark locker) noexcept
+    {
+        readers_--;
+        const auto listed = lockers_.find(locker);
+        if (listed != lockers_.end() && --listed->second == 0)
+            lockers_.erase(listed);
+    }
+
+    bool is_held_by_caller() const noexcept { return is_counted(hold_) && lockers_.count(this_thread_mark()) != 0; }
 
     bool has_other_readers() const noexcept { return phase_ == phase::shared && readers_ > 1; }
 
@@ -1124,43 +1269,53 @@ private:
 
     enum class phase { idle, changing, shared, exclusive };
 
-    /// How long after a grant further readers may join it. Without this limit the readers of this process
-    /// could follow each other forever, and a writer in another process would never get the lock.
-    static constexpr std::chrono::seconds joinable{1};
+    /// How often a reader asks whether the writer before it still waits, and how long it waits for the answer.
+    static constexpr std::chrono::milliseconds join_retry{100};
+    static constexpr std::chrono::milliseconds join_patience{1000};
+
+    static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
 
     outcome take_turn(want &mine, std::unique_lock<std::mutex> &guard) noexcept
     {
-        if (!is_cancelled(mine) && first_ == nullptr && may_enter(mine, mine.timeout_ms == 0))
-            return {};
-        if (mine.timeout_ms == 0 || impatient_ || is_cancelled(mine))
-            return is_cancelled(mine) ? outcome(PL_CANCELLED) : outage_or(outcome(PL_LOCKED));
         const auto begun = steady::now();
-        const auto deadline = begun + std::chrono::milliseconds(mine.timeout_ms);
-        const auto over = [&] {
-            return is_cancelled(mine) || (first_ == &mine && may_enter(mine, false));
-        };
+        std::optional<steady::time_point> deadline;
+        if (mine.timeout_ms > 0)
+            deadline = begun + std::chrono::milliseconds(mine.timeout_ms);
+        const auto is_over = [&] { return is_cancelled(mine) || may_enter(mine, guard, deadline); };
         queue(mine);
-        const bool is_endless = mine.timeout_ms < 0;
-        bool in_time = over();
-        while (!in_time && (is_endless || steady::now() < deadline)) {
-            await_change(guard, is_endless ? std::nullopt : std::optional(deadline));
-            in_time = over();
+        bool in_time = is_over();
+        const bool waits = !in_time && mine.timeout_ms != 0 && !impatient_;
+        // A cancel may have come while is_over() had the mutex unlocked.
+        while (waits && !in_time && !is_cancelled(mine) && (!deadline || steady::now() < *deadline)) {
+            await_change(mine, guard, deadline);
+            in_time = is_over();
         }
         leave_queue(mine);
-        mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
+        if (waits)
+            mine.waited_us = std::chrono::ceil<std::chrono::microseconds>(steady::now() - begun).count();
         // A timeout of 0 would mean one attempt, which fails with another error.
-        if (mine.timeout_ms > 0 && (mine.timeout_ms = to_ms(deadline - steady::now())) == 0)
-            mine.timeout_ms = 1;
+        if (deadline)
+            mine.timeout_ms = std::max<std::int64_t>(to_ms(*deadline - steady::now()), 1);
         if (is_cancelled(mine))
             return outcome(PL_CANCELLED);
-        return in_time ? outcome() : outage_or(outcome::no_turn());
+        return in_time ? outcome() : refusal(mine, waits ? PL_TIMEOUT : PL_LOCKED);
     }
 
-    /// If the thread that comes first cannot use the server, the lock may well be free.
-    outcome outage_or(outcome busy) const noexcept
+    /// Returns why a caller has not got its turn.
+    outcome refusal(const want &mine, pl_status status) const noexcept
     {
+        // If the thread that comes first cannot use the server, the lock may well be free.
         outcome outage = ask(pl_lock_outage, handle());
-        return outage.ok() ? std::move(busy) : std::move(outage);
+        if (!outage.ok())
+            return outage;
+        if (is_held_by_caller())
+            return outcome::saying(status, held_by_caller);
+        if (wants_to_join(mine) && pl_hold_is_held(handle(), hold_))
+            return outcome::saying(status, "the lock is in use: other threads read, and a writer seems to wait");
+        if (is_counted(hold_))
+            return outcome::saying(status, "the lock is in use: another thread of this process holds it");
+        return outcome::saying(status, "the lock is in use: another thread of this process comes first; if this "
+                                       "thread holds it through another object, locks are not reentrant");
     }
 
     outcome enter(want &mine, std::unique_lock<std::mutex> &guard) noexcept
@@ -1179,23 +1334,47 @@ private:
             return granted;
         }
         hold_ = mine.hold;
-        readers_ = 1;
+        readers_ = 0;
+        lockers_.clear();
+        add_holder(mine);
         since_ = steady::now();
-        if (has_limit()) {
-            grace_ends_ = since_ + limit_ + grace_;
-            owed_.add(hold_);
-        }
-        owner_ = std::this_thread::get_id();
+        grace_ends_ = since_ + limit_ + grace_;
         become(mine.mode == PL_MODE_SHARED ? phase::shared : phase::exclusive);
         return granted;
     }
 
-    bool may_enter(const want &mine, bool once) const noexcept
+    /// Returns whether this waiter may acquire, or join the readers. A reader joins unless a writer waits, of this
+    /// object or of another. Unlocks the mutex while it asks the library, which may have to ask the server.
+    bool may_enter(
+        const want &mine, std::unique_lock<std::mutex> &guard, std::optional<steady::time_point> deadline) noexcept
     {
-        if (phase_ == phase::idle)
+        const auto can_join = [&] { return wants_to_join(mine) && pl_hold_is_held(handle(), hold_); };
+        // A thread that reads already must not wait for a writer, because that writer waits for it.
+        if (can_join() && is_held_by_caller())
             return true;
-        return phase_ == phase::shared && mine.mode == PL_MODE_SHARED && pl_hold_is_held(handle(), hold_) &&
-               (once || steady::now() - since_ < joinable);
+        if (can_join() && !is_after_writer(mine)) {
+            const steady::time_point latest = steady::now() + join_patience;
+            const std::int64_t patience_ms = to_ms(std::min(deadline.value_or(latest), latest) - steady::now());
+            guard.unlock();
+            const bool writer_waits = pl_lock_writer_waits(handle(), patience_ms);
+            guard.lock();
+            if (!writer_waits && can_join())
+                return true;
+        }
+        return phase_ == phase::idle && first_ == &mine;
+    }
+
+    bool wants_to_join(const want &mine) const noexcept
+    {
+        return phase_ == phase::shared && mine.mode == PL_MODE_SHARED;
+    }
+
+    bool is_after_writer(const want &mine) const noexcept
+    {
+        const want *earlier = first_;
+        while (earlier != &mine && earlier->mode == PL_MODE_SHARED)
+            earlier = earlier->next;
+        return earlier != &mine;
     }
 
     bool is_cancelled(const want &mine) const noexcept
@@ -1207,6 +1386,13 @@ private:
     {
         phase_ = next;
         changed_.notify_all();
+        wake_first();
+    }
+
+    void wake_first() noexcept
+    {
+        if (first_ != nullptr)
+            first_->woken.notify_one();
     }
 
     void queue(want &mine) noexcept
@@ -1223,7 +1409,8 @@ private:
         while (*place != &mine)
             place = &(*place)->next;
         *place = mine.next;
-        changed_.notify_all();
+        if (place == &first_)
+            wake_first();
     }
 
     /// Cancels repeatedly, because the acquire may not have reached the library yet.
@@ -1233,38 +1420,44 @@ private:
         changed_.wait_for(guard, std::chrono::milliseconds(1));
     }
 
+    // These two are the first members in every version. See `stamp`.
     owner<pl_lock, pl_lock_free> handle_;
+    const stamp stamp_{};
     const bool impatient_;
     /// `hold_at_most`, or zero.
     const steady::duration limit_;
     const steady::duration grace_;
     const pid_t process_ = getpid();
     mutable std::mutex mutex_;
+    /// For threads that have cancelled the acquire in the library, and wait for its end.
     std::condition_variable changed_;
     phase phase_ = phase::idle;
     /// The latest grant that went through acquire().
     pl_hold hold_ = 0;
     std::size_t readers_ = 0;
+    /// The threads that have locked it, and how often each has.
+    std::map<thread_mark, std::size_t> lockers_;
     steady::time_point since_;
     steady::time_point grace_ends_;
     owed_releases owed_;
+    /// Those that guards owe. A release that names no hold never counts for them.
+    owed_releases guarded_;
     /// The latest hold that has lost its turn without a release, or 0.
     std::atomic<pl_hold> overtaken_{0};
-    std::thread::id owner_;
     std::uint64_t epoch_ = 0;
     want *first_ = nullptr;
     want *current_ = nullptr;
 };
 
-/// Leaks the memory in a forked child, because the destructor could wait for a thread that does not exist
-/// there.
+/// Leaks the memory of an opaque object. In a forked child, the destructor could wait for a thread that does not
+/// exist there.
 struct turnstile_deleter {
-    void operator()(turnstile *inherited) const noexcept
+    void operator()(turnstile *turns) const noexcept
     {
-        if (inherited->is_inherited())
-            pl_lock_free(inherited->handle());
+        if (turns->is_opaque())
+            pl_lock_free(turns->handle());
         else
-            delete inherited;
+            delete turns;
     }
 };
 
@@ -1297,6 +1490,7 @@ template <class Callback, class Call, class Callable> Callback callback(Call cal
     return {new kept(std::forward<Callable>(callable)), call, destroy<kept>};
 }
 
+} // namespace PORTALOCK_RELEASE
 } // namespace detail
 
 // --- Locks -------------------------------------------------------------------------------------------
@@ -1318,7 +1512,9 @@ enum class hold : pl_hold {};
 ///   only if another holder or waiter comes first.
 /// - A held lock can be lost. on_lost(), is_held(), verify() and release() report this, and unlock() does
 ///   not.
-/// - The destructor releases the lock. Any thread can unlock it, but see lock_options::hold_at_most().
+/// - The destructor releases the lock. Any thread can unlock it.
+/// - With fencing or lock_options::hold_at_most(), hold it with a hold_guard. The functions of this class can mistake
+///   a later hold for the caller's.
 /// - For several locks use a lock_set. std::scoped_lock and std::lock give each lock up while another one is in
 ///   use, and with it their place in its queue. So they can starve.
 class mutex {
@@ -1327,51 +1523,51 @@ public:
     using native_handle_type = pl_lock *;
 
     /// Makes an empty object.
-    mutex() noexcept = default;
+    [[PORTALOCK_ABI]] mutex() noexcept = default;
 
     /// Makes a lock object. Sends nothing to the server. `name` is 1 to 1024 bytes of UTF-8. The client may
     /// be destroyed before the lock. Throws errc::invalid and errc::forked.
-    mutex(const client &owner, const std::string &name, const lock_options &options = {})
+    [[PORTALOCK_ABI]] mutex(const client &owner, const std::string &name, const lock_options &options = {})
     {
         make(owner, name, options).check();
     }
 
     /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
-    mutex(const client &owner, const std::string &name, const lock_options &options,
+    [[PORTALOCK_ABI]] mutex(const client &owner, const std::string &name, const lock_options &options,
         std::error_code &ec) noexcept
     {
         make(owner, name, options).store(ec);
     }
 
     /// Like the constructor above, with the default options.
-    mutex(const client &owner, const std::string &name, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] mutex(const client &owner, const std::string &name, std::error_code &ec) noexcept
         : mutex(owner, name, lock_options(), ec)
     {
     }
 
     /// Releases the lock. No callback runs after this. If a callback is running, the destructor waits until
     /// it returns. No other thread may be in a member function, except the thread of that callback.
-    ~mutex() = default;
+    [[PORTALOCK_ABI]] ~mutex() = default;
     /// Takes the lock over. The other object is empty after this.
-    mutex(mutex &&) noexcept = default;
+    [[PORTALOCK_ABI]] mutex(mutex &&) noexcept = default;
     /// Releases the lock of this object, and takes the other one over. The other object is empty after this.
-    mutex &operator=(mutex &&) noexcept = default;
+    [[PORTALOCK_ABI]] mutex &operator=(mutex &&) noexcept = default;
 
     /// Returns whether the object is not empty.
-    explicit operator bool() const noexcept { return turns_ != nullptr; }
+    [[PORTALOCK_ABI]] explicit operator bool() const noexcept { return turns_ != nullptr; }
 
     // Functions of the standard requirements. Each of them may also throw why the server cannot be used.
 
     /// Locks exclusively, and waits without a limit. Throws errc::active if this thread has already locked it
     /// exclusively.
-    void lock() { checked(PL_MODE_EXCLUSIVE, forever); }
+    [[PORTALOCK_ABI]] void lock() { checked(PL_MODE_EXCLUSIVE, forever); }
     /// Like lock(), but sets `ec` in place of throwing.
-    void lock(std::error_code &ec) noexcept { acquire(mode::exclusive, forever, ec); }
+    [[PORTALOCK_ABI]] void lock(std::error_code &ec) noexcept { acquire(mode::exclusive, forever, ec); }
 
     /// Makes one attempt to lock exclusively. Returns `false` if another holder or waiter comes first.
-    bool try_lock() { return tried(PL_MODE_EXCLUSIVE, timeout::of_c(0)); }
+    [[PORTALOCK_ABI]] bool try_lock() { return tried(PL_MODE_EXCLUSIVE, timeout::of_c(0)); }
     /// Also returns `false` after an error, and sets `ec`.
-    bool try_lock(std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool try_lock(std::error_code &ec) noexcept
     {
         return attempt(PL_MODE_EXCLUSIVE, timeout::of_c(0)).granted(ec);
     }
@@ -1379,13 +1575,13 @@ public:
     /// Tries to lock exclusively for this time. Returns `false` if the lock was not free in time. A time of 0
     /// or less makes one attempt.
     template <class Rep, class Period>
-    bool try_lock_for(const std::chrono::duration<Rep, Period> &span)
+    [[PORTALOCK_ABI]] bool try_lock_for(const std::chrono::duration<Rep, Period> &span)
     {
         return tried(PL_MODE_EXCLUSIVE, span);
     }
     /// Also returns `false` after an error, and sets `ec`.
     template <class Rep, class Period>
-    bool try_lock_for(const std::chrono::duration<Rep, Period> &span, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool try_lock_for(const std::chrono::duration<Rep, Period> &span, std::error_code &ec) noexcept
     {
         return attempt(PL_MODE_EXCLUSIVE, span).granted(ec);
     }
@@ -1393,13 +1589,13 @@ public:
     /// Tries to lock exclusively until this point in time. Reads the clock once, so a later change of the
     /// clock has no effect.
     template <class Clock, class Duration>
-    bool try_lock_until(const std::chrono::time_point<Clock, Duration> &when)
+    [[PORTALOCK_ABI]] bool try_lock_until(const std::chrono::time_point<Clock, Duration> &when)
     {
         return tried(PL_MODE_EXCLUSIVE, timeout::of_c(detail::until_ms(when)));
     }
     /// Also returns `false` after an error, and sets `ec`.
     template <class Clock, class Duration>
-    bool try_lock_until(
+    [[PORTALOCK_ABI]] bool try_lock_until(
         const std::chrono::time_point<Clock, Duration> &when, std::error_code &ec) noexcept
     {
         return attempt(PL_MODE_EXCLUSIVE, timeout::of_c(detail::until_ms(when))).granted(ec);
@@ -1407,31 +1603,31 @@ public:
 
     /// Releases the lock. Does not report a loss, but the callback of on_lost() does, unless the object is
     /// destroyed before it runs. It can block, as release() does.
-    void unlock() noexcept { leave(); }
+    [[PORTALOCK_ABI]] void unlock() noexcept { leave(); }
 
     /// Locks together with other readers. Otherwise like lock(). While a writer waits, later readers wait
-    /// behind it.
-    void lock_shared() { checked(PL_MODE_SHARED, forever); }
+    /// behind it, except a thread that already reads through this object.
+    [[PORTALOCK_ABI]] void lock_shared() { checked(PL_MODE_SHARED, forever); }
     /// Like lock_shared(), but sets `ec` in place of throwing.
-    void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }
+    [[PORTALOCK_ABI]] void lock_shared(std::error_code &ec) noexcept { acquire(mode::shared, forever, ec); }
 
     /// Makes one attempt to lock together with other readers. Otherwise like try_lock().
-    bool try_lock_shared() { return tried(PL_MODE_SHARED, timeout::of_c(0)); }
+    [[PORTALOCK_ABI]] bool try_lock_shared() { return tried(PL_MODE_SHARED, timeout::of_c(0)); }
     /// Also returns `false` after an error, and sets `ec`.
-    bool try_lock_shared(std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool try_lock_shared(std::error_code &ec) noexcept
     {
         return attempt(PL_MODE_SHARED, timeout::of_c(0)).granted(ec);
     }
 
     /// Tries for this time to lock together with other readers. Otherwise like try_lock_for().
     template <class Rep, class Period>
-    bool try_lock_shared_for(const std::chrono::duration<Rep, Period> &span)
+    [[PORTALOCK_ABI]] bool try_lock_shared_for(const std::chrono::duration<Rep, Period> &span)
     {
         return tried(PL_MODE_SHARED, span);
     }
     /// Also returns `false` after an error, and sets `ec`.
     template <class Rep, class Period>
-    bool try_lock_shared_for(
+    [[PORTALOCK_ABI]] bool try_lock_shared_for(
         const std::chrono::duration<Rep, Period> &span, std::error_code &ec) noexcept
     {
         return attempt(PL_MODE_SHARED, span).granted(ec);
@@ -1439,38 +1635,38 @@ public:
 
     /// Tries until this point in time to lock together with other readers. Otherwise like try_lock_until().
     template <class Clock, class Duration>
-    bool try_lock_shared_until(const std::chrono::time_point<Clock, Duration> &when)
+    [[PORTALOCK_ABI]] bool try_lock_shared_until(const std::chrono::time_point<Clock, Duration> &when)
     {
         return tried(PL_MODE_SHARED, timeout::of_c(detail::until_ms(when)));
     }
     /// Also returns `false` after an error, and sets `ec`.
     template <class Clock, class Duration>
-    bool try_lock_shared_until(
+    [[PORTALOCK_ABI]] bool try_lock_shared_until(
         const std::chrono::time_point<Clock, Duration> &when, std::error_code &ec) noexcept
     {
         return attempt(PL_MODE_SHARED, timeout::of_c(detail::until_ms(when))).granted(ec);
     }
 
     /// Releases the lock, like unlock().
-    void unlock_shared() noexcept { leave(); }
+    [[PORTALOCK_ABI]] void unlock_shared() noexcept { leave(); }
 
     // Functions that only a distributed lock has.
 
     /// Acquires the lock in the given mode; mode::none uses the mode of the options. Throws errc::timeout or
     /// errc::locked if the lock was not free.
-    void acquire(mode wanted = mode::none, timeout limit = by_options)
+    [[PORTALOCK_ABI]] void acquire(mode wanted = mode::none, timeout limit = by_options)
     {
         checked(static_cast<pl_mode>(wanted), limit);
     }
     /// Returns whether the lock is held. If not, `ec` has the reason.
-    bool acquire(mode wanted, timeout limit, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool acquire(mode wanted, timeout limit, std::error_code &ec) noexcept
     {
         detail::outcome done = attempt(static_cast<pl_mode>(wanted), limit);
         done.store(ec);
         return done.ok();
     }
     /// Acquires the lock in the mode and with the timeout of the options.
-    bool acquire(std::error_code &ec) noexcept { return acquire(mode::none, by_options, ec); }
+    [[PORTALOCK_ABI]] bool acquire(std::error_code &ec) noexcept { return acquire(mode::none, by_options, ec); }
 
     /// Releases the lock. Throws errc::not_held, or errc::lost if the lock was lost while it was held. After
     /// that the lock can be acquired again.
@@ -1478,32 +1674,38 @@ public:
     /// This can block. It waits for the confirmation of the server if the last one is older than
     /// half of the unavailable timeout, or of the session timeout. It waits for the longest of these two
     /// timeouts and 1 s. Without a confirmation by then, the lock counts as lost.
-    void release() { leave().check(); }
+    [[PORTALOCK_ABI]] void release() { leave().check(); }
     /// Like release(), but sets `ec` in place of throwing.
-    void release(std::error_code &ec) noexcept { leave().store(ec); }
+    [[PORTALOCK_ABI]] void release(std::error_code &ec) noexcept { leave().store(ec); }
 
     /// Releases the lock, and never waits for the server: for event loops. Throws as release() if a loss is known, and
     /// errc::timeout if the server had not confirmed the lock within the session timeout. It is released then too.
-    void release_nowait() { leave(-1, {}, detail::leaving::nowait).check(); }
+    [[PORTALOCK_ABI]] void release_nowait() { leave(-1, {}, detail::leaving::nowait).check(); }
     /// Like release_nowait(), but sets `ec` in place of throwing.
-    void release_nowait(std::error_code &ec) noexcept { leave(-1, {}, detail::leaving::nowait).store(ec); }
+    [[PORTALOCK_ABI]] void release_nowait(std::error_code &ec) noexcept
+    {
+        leave(-1, {}, detail::leaving::nowait).store(ec);
+    }
 
     /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, also after a loss.
     /// The period of a shared hold stays. Throws as release(), and waits only without a connection, up to 2 s.
-    void release_unused() { leave(-1, {}, detail::leaving::unused).check(); }
+    [[PORTALOCK_ABI]] void release_unused() { leave(-1, {}, detail::leaving::unused).check(); }
     /// Like release_unused(), but sets `ec` in place of throwing.
-    void release_unused(std::error_code &ec) noexcept { leave(-1, {}, detail::leaving::unused).store(ec); }
+    [[PORTALOCK_ABI]] void release_unused(std::error_code &ec) noexcept
+    {
+        leave(-1, {}, detail::leaving::unused).store(ec);
+    }
 
     /// Like acquire(), and returns the number of the grant. A function that takes this number neither sees nor
-    /// ends a later hold of this object.
-    [[nodiscard]] hold acquire_hold(mode wanted = mode::none, timeout limit = by_options)
+    /// ends a later hold of this object. A hold_guard also releases by itself, and has the fencing token.
+    [[nodiscard, PORTALOCK_ABI]] hold acquire_hold(mode wanted = mode::none, timeout limit = by_options)
     {
         detail::want mine = want_of(static_cast<pl_mode>(wanted), limit);
         attempt(mine).check();
         return hold{mine.hold};
     }
     /// The same, with an error code.
-    [[nodiscard]] hold acquire_hold(mode wanted, timeout limit, std::error_code &ec) noexcept
+    [[nodiscard, PORTALOCK_ABI]] hold acquire_hold(mode wanted, timeout limit, std::error_code &ec) noexcept
     {
         detail::want mine = want_of(static_cast<pl_mode>(wanted), limit);
         attempt(mine).store(ec);
@@ -1511,47 +1713,56 @@ public:
     }
 
     /// Like check(), for this hold only.
-    void check_hold(hold own) { checked_hold(static_cast<pl_hold>(own)).check(); }
+    [[PORTALOCK_ABI]] void check_hold(hold own) { checked_hold(static_cast<pl_hold>(own)).check(); }
     /// The same, with an error code.
-    bool check_hold(hold own, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool check_hold(hold own, std::error_code &ec) noexcept
     {
         checked_hold(static_cast<pl_hold>(own)).store(ec);
         return !ec;
     }
 
     /// Like release(), for this hold only. Call it once for each acquire_hold().
-    void release_hold(hold own) { leave(-1, static_cast<pl_hold>(own)).check(); }
+    [[PORTALOCK_ABI]] void release_hold(hold own) { leave(-1, static_cast<pl_hold>(own)).check(); }
     /// The same, with an error code.
-    void release_hold(hold own, std::error_code &ec) noexcept { leave(-1, static_cast<pl_hold>(own)).store(ec); }
+    [[PORTALOCK_ABI]] void release_hold(hold own, std::error_code &ec) noexcept
+    {
+        leave(-1, static_cast<pl_hold>(own)).store(ec);
+    }
 
     /// Like release_nowait(), for this hold only. It takes the place of release_hold().
-    void release_hold_nowait(hold own) { leave(-1, static_cast<pl_hold>(own), detail::leaving::nowait).check(); }
+    [[PORTALOCK_ABI]] void release_hold_nowait(hold own)
+    {
+        leave(-1, static_cast<pl_hold>(own), detail::leaving::nowait).check();
+    }
     /// The same, with an error code.
-    void release_hold_nowait(hold own, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] void release_hold_nowait(hold own, std::error_code &ec) noexcept
     {
         leave(-1, static_cast<pl_hold>(own), detail::leaving::nowait).store(ec);
     }
 
     /// Like release_unused(), for this hold only. It takes the place of release_hold().
-    void release_hold_unused(hold own) { leave(-1, static_cast<pl_hold>(own), detail::leaving::unused).check(); }
+    [[PORTALOCK_ABI]] void release_hold_unused(hold own)
+    {
+        leave(-1, static_cast<pl_hold>(own), detail::leaving::unused).check();
+    }
     /// The same, with an error code.
-    void release_hold_unused(hold own, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] void release_hold_unused(hold own, std::error_code &ec) noexcept
     {
         leave(-1, static_cast<pl_hold>(own), detail::leaving::unused).store(ec);
     }
 
     /// Releases the lock, and always waits until the server has confirmed that it was held until then. Also
     /// throws errc::timeout if there was no confirmation in time. The release then continues.
-    void release_wait(timeout limit) { leave(confirmation(limit)).check(); }
+    [[PORTALOCK_ABI]] void release_wait(timeout limit) { leave(confirmation(limit)).check(); }
     /// Like release_wait(), but sets `ec` in place of throwing.
-    void release_wait(timeout limit, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] void release_wait(timeout limit, std::error_code &ec) noexcept
     {
         leave(confirmation(limit)).store(ec);
     }
 
     /// Cancels all acquires of this object that are running. They fail with errc::cancelled, unless they get
     /// the lock first. Waits until they have noticed, which is a short time.
-    void cancel() noexcept
+    [[PORTALOCK_ABI]] void cancel() noexcept
     {
         if (turns_)
             turns_->cancel();
@@ -1560,25 +1771,25 @@ public:
 #ifdef PORTALOCK_HAS_STOP_TOKEN
     /// Locks exclusively. Returns `false` if a stop is requested, or cancel() is called, before the lock is
     /// held. The thread that requests the stop waits until the acquire has noticed, which is a short time.
-    bool lock(std::stop_token token) { return stoppable(PL_MODE_EXCLUSIVE, forever, token); }
+    [[PORTALOCK_ABI]] bool lock(std::stop_token token) { return stoppable(PL_MODE_EXCLUSIVE, forever, token); }
     /// The same, together with other readers.
-    bool lock_shared(std::stop_token token) { return stoppable(PL_MODE_SHARED, forever, token); }
+    [[PORTALOCK_ABI]] bool lock_shared(std::stop_token token) { return stoppable(PL_MODE_SHARED, forever, token); }
 
     /// Like try_lock_for(), but also returns `false` if a stop is requested.
     template <class Rep, class Period>
-    bool try_lock_for(std::chrono::duration<Rep, Period> span, std::stop_token token)
+    [[PORTALOCK_ABI]] bool try_lock_for(std::chrono::duration<Rep, Period> span, std::stop_token token)
     {
         return stoppable(PL_MODE_EXCLUSIVE, span, token);
     }
     /// The same, together with other readers.
     template <class Rep, class Period>
-    bool try_lock_shared_for(std::chrono::duration<Rep, Period> span, std::stop_token token)
+    [[PORTALOCK_ABI]] bool try_lock_shared_for(std::chrono::duration<Rep, Period> span, std::stop_token token)
     {
         return stoppable(PL_MODE_SHARED, span, token);
     }
 
     /// Returns whether the lock is held. If not, `ec` has the reason: errc::cancelled after a stop request.
-    bool acquire(mode wanted, timeout limit, std::stop_token token, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool acquire(mode wanted, timeout limit, std::stop_token token, std::error_code &ec) noexcept
     {
         detail::outcome done = stopped(static_cast<pl_mode>(wanted), limit, token);
         done.store(ec);
@@ -1592,25 +1803,25 @@ public:
     ///
     /// Throws errc::active if the object is in use. Do not use this on an object that threads lock at the
     /// same time.
-    template <class Callable> void acquire_start(mode wanted, timeout limit, Callable &&done)
+    template <class Callable> [[PORTALOCK_ABI]] void acquire_start(mode wanted, timeout limit, Callable &&done)
     {
         start(wanted, limit, std::forward<Callable>(done)).check();
     }
     /// Like the function above, but sets `ec` in place of throwing.
     template <class Callable>
-    void acquire_start(mode wanted, timeout limit, Callable &&done, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] void acquire_start(mode wanted, timeout limit, Callable &&done, std::error_code &ec) noexcept
     {
         start(wanted, limit, std::forward<Callable>(done)).store(ec);
     }
 
     /// Starts an acquire whose result goes to the event queue of the client. Throws errc::invalid if
     /// client::event_fd() was not called before.
-    void acquire_start(mode wanted = mode::none, timeout limit = by_options)
+    [[PORTALOCK_ABI]] void acquire_start(mode wanted = mode::none, timeout limit = by_options)
     {
         start_c(wanted, limit, nobody()).check();
     }
     /// Like the function above, but sets `ec` in place of throwing.
-    void acquire_start(mode wanted, timeout limit, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] void acquire_start(mode wanted, timeout limit, std::error_code &ec) noexcept
     {
         start_c(wanted, limit, nobody()).store(ec);
     }
@@ -1621,14 +1832,14 @@ public:
     ///
     /// Until that event an acquire can fail with errc::active. So do not use this on an object that threads lock at
     /// the same time. A reader that is not the last one leaves as with release_nowait(), and gets no event.
-    [[nodiscard]] bool release_begin()
+    [[nodiscard, PORTALOCK_ABI]] bool release_begin()
     {
         bool pending = false;
         leave(-1, {}, detail::leaving::nowait, &pending).check();
         return pending;
     }
     /// Like release_begin(), but sets `ec` in place of throwing. No event follows an error.
-    [[nodiscard]] bool release_begin(std::error_code &ec) noexcept
+    [[nodiscard, PORTALOCK_ABI]] bool release_begin(std::error_code &ec) noexcept
     {
         bool pending = false;
         leave(-1, {}, detail::leaving::nowait, &pending).store(ec);
@@ -1637,14 +1848,14 @@ public:
 
     /// Like verify(), but never waits for the server. Returns `true` if the result follows as event_type::verified.
     /// Await that event before the next call. Throws errc::invalid if client::event_fd() was not called before.
-    [[nodiscard]] bool verify_begin(timeout limit)
+    [[nodiscard, PORTALOCK_ABI]] bool verify_begin(timeout limit)
     {
         bool pending = false;
         start_verify(limit, pending).check();
         return pending;
     }
     /// Like verify_begin(), but sets `ec` in place of throwing. No event follows an error.
-    [[nodiscard]] bool verify_begin(timeout limit, std::error_code &ec) noexcept
+    [[nodiscard, PORTALOCK_ABI]] bool verify_begin(timeout limit, std::error_code &ec) noexcept
     {
         bool pending = false;
         start_verify(limit, pending).store(ec);
@@ -1654,12 +1865,12 @@ public:
     /// Sets the callback for the loss of this lock, `callable(const portalock::loss &)`, and replaces the one
     /// before. The old callback does not run after this call returns. The callable may use and destroy this
     /// object. `nullptr`, or an empty std::function, removes the callback.
-    template <class Callable> void on_lost(Callable &&callable)
+    template <class Callable> [[PORTALOCK_ABI]] void on_lost(Callable &&callable)
     {
         set_on_lost(std::forward<Callable>(callable)).check();
     }
     /// Like the function above, but sets `ec` in place of throwing.
-    template <class Callable> void on_lost(Callable &&callable, std::error_code &ec) noexcept
+    template <class Callable> [[PORTALOCK_ABI]] void on_lost(Callable &&callable, std::error_code &ec) noexcept
     {
         set_on_lost(std::forward<Callable>(callable)).store(ec);
     }
@@ -1671,15 +1882,15 @@ public:
     ///
     /// A lock without a session timeout, or one whose connection has just ended, may be lost while this is
     /// true. check() does not have this gap.
-    bool is_held() const noexcept { return pl_lock_is_held(native_handle()) && !is_overtaken(); }
+    [[PORTALOCK_ABI]] bool is_held() const noexcept { return pl_lock_is_held(native_handle()) && !is_overtaken(); }
 
     /// Checks that the lock is still held. Asks the server only if release() would wait for it. Throws
     /// errc::lost and errc::not_held.
     /// Throws errc::timeout if the server does not answer. The lock may then be lost, but the library does
     /// not give it up.
-    void check() { for_caller(detail::ask(pl_lock_check, native_handle())).check(); }
+    [[PORTALOCK_ABI]] void check() { for_caller(detail::ask(pl_lock_check, native_handle())).check(); }
     /// Returns whether the lock is held. If not, or after a timeout, `ec` has the reason.
-    bool check(std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool check(std::error_code &ec) noexcept
     {
         detail::outcome done = for_caller(detail::ask(pl_lock_check, native_handle()));
         done.store(ec);
@@ -1689,9 +1900,12 @@ public:
     /// Asks the server whether the lock is still held. Sends a message that has to come back within `limit`.
     /// Throws errc::lost and errc::not_held. Throws errc::timeout if the message does not come back. The lock
     /// may then be lost, but the library does not give it up.
-    void verify(timeout limit) { for_caller(detail::ask(pl_lock_verify, native_handle(), limit.to_c())).check(); }
+    [[PORTALOCK_ABI]] void verify(timeout limit)
+    {
+        for_caller(detail::ask(pl_lock_verify, native_handle(), limit.to_c())).check();
+    }
     /// Returns whether the lock is held. If not, or after a timeout, `ec` has the reason.
-    bool verify(timeout limit, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] bool verify(timeout limit, std::error_code &ec) noexcept
     {
         detail::outcome done = for_caller(detail::ask(pl_lock_verify, native_handle(), limit.to_c()));
         done.store(ec);
@@ -1700,7 +1914,7 @@ public:
 
     /// Returns how long ago the lock was last known to be held, rounded up; nothing if it is not held. Does
     /// not block.
-    std::optional<std::chrono::milliseconds> verified_age() const noexcept
+    [[PORTALOCK_ABI]] std::optional<std::chrono::milliseconds> verified_age() const noexcept
     {
         return for_caller(detail::span_if_any(pl_lock_verified_age(native_handle())));
     }
@@ -1708,21 +1922,24 @@ public:
     /// Returns how long the hold is still certain if the server falls silent now, rounded down; nothing if the
     /// lock is not held. The grace comes after this time. A connection that is reset, or a server that
     /// restarts, ends the hold earlier. Does not block.
-    std::optional<std::chrono::milliseconds> certain_for() const noexcept
+    [[PORTALOCK_ABI]] std::optional<std::chrono::milliseconds> certain_for() const noexcept
     {
         return for_caller(detail::span_if_any(pl_lock_certain_for(native_handle())));
     }
 
     /// Returns the fencing token of the exclusive grant that is held. It is higher than the token of every
     /// grant before. Needs the option `fencing`. Throws errc::not_held if there is no token.
-    std::uint64_t fencing_token() const
+    ///
+    /// A thread that is late can get the token of the next holder, and its write then passes the fence. Use
+    /// hold_guard::fencing_token().
+    [[PORTALOCK_ABI]] std::uint64_t fencing_token() const
     {
         std::uint64_t token = 0;
         read_token(token).check();
         return token;
     }
     /// Returns 0 if there is no token, and sets `ec`.
-    std::uint64_t fencing_token(std::error_code &ec) const noexcept
+    [[PORTALOCK_ABI]] std::uint64_t fencing_token(std::error_code &ec) const noexcept
     {
         std::uint64_t token = 0;
         read_token(token).store(ec);
@@ -1730,11 +1947,11 @@ public:
     }
 
     /// Returns the name of the lock. The text lives until the object is destroyed or moved from.
-    std::string_view name() const noexcept { return pl_lock_name(native_handle()); }
+    [[PORTALOCK_ABI]] std::string_view name() const noexcept { return pl_lock_name(native_handle()); }
 
     /// Returns the holder id of the acquire that is running or that got the lock: 32 hex digits. Empty if
     /// there is none.
-    std::string holder_id() const
+    [[PORTALOCK_ABI]] std::string holder_id() const
     {
         char text[PL_HOLDER_ID_SIZE];
         detail::outcome told = detail::ask(pl_lock_holder_id, native_handle(), text, sizeof text);
@@ -1742,7 +1959,7 @@ public:
     }
 
     /// Returns the name of the lock's connection, as CLIENT LIST shows it. Empty if there is none.
-    std::string client_name() const
+    [[PORTALOCK_ABI]] std::string client_name() const
     {
         std::string text(3 * name().size() + 40, '\0');
         detail::outcome told =
@@ -1752,19 +1969,21 @@ public:
     }
 
     /// Stores a pointer for the application. event::data() returns it.
-    void data(void *pointer) noexcept { pl_lock_set_data(native_handle(), pointer, nullptr); }
+    [[PORTALOCK_ABI]] void data(void *pointer) noexcept { pl_lock_set_data(native_handle(), pointer, nullptr); }
     /// Returns the stored pointer; `nullptr` if there is none.
-    void *data() const noexcept { return pl_lock_data(native_handle()); }
+    [[PORTALOCK_ABI]] void *data() const noexcept { return pl_lock_data(native_handle()); }
 
     /// Returns the handle of the C interface; `nullptr` if the object is empty. The object keeps the
     /// ownership. Do not acquire or release through the handle while threads lock the object: this ignores
     /// their turns.
-    native_handle_type native_handle() const noexcept { return turns_ ? turns_->handle() : nullptr; }
+    [[PORTALOCK_ABI]] native_handle_type native_handle() const noexcept { return turns_ ? turns_->handle() : nullptr; }
 
 protected:
     /// Makes the handle with a function of the C interface. `arguments` are those between the client and the options.
     template <class New, class... Arguments>
-    detail::outcome make_by(New function, pl_client *owner, const lock_options &options, Arguments... arguments) noexcept
+    [[PORTALOCK_ABI]]
+    detail::outcome make_by(
+        New function, pl_client *owner, const lock_options &options, Arguments... arguments) noexcept
     {
         detail::outcome wrong = options.wrong();
         if (!wrong.ok())
@@ -1780,27 +1999,29 @@ protected:
     }
 
     /// Returns a fact about the present hold, or nothing to a thread whose own hold has lost its turn to that one.
-    template <class Value> std::optional<Value> for_caller(std::optional<Value> fact) const noexcept
+    template <class Value> [[PORTALOCK_ABI]] std::optional<Value> for_caller(std::optional<Value> fact) const noexcept
     {
         return is_overtaken() ? std::nullopt : fact;
     }
 
 private:
-    /// Ask the library first: the next hold can begin between the two calls.
-    bool is_overtaken() const noexcept { return turns_ && turns_->is_overtaken(); }
+    friend class hold_guard;
 
-    detail::outcome for_caller(detail::outcome answer) const noexcept
+    /// Ask the library first: the next hold can begin between the two calls.
+    [[PORTALOCK_ABI]] bool is_overtaken() const noexcept { return turns_ && turns_->is_overtaken(); }
+
+    [[PORTALOCK_ABI]] detail::outcome for_caller(detail::outcome answer) const noexcept
     {
         return is_overtaken() ? detail::outcome::overtaken() : std::move(answer);
     }
 
-    detail::outcome checked_hold(pl_hold own) const noexcept
+    [[PORTALOCK_ABI]] detail::outcome checked_hold(pl_hold own) const noexcept
     {
         detail::outcome answer = detail::ask(pl_hold_check, native_handle(), own);
         return turns_ && turns_->is_overtaken(own) ? detail::outcome::overtaken() : std::move(answer);
     }
 
-    detail::outcome read_token(std::uint64_t &token) const noexcept
+    [[PORTALOCK_ABI]] detail::outcome read_token(std::uint64_t &token) const noexcept
     {
         detail::outcome answer = detail::ask(pl_lock_fencing_token, native_handle(), &token);
         if (!is_overtaken())
@@ -1809,33 +2030,33 @@ private:
         return detail::outcome(PL_NOT_HELD);
     }
 
-    static pl_acquired_callback nobody() noexcept { return {nullptr, nullptr, nullptr}; }
+    [[PORTALOCK_ABI]] static pl_acquired_callback nobody() noexcept { return {nullptr, nullptr, nullptr}; }
 
-    inline detail::outcome make(
+    [[PORTALOCK_ABI]] inline detail::outcome make(
         const client &owner, const std::string &name, const lock_options &options) noexcept;
 
-    detail::want want_of(pl_mode wanted, timeout limit) const noexcept
+    [[PORTALOCK_ABI]] detail::want want_of(pl_mode wanted, timeout limit) const noexcept
     {
         const bool as_set = limit.to_c() == PL_DEFAULT;
         return {wanted == PL_MODE_NONE ? mode_ : wanted, as_set ? timeout_ms_ : limit.to_c()};
     }
 
-    detail::outcome attempt(pl_mode wanted, timeout limit) noexcept
+    [[PORTALOCK_ABI]] detail::outcome attempt(pl_mode wanted, timeout limit) noexcept
     {
         detail::want mine = want_of(wanted, limit);
         return attempt(mine);
     }
 
-    detail::outcome attempt(detail::want &mine) noexcept
+    [[PORTALOCK_ABI]] detail::outcome attempt(detail::want &mine) noexcept
     {
         return turns_ ? turns_->acquire(mine) : detail::outcome(PL_INVALID);
     }
 
-    void checked(pl_mode wanted, timeout limit) { attempt(wanted, limit).check(); }
+    [[PORTALOCK_ABI]] void checked(pl_mode wanted, timeout limit) { attempt(wanted, limit).check(); }
 
-    bool tried(pl_mode wanted, timeout limit) { return tried(attempt(wanted, limit)); }
+    [[PORTALOCK_ABI]] bool tried(pl_mode wanted, timeout limit) { return tried(attempt(wanted, limit)); }
 
-    static bool tried(const detail::outcome &done)
+    [[PORTALOCK_ABI]] static bool tried(const detail::outcome &done)
     {
         if (done.is(errc::timeout) || done.is(errc::locked))
             return false;
@@ -1843,20 +2064,20 @@ private:
         return true;
     }
 
-    detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {},
+    [[PORTALOCK_ABI]] detail::outcome leave(std::int64_t confirm_ms = -1, std::optional<pl_hold> only = {},
         detail::leaving how = detail::leaving::plain, bool *pending = nullptr) noexcept
     {
         return turns_ ? turns_->release(confirm_ms, only, how, pending) : detail::outcome(PL_INVALID);
     }
 
     /// The C interface needs a limit here. So a wait without a limit becomes the longest possible one.
-    static std::int64_t confirmation(timeout limit) noexcept
+    [[PORTALOCK_ABI]] static std::int64_t confirmation(timeout limit) noexcept
     {
         return limit.to_c() < 0 ? detail::longest_ms : limit.to_c();
     }
 
 #ifdef PORTALOCK_HAS_STOP_TOKEN
-    detail::outcome stopped(pl_mode wanted, timeout limit, std::stop_token &token) noexcept
+    [[PORTALOCK_ABI]] detail::outcome stopped(pl_mode wanted, timeout limit, std::stop_token &token) noexcept
     {
         if (!turns_)
             return detail::outcome(PL_INVALID);
@@ -1865,7 +2086,7 @@ private:
         return turns_->acquire(mine);
     }
 
-    bool stoppable(pl_mode wanted, timeout limit, std::stop_token &token)
+    [[PORTALOCK_ABI]] bool stoppable(pl_mode wanted, timeout limit, std::stop_token &token)
     {
         detail::outcome done = stopped(wanted, limit, token);
         return !done.is(errc::cancelled) && tried(done);
@@ -1873,7 +2094,7 @@ private:
 #endif
 
     template <class Callable>
-    detail::outcome start(mode wanted, timeout limit, Callable &&done)
+    [[PORTALOCK_ABI]] detail::outcome start(mode wanted, timeout limit, Callable &&done)
     {
         using kept = std::decay_t<Callable>;
         return start_c(wanted, limit,
@@ -1881,13 +2102,13 @@ private:
                 detail::call_acquired<kept>, std::forward<Callable>(done)));
     }
 
-    detail::outcome start_c(mode wanted, timeout limit, pl_acquired_callback done) noexcept
+    [[PORTALOCK_ABI]] detail::outcome start_c(mode wanted, timeout limit, pl_acquired_callback done) noexcept
     {
         return detail::ask(pl_lock_acquire_start, native_handle(), static_cast<pl_mode>(wanted),
             limit.to_c(), done);
     }
 
-    detail::outcome start_verify(timeout limit, bool &pending) noexcept
+    [[PORTALOCK_ABI]] detail::outcome start_verify(timeout limit, bool &pending) noexcept
     {
         // In this order, a caller that is overtaken meanwhile does not verify the next hold.
         const pl_hold latest = pl_lock_latest_hold(native_handle());
@@ -1896,7 +2117,7 @@ private:
         return detail::ask(pl_hold_verify_begin, native_handle(), latest, limit.to_c(), &pending);
     }
 
-    template <class Callable> detail::outcome set_on_lost(Callable &&callable)
+    template <class Callable> [[PORTALOCK_ABI]] detail::outcome set_on_lost(Callable &&callable)
     {
         pl_lost_callback told = {nullptr, nullptr, nullptr};
         using kept = std::decay_t<Callable>;
@@ -1914,6 +2135,164 @@ private:
 /// Another name of the class. The class itself cannot have this name, because it has a member function
 /// lock().
 using lock = mutex;
+
+/// Owns one grant of a lock, a semaphore or a lock set, and releases it in its destructor. It never sees or ends a
+/// later hold of the same object, whichever thread uses it. Use it with fencing, and with lock_options::hold_at_most().
+///
+/// Give a thread that can outlive the guard a copy of the token. The lock object has to outlive the guard, but may be
+/// moved. A guard that is empty or has released fails with errc::not_held.
+class hold_guard {
+public:
+    /// Makes an empty guard.
+    [[PORTALOCK_ABI]] hold_guard() noexcept = default;
+
+    /// Acquires the lock. Waits and throws as mutex::acquire(), so a `limit` of 0 makes one attempt.
+    [[PORTALOCK_ABI]] explicit hold_guard(mutex &target, mode wanted = mode::none, timeout limit = by_options)
+    {
+        acquire(target, wanted, limit).check();
+    }
+    /// Like the constructor above, but sets `ec` in place of throwing. The guard is empty after an error.
+    [[PORTALOCK_ABI]] hold_guard(mutex &target, mode wanted, timeout limit, std::error_code &ec) noexcept
+    {
+        acquire(target, wanted, limit).store(ec);
+    }
+
+    /// Releases the lock like mutex::unlock(). Only release() reports a loss.
+    [[PORTALOCK_ABI]] ~hold_guard() { leave(detail::leaving::plain); }
+    /// Takes the grant over. The other guard is empty after this.
+    [[PORTALOCK_ABI]] hold_guard(hold_guard &&other) noexcept { *this = std::move(other); }
+    /// Releases the grant of this guard, and takes the other one over. The other guard is empty after this.
+    [[PORTALOCK_ABI]] hold_guard &operator=(hold_guard &&other) noexcept
+    {
+        if (this != &other) {
+            leave(detail::leaving::plain);
+            turns_ = other.turns_.exchange(nullptr);
+            grant_ = std::exchange(other.grant_, {});
+        }
+        return *this;
+    }
+
+    /// Returns whether the guard has a grant that it has not released. That grant may be lost: see is_held().
+    [[PORTALOCK_ABI]] explicit operator bool() const noexcept { return turns_ != nullptr; }
+
+    /// Returns the fencing token of this grant. It stays the same after a loss or a release, so that the fence refuses
+    /// a late write. Throws errc::not_held if the grant has no token, or was lost before the constructor could read it.
+    [[PORTALOCK_ABI]] std::uint64_t fencing_token() const
+    {
+        token_status().check();
+        return grant_.token;
+    }
+    /// Returns 0 if there is no token, and sets `ec`.
+    [[PORTALOCK_ABI]] std::uint64_t fencing_token(std::error_code &ec) const noexcept
+    {
+        token_status().store(ec);
+        return grant_.token;
+    }
+
+    /// Returns the fencing token for one name of a lock set; nothing if it has none, or after a loss or a release.
+    [[PORTALOCK_ABI]] std::optional<std::uint64_t> fencing_token_of(const std::string &lock_name) const noexcept
+    {
+        std::uint64_t token = 0;
+        const pl_status status = pl_lock_fencing_token_of(handle(), detail::whole(lock_name), &token, nullptr);
+        return status == PL_OK && is_latest() ? std::optional(token) : std::nullopt;
+    }
+
+    /// Like semaphore::slot(), for this grant.
+    [[PORTALOCK_ABI]] std::optional<int> slot() const noexcept
+    {
+        const int own = pl_lock_slot(handle());
+        return own >= 0 && is_latest() ? std::optional(own) : std::nullopt;
+    }
+
+    /// Like mutex::is_held(), for this grant.
+    [[PORTALOCK_ABI]] bool is_held() const noexcept { return pl_hold_is_held(handle(), grant_.hold) && is_latest(); }
+
+    /// Like mutex::check(), for this grant.
+    [[PORTALOCK_ABI]] void check() const { ask(pl_hold_check).check(); }
+    /// Returns whether the grant is held. If not, or after a timeout, `ec` has the reason.
+    [[PORTALOCK_ABI]] bool check(std::error_code &ec) const noexcept
+    {
+        ask(pl_hold_check).store(ec);
+        return !ec;
+    }
+
+    /// Like mutex::verify(), for this grant.
+    [[PORTALOCK_ABI]] void verify(timeout limit) const { ask(pl_hold_verify, limit.to_c()).check(); }
+    /// Returns whether the grant is held. If not, or after a timeout, `ec` has the reason.
+    [[PORTALOCK_ABI]] bool verify(timeout limit, std::error_code &ec) const noexcept
+    {
+        ask(pl_hold_verify, limit.to_c()).store(ec);
+        return !ec;
+    }
+
+    /// Like mutex::release(), for this grant.
+    [[PORTALOCK_ABI]] void release() { leave(detail::leaving::plain).check(); }
+    /// Like release(), but sets `ec` in place of throwing.
+    [[PORTALOCK_ABI]] void release(std::error_code &ec) noexcept { leave(detail::leaving::plain).store(ec); }
+
+    /// Like mutex::release_nowait(), for this grant.
+    [[PORTALOCK_ABI]] void release_nowait() { leave(detail::leaving::nowait).check(); }
+    /// Like release_nowait(), but sets `ec` in place of throwing.
+    [[PORTALOCK_ABI]] void release_nowait(std::error_code &ec) noexcept { leave(detail::leaving::nowait).store(ec); }
+
+    /// Like mutex::release_unused(), for this grant.
+    [[PORTALOCK_ABI]] void release_unused() { leave(detail::leaving::unused).check(); }
+    /// Like release_unused(), but sets `ec` in place of throwing.
+    [[PORTALOCK_ABI]] void release_unused(std::error_code &ec) noexcept { leave(detail::leaving::unused).store(ec); }
+
+private:
+    [[PORTALOCK_ABI]] detail::outcome acquire(mutex &target, mode wanted, timeout limit) noexcept
+    {
+        detail::want mine = target.want_of(static_cast<pl_mode>(wanted), limit);
+        mine.is_guarded = true;
+        detail::outcome done = target.attempt(mine);
+        if (done.ok()) {
+            turns_ = target.turns_.get();
+            grant_ = {mine.hold, 0, detail::this_thread_mark()};
+            pl_hold_fencing_token(handle(), grant_.hold, &grant_.token, nullptr);
+        }
+        return done;
+    }
+
+    [[PORTALOCK_ABI]] detail::outcome leave(detail::leaving how) noexcept
+    {
+        detail::turnstile *const turns = turns_.exchange(nullptr);
+        return turns ? turns->release(-1, grant_.hold, how, nullptr, grant_.locker) : detail::outcome(PL_NOT_HELD);
+    }
+
+    template <class Function, class... Arguments>
+    [[PORTALOCK_ABI]] detail::outcome ask(Function function, Arguments... arguments) const noexcept
+    {
+        const detail::turnstile *const turns = turns_;
+        if (turns == nullptr)
+            return detail::outcome(PL_NOT_HELD);
+        detail::outcome answer = detail::ask(function, turns->handle(), grant_.hold, arguments...);
+        return turns->is_overtaken(grant_.hold) ? detail::outcome::overtaken() : std::move(answer);
+    }
+
+    [[PORTALOCK_ABI]] detail::outcome token_status() const noexcept
+    {
+        return grant_.token != 0 ? detail::outcome()
+                                 : detail::outcome::saying(PL_NOT_HELD, "the hold has no fencing token");
+    }
+
+    [[PORTALOCK_ABI]] pl_lock *handle() const noexcept
+    {
+        const detail::turnstile *const turns = turns_;
+        return turns ? turns->handle() : nullptr;
+    }
+
+    /// Asked after a look at the lock object, it shows that the look was at this grant.
+    [[PORTALOCK_ABI]] bool is_latest() const noexcept
+    {
+        const detail::turnstile *const turns = turns_;
+        return turns && pl_lock_latest_hold(turns->handle()) == grant_.hold && !turns->is_overtaken(grant_.hold);
+    }
+
+    /// `nullptr` after the release, which one thread may call while others use the guard.
+    std::atomic<detail::turnstile *> turns_{nullptr};
+    detail::grant grant_;
+};
 
 // --- Holders and waiters -----------------------------------------------------------------------------
 
@@ -2302,18 +2681,18 @@ public:
     /// Makes a client. Does not connect yet. `url` is `redis://[user[:password]@]host[:port][/db]` or
     /// `unix:///path[?db=N&user=...&pass=...]`. docs/connecting.md has the other schemes. Throws
     /// errc::invalid, errc::tls, errc::unsupported and errc::forked.
-    explicit client(const std::string &url, const client_options &options = {})
+    [[PORTALOCK_ABI]] explicit client(const std::string &url, const client_options &options = {})
     {
         make(url, options).check();
     }
 
     /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
-    client(const std::string &url, const client_options &options, std::error_code &ec) noexcept
+    [[PORTALOCK_ABI]] client(const std::string &url, const client_options &options, std::error_code &ec) noexcept
     {
         make(url, options).store(ec);
     }
     /// Like the constructor above, with the default options.
-    client(const std::string &url, std::error_code &ec) noexcept : client(url, client_options(), ec)
+    [[PORTALOCK_ABI]] client(const std::string &url, std::error_code &ec) noexcept : client(url, client_options(), ec)
     {
     }
 
@@ -2483,7 +2862,7 @@ public:
     native_handle_type native_handle() const noexcept { return client_.get(); }
 
 private:
-    detail::outcome make(const std::string &url, const client_options &options) noexcept
+    [[PORTALOCK_ABI]] detail::outcome make(const std::string &url, const client_options &options) noexcept
     {
         detail::outcome wrong = options.wrong();
         if (!wrong.ok())
@@ -2495,6 +2874,7 @@ private:
         return done;
     }
 
+    [[PORTALOCK_ABI]]
     detail::outcome send_credentials(const std::string &user, const std::string &password) const noexcept
     {
         // A null user is valid. So for a user with a NUL, it is the null password that makes the call fail.
@@ -2514,7 +2894,7 @@ private:
         return std::chrono::microseconds(us);
     }
 
-    detail::outcome probe(const std::string &name, timeout limit, permits &found) const noexcept
+    [[PORTALOCK_ABI]] detail::outcome probe(const std::string &name, timeout limit, permits &found) const noexcept
     {
         pl_holders *list = nullptr;
         detail::outcome done =
@@ -2523,13 +2903,14 @@ private:
         return done;
     }
 
-    detail::outcome probe(
+    [[PORTALOCK_ABI]] detail::outcome probe(
         const std::string &name, timeout limit, pl_holders **list) const noexcept
     {
         return detail::ask(
             pl_probe_holders, native_handle(), detail::whole(name), limit.to_c(), list);
     }
 
+    [[PORTALOCK_ABI]]
     detail::outcome list_into(const std::string &pattern, timeout limit, pl_locks **found) const noexcept
     {
         // The C interface would take a null pattern for all locks.
@@ -2538,7 +2919,7 @@ private:
         return detail::ask(pl_list_locks, native_handle(), pattern.c_str(), limit.to_c(), found);
     }
 
-    detail::outcome reap(
+    [[PORTALOCK_ABI]] detail::outcome reap(
         const std::string &name, timeout limit, portalock::reaped &done) const noexcept
     {
         return detail::ask(pl_reap_silent, native_handle(), detail::whole(name), limit.to_c(),
@@ -2560,17 +2941,25 @@ inline detail::outcome mutex::make(
 /// mutex without the shared mode. So threads that want a permit each need an object each.
 ///
 /// An acquire throws errc::invalid if holders have another number of permits, unless lock_options::resizable is set.
-/// With lock_options::take it gets several permits. A fencing token belongs to slot().
+/// With lock_options::take it gets several permits. A fencing token belongs to a slot: hold_guard has both.
 class semaphore : public mutex {
 public:
     /// Makes an empty object.
-    semaphore() noexcept = default;
+    [[PORTALOCK_ABI]] semaphore() noexcept = default;
+    /// Releases, like the destructor of mutex.
+    [[PORTALOCK_ABI]] ~semaphore() = default;
+    /// Takes the other object over, which is empty after this.
+    [[PORTALOCK_ABI]] semaphore(semaphore &&) noexcept = default;
+    /// Releases, and takes the other object over, which is empty after this.
+    [[PORTALOCK_ABI]] semaphore &operator=(semaphore &&) noexcept = default;
     /// Makes the object, for 1 to 256 permits. Sends nothing to the server. Throws as the constructor of mutex.
+    [[PORTALOCK_ABI]]
     semaphore(const client &owner, const std::string &name, std::uint32_t permits, const lock_options &options = {})
     {
         make_by(pl_semaphore_new, owner.native_handle(), options, detail::whole(name), permits).check();
     }
     /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
+    [[PORTALOCK_ABI]]
     semaphore(const client &owner, const std::string &name, std::uint32_t permits, const lock_options &options,
         std::error_code &ec) noexcept
     {
@@ -2579,14 +2968,14 @@ public:
 
     /// Returns the slot: 0 to one less than the permits. No other holder has the same. Nothing if it is not held.
     /// Of several, it is the lowest.
-    std::optional<int> slot() const noexcept
+    [[PORTALOCK_ABI]] std::optional<int> slot() const noexcept
     {
         const int own = pl_lock_slot(native_handle());
         return own < 0 ? std::nullopt : for_caller(std::optional(own));
     }
 
     /// Returns all slots in their order. Empty if it is not held.
-    std::vector<int> slots() const
+    [[PORTALOCK_ABI]] std::vector<int> slots() const
     {
         std::vector<int> all;
         for (int own = 0; (own = pl_lock_slot_at(native_handle(), all.size())) >= 0;)
@@ -2617,22 +3006,29 @@ public:
     };
 
     /// Makes an empty object.
-    lock_set() noexcept = default;
+    [[PORTALOCK_ABI]] lock_set() noexcept = default;
+    /// Releases, like the destructor of mutex.
+    [[PORTALOCK_ABI]] ~lock_set() = default;
+    /// Takes the other object over, which is empty after this.
+    [[PORTALOCK_ABI]] lock_set(lock_set &&) noexcept = default;
+    /// Releases, and takes the other object over, which is empty after this.
+    [[PORTALOCK_ABI]] lock_set &operator=(lock_set &&) noexcept = default;
     /// Makes the object, for 1 to 256 names. A repeated name counts once, in the stronger mode. Sends nothing to the
     /// server. Throws as the constructor of mutex.
-    lock_set(const client &owner, const std::vector<entry> &entries, const lock_options &options = {})
+    [[PORTALOCK_ABI]] lock_set(const client &owner, const std::vector<entry> &entries, const lock_options &options = {})
     {
         make_set(owner, entries, options).check();
     }
     /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
-    lock_set(const client &owner, const std::vector<entry> &entries, const lock_options &options,
+    [[PORTALOCK_ABI]] lock_set(const client &owner, const std::vector<entry> &entries, const lock_options &options,
         std::error_code &ec) noexcept
     {
         make_set(owner, entries, options).store(ec);
     }
 
-    /// Returns the fencing token of one name; nothing if it has none. A set has no token as a whole.
-    std::optional<std::uint64_t> fencing_token_of(const std::string &lock_name) const noexcept
+    /// Returns the fencing token of one name; nothing if it has none. A set has no token as a whole. A thread that
+    /// is late can get the token of the next holder, so use hold_guard::fencing_token_of().
+    [[PORTALOCK_ABI]] std::optional<std::uint64_t> fencing_token_of(const std::string &lock_name) const noexcept
     {
         std::uint64_t token = 0;
         const pl_status status = pl_lock_fencing_token_of(native_handle(), detail::whole(lock_name), &token, nullptr);
@@ -2640,6 +3036,7 @@ public:
     }
 
 private:
+    [[PORTALOCK_ABI]]
     detail::outcome make_set(const client &owner, const std::vector<entry> &entries, const lock_options &options)
     {
         std::vector<const char *> names;
@@ -2686,6 +3083,7 @@ public:
     /// Campaigns for the lock with this name, and returns at once. `tell(const portalock::term &)` runs on a thread
     /// of the election, and should return soon. `limit` is for each campaign. Throws as the constructor of mutex.
     template <class Callable>
+    [[PORTALOCK_ABI]]
     election(const client &owner, const std::string &name, const lock_options &options, Callable &&tell,
         timeout limit = forever)
     {
@@ -2693,6 +3091,7 @@ public:
     }
     /// Like the constructor above, but sets `ec` in place of throwing. The object is empty after an error.
     template <class Callable>
+    [[PORTALOCK_ABI]]
     election(const client &owner, const std::string &name, const lock_options &options, Callable &&tell,
         timeout limit, std::error_code &ec) noexcept
     {
@@ -2714,7 +3113,7 @@ private:
     }
 
     template <class Callable>
-    detail::outcome make(
+    [[PORTALOCK_ABI]] detail::outcome make(
         const client &owner, const std::string &name, const lock_options &options, Callable &&tell, timeout limit)
     {
         detail::outcome wrong = options.wrong();
@@ -2776,7 +3175,7 @@ public:
     void cancel() noexcept { pl_leader_watch_cancel(watch_.get()); }
 
 private:
-    detail::outcome make(const client &owner, const std::string &name) noexcept
+    [[PORTALOCK_ABI]] detail::outcome make(const client &owner, const std::string &name) noexcept
     {
         pl_leader_watch *made = nullptr;
         detail::outcome done = detail::ask(pl_leader_watch_new, owner.native_handle(), detail::whole(name), &made);

@@ -8,7 +8,6 @@
 #include <fstream>
 #include <iomanip>
 #include <iostream>
-#include <mutex>
 #include <portalock.hpp>
 #include <sstream>
 #include <thread>
@@ -64,15 +63,15 @@ static void section(
     portalock::lock &lock, const journal &book, std::fstream &counter, milliseconds inside)
 {
     book.note("want");
-    std::unique_lock<portalock::lock> guard(lock);
-    const auto token = lock.fencing_token();
+    portalock::hold_guard guard(lock, portalock::mode::exclusive, portalock::forever);
+    const auto token = guard.fencing_token();
     must(fs::create_directory("inside"), "be alone");
     book.note("enter", token);
     count(counter, inside);
     book.note("leave", token);
     must(fs::remove("inside"), "stay alone");
-    // Released by hand, because the guard would not report a loss.
-    guard.release()->release();
+    // Released by hand, because the destructor would not report a loss.
+    guard.release();
 }
 
 static void run(char **args)

@@ -92,6 +92,16 @@ fn threads_get_past_a_hung_holder_and_a_short_list_says_so() {
 }
 
 #[test]
+fn a_guard_keeps_to_its_own_grant_and_a_missed_unlock_is_forgiven() {
+    run_program(CLANG, "c++17", &[], "tests/cpp/guards.cpp");
+}
+
+#[test]
+fn a_reader_joins_unless_a_writer_waits_and_a_hand_over_wakes_few() {
+    run_program(GCC, "c++20", STRICT, "tests/cpp/turns.cpp");
+}
+
+#[test]
 fn a_child_cannot_use_inherited_objects() {
     run_program(GCC, "c++20", &[], "tests/cpp/fork.cpp");
 }

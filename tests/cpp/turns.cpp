@@ -1,0 +1,110 @@
+// When a reader joins the readers of its lock object, and whom a hand-over wakes. argv[1] is the server's URL.
+#include "check.hpp"
+
+#include <sys/resource.h>
+
+#include <future>
+#include <shared_mutex>
+
+template <class Work> static auto start(Work work) { return std::async(std::launch::async, work); }
+
+template <class Condition> static void await(Condition is_true)
+{
+    const auto end = std::chrono::steady_clock::now() + 60s;
+    while (!is_true()) {
+        CHECK(std::chrono::steady_clock::now() < end);
+        std::this_thread::sleep_for(1ms);
+    }
+}
+
+static portalock::lock lock_of(const portalock::client &client, const char *name)
+{
+    return {client, name, portalock::lock_options().session_timeout(60s)};
+}
+
+static bool another_thread_joins(portalock::lock &lock)
+{
+    return start([&] { return std::shared_lock(lock, std::try_to_lock).owns_lock(); }).get();
+}
+
+static void a_reader_joins_an_old_hold(portalock::lock &&lock)
+{
+    const std::shared_lock first(lock);
+    std::this_thread::sleep_for(1100ms);
+    CHECK(start([&] { return std::shared_lock(lock, 60s).owns_lock(); }).get());
+}
+
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+// `writer` is the object of the readers, or another one.
+static void readers_wait_while_a_writer_does(portalock::lock &readers, portalock::lock &writer)
+{
+    std::shared_lock first(readers);
+    std::stop_source gives_up;
+    auto in_vain = start([&] { return writer.lock(gives_up.get_token()); });
+    await([&] { return !another_thread_joins(readers); });
+    CHECK(std::shared_lock(readers, std::try_to_lock).owns_lock());
+    CHECK(std::shared_lock(readers).owns_lock());
+
+    auto later = start([&] { return std::shared_lock(readers, 60s).owns_lock(); });
+    CHECK(later.wait_for(300ms) == std::future_status::timeout);
+    gives_up.request_stop();
+    CHECK(!in_vain.get() && later.get());
+    CHECK(another_thread_joins(readers));
+
+    auto written = start([&] { return std::unique_lock(writer, 60s).owns_lock(); });
+    await([&] { return !another_thread_joins(readers); });
+    first.unlock();
+    CHECK(written.get());
+}
+
+static void readers_see_writers_of_every_object(const portalock::client &client, const portalock::client &other)
+{
+    portalock::lock readers = lock_of(client, "catalogue");
+    portalock::lock near = lock_of(client, "catalogue"), far = lock_of(other, "catalogue");
+    for (portalock::lock *writer : {&readers, &near, &far})
+        readers_wait_while_a_writer_does(readers, *writer);
+}
+#endif
+
+static long sleeps_of_this_thread()
+{
+    rusage used{};
+    CHECK(getrusage(RUSAGE_THREAD, &used) == 0);
+    return used.ru_nvcsw;
+}
+
+// The last waiter sleeps through the hand-overs before it, which are far enough apart to wake it once each.
+static void a_hand_over_wakes_only_the_next_thread(const portalock::client &client)
+{
+    constexpr std::size_t count = 100;
+    portalock::lock lock = lock_of(client, "crowd");
+    std::unique_lock first(lock);
+    std::vector<std::future<long>> sleeps;
+    while (sleeps.size() < count) {
+        sleeps.push_back(start([&] {
+            const long before = sleeps_of_this_thread();
+            const std::lock_guard guard(lock);
+            const long during = sleeps_of_this_thread() - before;
+            std::this_thread::sleep_for(2ms);
+            return during;
+        }));
+        await([&] { return client.stats()[portalock::stat::waiting] == sleeps.size(); });
+    }
+    first.unlock();
+    CHECK(sleeps.back().get() < long{count / 2});
+}
+
+int main(int argc, char **argv)
+try {
+    CHECK(argc == 2);
+    const portalock::client own(argv[1]), sharing(argv[1], portalock::client_options().shared_connection());
+    a_reader_joins_an_old_hold(lock_of(own, "old"));
+#ifdef PORTALOCK_HAS_STOP_TOKEN
+    readers_see_writers_of_every_object(own, sharing);
+    readers_see_writers_of_every_object(sharing, own);
+#endif
+    a_hand_over_wakes_only_the_next_thread(own);
+} catch (const std::exception &error) {
+    std::fprintf(stderr, "%s\n", error.what());
+    return 1;
+}
