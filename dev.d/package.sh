@@ -178,6 +178,11 @@ cmd_package() {
         released_tests "${@:2}"
         exit 0
     fi
+    if [ "${1:-}" = headers ]; then
+        count_steps
+        header_tests
+        exit 0
+    fi
     if [ "${1:-}" = check ]; then
         check_packaging
         return

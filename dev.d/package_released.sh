@@ -43,3 +43,10 @@ released_tests() {
             "${RUN[@]}" --test programs -- "$@"
     done
 }
+
+# `./dev package headers`: mixes today's C++ header with that of each release in one process.
+header_tests() {
+    prepare "compilers for C++" need g++ g++ clang++ clang nm binutils &&
+        prepare "the library" cargo build --locked --lib &&
+        tests "packaging/test/headers" packaging/test/headers "$TARGET/debug/libportalock.so" "${BEFORE[@]:1}"
+}

@@ -52,8 +52,8 @@ tested_packages() {
 }
 
 export PACKING PACKAGES
-# The last version without a line, and the releases 0.1.0, whose line has no seats, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
-BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915 d6661266)
+# The last version without a line, and the releases 0.1.0, whose line has no seats, 0.2.0, 0.3.0, 0.4.0, 0.5.0 and 0.6.0.
+BEFORE=(c940fa5 8f6f558 58f3679 4972b41 03f22915 d6661266 10f0ca6e)
 
 # sources_at REVISION FOLDER: puts the sources of an earlier version into an empty folder.
 sources_at() { rm -rf "$2" && mkdir -p "$2" && git archive "$1" | tar -x -C "$2"; }
@@ -177,6 +177,7 @@ test_packages() {
     test_container
     test_release
     released_tests
+    header_tests
     check "the Rust API" bash -c rust_api
     check "the gem that cargo builds" bash -c source_gem
     check "the recipe for Conan" bash -c conan_package
