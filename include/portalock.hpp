@@ -2141,6 +2141,9 @@ using lock = mutex;
 ///
 /// Give a thread that can outlive the guard a copy of the token. The lock object has to outlive the guard, but may be
 /// moved. A guard that is empty or has released fails with errc::not_held.
+///
+/// The thread that has made a guard counts as the holder, also after a move to another thread. So make the guard in the
+/// thread that does the work: a second exclusive acquire by its maker fails with errc::active, and does not wait.
 class hold_guard {
 public:
     /// Makes an empty guard.

@@ -26,13 +26,17 @@ const (
 func (c *mutexCore) acquire(ctx context.Context, mode C.pl_mode, why purpose) (held *holding, err error) {
 	begun := time.Now()
 	c.warnIfNested(ctx, mode)
-	if err = c.enter(ctx); err == nil {
-		held, err = c.run(ctx, mode, c.waitLimit(ctx, begun), why)
+	for deadline := deadlineOf(ctx); ; deadline = noDeadline {
+		if err = c.enter(ctx, begun); err == nil {
+			held, err = c.run(ctx, mode, c.waitLimit(deadline, begun), why)
+		}
+		if err == nil {
+			return held, nil
+		}
+		if failed := c.blameDeadline(ctx, deadline, err.(*Error)); failed != nil {
+			return nil, c.explainBusy(ctx, mode, failed)
+		}
 	}
-	if err != nil {
-		return nil, c.explainBusy(ctx, mode, c.blameDeadline(ctx, err.(*Error)))
-	}
-	return held, nil
 }
 
 // try returns nil without an error if another holder or waiter comes first.
@@ -94,7 +98,7 @@ func (c *mutexCore) outage() *Error {
 }
 
 // enter waits for the gate. Other goroutines that use the same Mutex may come first.
-func (c *mutexCore) enter(ctx context.Context) error {
+func (c *mutexCore) enter(ctx context.Context, begun time.Time) error {
 	if c.failsWhenLocked {
 		entered, err := c.tryEnter(ctx)
 		if !entered && err == nil {
@@ -114,7 +118,7 @@ func (c *mutexCore) enter(ctx context.Context) error {
 	}
 	var late <-chan time.Time
 	if c.timeout > 0 {
-		timer := time.NewTimer(c.timeout)
+		timer := time.NewTimer(c.timeout - time.Since(begun))
 		defer timer.Stop()
 		late = timer.C
 	}

@@ -12,15 +12,23 @@ import (
 // acquire as it would without a deadline.
 const afterDeadline = 20 * time.Millisecond
 
-// deadlineOf ignores the deadline of a context that cannot end. A wrapper that detaches a context may still report one.
-func deadlineOf(ctx context.Context) (time.Time, bool) {
-	deadline, some := ctx.Deadline()
-	return deadline, some && ctx.Done() != nil
+// A context that goes on for this long after its deadline is not bound by it. A wrapper that detaches a context may
+// still report its deadline, and so may a context with a fake clock.
+const mostLate = time.Second
+
+var noDeadline time.Time
+
+// deadlineOf returns the time at which ctx is expected to end, or noDeadline.
+func deadlineOf(ctx context.Context) time.Time {
+	if deadline, some := ctx.Deadline(); some && ctx.Done() != nil && time.Since(deadline) < mostLate {
+		return deadline
+	}
+	return noDeadline
 }
 
 // waitLimit returns how long the library may wait in an acquire that began at this time. The library has to know the
-// deadline of ctx too: otherwise a busy lock is handed to waiters that are about to leave.
-func (c *mutexCore) waitLimit(ctx context.Context, begun time.Time) C.int64_t {
+// deadline too: otherwise a busy lock is handed to waiters that are about to leave.
+func (c *mutexCore) waitLimit(deadline, begun time.Time) C.int64_t {
 	limit := C.int64_t(C.PL_WAIT_FOREVER)
 	if c.timeout > 0 {
 		// Wait at least 1 ms, because 0 would mean one attempt.
@@ -28,7 +36,7 @@ func (c *mutexCore) waitLimit(ctx context.Context, begun time.Time) C.int64_t {
 			limit = 1
 		}
 	}
-	if deadline, some := deadlineOf(ctx); some && time.Until(deadline) < longestWait-afterDeadline {
+	if !deadline.IsZero() && time.Until(deadline) < longestWait-afterDeadline {
 		if left := milliseconds(timeLeft(deadline) + afterDeadline); limit == C.PL_WAIT_FOREVER || left < limit {
 			return left
 		}
@@ -37,15 +45,19 @@ func (c *mutexCore) waitLimit(ctx context.Context, begun time.Time) C.int64_t {
 }
 
 // blameDeadline turns a failure after the deadline of ctx into the error of ctx, whose timer can be later than the
-// library's.
-func (c *mutexCore) blameDeadline(ctx context.Context, failed *Error) *Error {
-	if deadline, some := deadlineOf(ctx); !some || !failed.Retryable || time.Now().Before(deadline) {
+// library's. It returns nil if ctx outlives its deadline, so that the acquire has to go on.
+func (c *mutexCore) blameDeadline(ctx context.Context, deadline time.Time, failed *Error) *Error {
+	if deadline.IsZero() || !failed.Retryable || time.Now().Before(deadline) {
 		return failed
 	}
+	outlived := time.NewTimer(mostLate)
+	defer outlived.Stop()
 	select {
 	case <-ctx.Done():
 	case <-c.shut:
 		return c.closedError()
+	case <-outlived.C:
+		return nil
 	}
 	if failed.isBusy() {
 		return contextError(ctx, c.name, nil)

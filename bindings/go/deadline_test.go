@@ -18,16 +18,23 @@ type lateContext struct {
 
 func (c lateContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
+func awaitTimeout(t *testing.T, client *Client) {
+	eventually(t, "the library's limit ends an attempt", func() bool {
+		stats, err := client.Stats()
+		return err == nil && stats.Timeouts > 0
+	})
+}
+
 func TestTheLibraryLeavesAtADeadlineAndTheErrorIsThatOfTheContext(t *testing.T) {
 	s := start(t)
 	must(t, named(t, s.client(t), "busy", enduring...).Lock(background))
-	waiter := named(t, s.client(t), "busy")
+	client := s.client(t)
+	waiter := named(t, client, "busy")
 	inner, cancel := context.WithCancel(background)
 	defer cancel()
 	result := make(chan error)
 	go func() { result <- waiter.Lock(lateContext{inner, time.Now().Add(time.Second)}) }()
-	time.Sleep(time.Second)
-	eventually(t, "the attempt ends", func() bool { return len(waiter.core.gate) == 0 && s.members(t, "busy") == 1 })
+	awaitTimeout(t, client)
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) || errors.Is(err, ErrTimeout) {
 		t.Error(err)
@@ -52,6 +59,22 @@ func TestTheDeadlineOfADetachedContextLimitsNoAcquire(t *testing.T) {
 	time.Sleep(5 * afterDeadline)
 	must(t, holder.Unlock())
 	waited(nil)
+}
+
+func TestAnAcquireGoesOnIfItsContextOutlivesItsDeadline(t *testing.T) {
+	s := start(t)
+	client := s.client(t)
+	holder, waiter := named(t, s.client(t), "busy", enduring...), named(t, client, "busy")
+	must(t, holder.Lock(background))
+	inner, cancel := context.WithCancel(background)
+	defer cancel()
+	waited := begin(t, func() error { return waiter.Lock(lateContext{inner, time.Now().Add(time.Second)}) })
+	awaitTimeout(t, client)
+	must(t, holder.Unlock())
+	waited(nil)
+
+	hasty := named(t, client, "busy", WithFailWhenLocked())
+	begin(t, func() error { return hasty.Lock(lateContext{inner, time.Unix(0, 0)}) })(ErrLocked)
 }
 
 func TestADistantDeadlineMeansNoLimit(t *testing.T) {
