@@ -914,6 +914,8 @@ struct want {
     std::uint64_t epoch = 0;
     /// Whether a hold_guard will own the grant.
     bool is_guarded = false;
+    /// How many acquires the object had begun in the library when this waiter came.
+    std::uint64_t begun_before = 0;
     want *next = nullptr;
     /// Each waiter has its own, so that a hand-over wakes only the first.
     std::condition_variable woken{};
@@ -1282,6 +1284,7 @@ private:
         if (mine.timeout_ms > 0)
             deadline = begun + std::chrono::milliseconds(mine.timeout_ms);
         const auto is_over = [&] { return is_cancelled(mine) || may_enter(mine, guard, deadline); };
+        mine.begun_before = begun_;
         queue(mine);
         bool in_time = is_over();
         const bool waits = !in_time && mine.timeout_ms != 0 && !impatient_;
@@ -1320,6 +1323,7 @@ private:
 
     outcome enter(want &mine, std::unique_lock<std::mutex> &guard) noexcept
     {
+        begun_++;
         phase_ = phase::changing;
         current_ = &mine;
         guard.unlock();
@@ -1353,6 +1357,10 @@ private:
         if (can_join() && is_held_by_caller())
             return true;
         if (can_join() && !is_after_writer(mine)) {
+            // A reader that came before this hold was asked for is ahead of the writers that wait behind the hold.
+            // Otherwise each grant would serve only one reader, as long as writers keep coming.
+            if (mine.begun_before != begun_)
+                return true;
             const steady::time_point latest = steady::now() + join_patience;
             const std::int64_t patience_ms = to_ms(std::min(deadline.value_or(latest), latest) - steady::now());
             guard.unlock();
@@ -1445,6 +1453,8 @@ private:
     /// The latest hold that has lost its turn without a release, or 0.
     std::atomic<pl_hold> overtaken_{0};
     std::uint64_t epoch_ = 0;
+    /// How many acquires have begun in the library.
+    std::uint64_t begun_ = 0;
     want *first_ = nullptr;
     want *current_ = nullptr;
 };

@@ -66,6 +66,39 @@ static void readers_see_writers_of_every_object(const portalock::client &client,
 }
 #endif
 
+static void readers_that_came_before_a_writer_read_together(const char *url)
+{
+    constexpr std::size_t count = 5;
+    const portalock::client client(url), other(url);
+    portalock::lock readers = lock_of(client, "batch");
+    portalock::lock earlier = lock_of(other, "batch"), later = lock_of(other, "batch");
+    const auto await_members = [&](std::size_t members) {
+        await([&] { return other.probe_holders("batch", 60s).size() == members; });
+    };
+    readers.lock();
+    auto blocked = start([&] { earlier.lock(); });
+    await_members(2);
+    std::atomic<std::size_t> reading{0};
+    std::vector<std::future<void>> reads;
+    while (reads.size() < count) {
+        reads.push_back(start([&] {
+            const std::shared_lock guard(readers);
+            reading++;
+            await([&] { return reading == count; });
+        }));
+    }
+    await([&] { return client.stats()[portalock::stat::waiting] == count; });
+    readers.unlock();
+    blocked.get();
+    await_members(2);
+    auto written = start([&] { const std::lock_guard guard(later); });
+    await_members(3);
+    earlier.unlock();
+    for (auto &read : reads)
+        read.get();
+    written.get();
+}
+
 static long sleeps_of_this_thread()
 {
     rusage used{};
@@ -103,6 +136,7 @@ try {
     readers_see_writers_of_every_object(own, sharing);
     readers_see_writers_of_every_object(sharing, own);
 #endif
+    readers_that_came_before_a_writer_read_together(argv[1]);
     a_hand_over_wakes_only_the_next_thread(own);
 } catch (const std::exception &error) {
     std::fprintf(stderr, "%s\n", error.what());
