@@ -92,11 +92,12 @@ impl Client {
     /// # Errors
     /// * `Invalid`: the name is empty, too long or contains a NUL byte, or it ends like another channel of a
     ///   lock, for example in `-lock-events`. `docs/options.md` lists these endings. Or the options have
-    ///   `fencing_expiry` without `fencing_clock`.
+    ///   `fencing_expiry` without `fencing_clock`, or times that do not fit into the URL's `max_pause`.
     /// * `Forked`: a parent of this process made the client.
     pub fn lock(&self, name: &str, options: LockOptions) -> Result<Lock> {
         self.check_process()?;
         options.check()?;
+        self.target().check_times(&options)?;
         let names = self.names_of(name)?;
         let pool = self.pool_for(1, &options).clone();
         let handle = Handle::new(name, options, &self.pool, self.events.clone());
@@ -112,6 +113,7 @@ impl Client {
         plan: Plan,
         built: usize,
     ) -> Result<Lock> {
+        self.target().check_times(&options)?;
         let handle = Handle::new(name, options, pool, self.events.clone());
         Ok(Lock::new(Composite::new(pool, handle, plan, built)?, &self.lingering))
     }
@@ -135,6 +137,12 @@ impl Client {
     #[doc(hidden)]
     pub fn pause_hint(&self) -> &'static str {
         pause_hint(self.target().may_be_fixed())
+    }
+
+    /// The command's default grace with `reconnect`: the `usual` one, or less if the URL has `max_pause`.
+    #[doc(hidden)]
+    pub fn default_grace(&self, usual: Duration, session_timeout: Option<Duration>) -> Duration {
+        self.target().default_grace(usual, session_timeout)
     }
 
     /// Returns the statistics of this client, its clones and its locks, from the making of the client until

@@ -18,7 +18,7 @@ pub const MAX_TEXT_BYTES: usize = 64 << 10;
 pub const KEEPALIVES: (Duration, Duration) =
     (Duration::from_secs(4), Duration::from_secs(12 * 3600));
 
-const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const GRACE: Duration = Duration::from_millis(500);
 
 /// Refuses a huge text before anything copies or reads it. The error does not show it, because it can be secret.
@@ -303,7 +303,8 @@ impl LockOptions {
 
     /// Sets how long a holder believes in its lock without a confirmation of the server: 100 ms to a year. The
     /// default is 4 s. The lock survives a stall of holder, network or server of less than three quarters of
-    /// this time. With [`reconnect`](Self::reconnect), the default outlasts a failover of the sentinels or the cluster.
+    /// this time. With [`reconnect`](Self::reconnect), the default outlasts a failover of the sentinels or the cluster,
+    /// or is the longest that fits into the URL's `max_pause`.
     pub fn session_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         if span < Duration::from_millis(100) {
             return Err(invalid("session_timeout must be at least 100 ms"));
@@ -333,12 +334,17 @@ impl LockOptions {
 
     /// The same, if a session timeout that is not set is at least `default`.
     pub(crate) fn timeouts_with_default(&self, default: Duration) -> HoldTimeouts {
+        self.timeouts_with_session(self.least_session_timeout.max(default))
+    }
+
+    /// The times by which the lock is held, if a session timeout that is not set is exactly `default`.
+    pub(crate) fn timeouts_with_session(&self, default: Duration) -> HoldTimeouts {
         let every = self.health_check_interval;
         let has_session = self.session_timeout.is_some() || self.grace.is_some() || self.reconnect;
         if self.has_older_times && !has_session {
             return HoldTimeouts::Checks { every, unavailable: self.unavailable_timeout };
         }
-        let timeout = self.session_timeout.unwrap_or(self.least_session_timeout.max(default));
+        let timeout = self.session_timeout.unwrap_or(default);
         let every = if every.is_zero() { timeout / 4 } else { every.min(timeout / 4) };
         HoldTimeouts::Session { timeout, grace: self.grace.unwrap_or(GRACE), every }
     }

@@ -126,6 +126,28 @@ pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Dura
     )
 }
 
+/// Judges the session timeout if the URL has `max_pause`. The user has then accepted that a master's crash may end holds.
+pub(super) fn of_session_within_max_pause(target: &Target, options: &LockOptions) -> Finding {
+    const NAME: &str = "session_timeout";
+    let options = options.clone().reconnect(true).clone();
+    if let Err(error) = target.check_times(&options) {
+        let why = "locks with reconnect and these times cannot be made";
+        return Finding::danger(
+            NAME,
+            error.message().to_owned(),
+            why,
+            "leave session_timeout unset",
+        );
+    }
+    let session = target.timeouts(&options).certain_for();
+    let mut found = format!("{} fits into max_pause", span(session));
+    if session < target.session_for_failover() {
+        let outage = span(target.failover_time());
+        found += &format!(", but a master's crash may end holds: its failover can take {outage}");
+    }
+    Finding::fine(NAME, found)
+}
+
 /// A finding if the URL names too few sentinels for a majority.
 pub(super) fn of_majority(target: &Target) -> Option<Finding> {
     (target.sentinels().is_some() && !target.counts_majority()).then(|| {

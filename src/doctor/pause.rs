@@ -18,6 +18,9 @@ const OF_COMMAND: Duration = Duration::from_secs(10);
 const QUICK_SENTINELS: Duration = Duration::from_secs(8);
 const QUICK_CLUSTER: Duration = Duration::from_millis(10_500);
 
+/// The shortest `max_pause` in whole seconds that leaves the library and the command a session of 4 s.
+const SUGGESTED_MAX_PAUSE: Duration = Duration::from_secs(8);
+
 /// The whole pause of a new master.
 pub(super) struct Lengths {
     own: Duration,
@@ -40,8 +43,8 @@ impl Lengths {
             let needed = target.needed_life(target.timeouts(options), options);
             if is_extended { needed + DEMOTED_WITHIN } else { needed.max(least) }
         };
-        let of_command =
-            length(options.clone().least_session_timeout(OF_COMMAND).grace(OF_COMMAND)?);
+        let grace = target.default_grace(OF_COMMAND, options.session_timeout);
+        let of_command = length(options.clone().least_session_timeout(OF_COMMAND).grace(grace)?);
         Ok(Self { own: length(&mut options.clone()), of_command, is_extended })
     }
 }
@@ -62,7 +65,9 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
     } else if target.failover_time() > QUICK_CLUSTER {
         remedies.push("set cluster-node-timeout to 5000");
     }
-    let advice = if lengths.own == target.least_reservation_time() {
+    let advice = if target.max_pause().is_some_and(|pause| pause.span == lengths.own) {
+        "max_pause in the URL sets that".to_owned()
+    } else if lengths.own == target.least_reservation_time() {
         "reservation_time in the URL asks for that".to_owned()
     } else if remedies.is_empty() {
         "it grows with session_timeout and grace".to_owned()
@@ -75,6 +80,22 @@ pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
         span(lengths.of_command)
     );
     Finding::fine("next failover", found)
+}
+
+/// Suggests `max_pause` if that would at least halve the pause.
+pub(super) fn offer_of_max_pause(target: &Target, lengths: &Lengths) -> Option<Finding> {
+    let helps = target.sentinels().is_some()
+        && target.max_pause().is_none()
+        && lengths.own >= 2 * SUGGESTED_MAX_PAUSE;
+    helps.then(|| {
+        let found = format!(
+            "max_pause={} in a URL with all sentinels would shorten the pause and the wait after a holder's crash to that many \
+             seconds, but a master's crash could then end holds; until all clients have it, also set reservation_time={}",
+            SUGGESTED_MAX_PAUSE.as_secs(),
+            lengths.own.max(lengths.of_command).as_millis().div_ceil(1_000)
+        );
+        Finding::fine("max_pause", found)
+    })
 }
 
 /// The wait of the next acquire.

@@ -95,11 +95,15 @@ impl Client {
         }
         if !failover::is_plain(target) {
             target.route_within(names.slot(), true, timeout, &UNCANCELLABLE)?;
-            findings.push(failover::of_session(target, options, &holders));
+            findings.push(match target.max_pause() {
+                Some(_) => failover::of_session_within_max_pause(target, options),
+                None => failover::of_session(target, options, &holders),
+            });
             findings.extend(failover::of_majority(target));
         }
         let lengths = pause::Lengths::new(target, options, sentinels)?;
         findings.push(pause::of_next_failover(target, &lengths));
+        findings.extend(pause::offer_of_max_pause(target, &lengths));
         // An error needs no finding here. If the server cannot be used, another finding says so.
         let left = || until.saturating_duration_since(Instant::now());
         if has_rights {

@@ -102,6 +102,10 @@ pub enum Mutant {
     VotesNeverAge,
     /// Grants after a pause by answers that the sentinels gave before its end.
     VotesFromPauseCount,
+    /// Leaves out of `max_pause` how long the votes for an old master last.
+    MaxPauseWithoutVotes,
+    /// With `max_pause`, believes one sentinel if the URL names too few.
+    MaxPauseByOneSentinel,
     /// Lets a new master pause for the own time, although another member has a longer one.
     OwnTimeOnly,
     /// Lets a new master pause for the time of a member that has no reservation.

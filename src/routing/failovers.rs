@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use super::cluster::NODE_TIMEOUT;
 use super::router::SentinelRoutes;
 use super::target::{Target, Topology};
+use crate::base::error::Result;
 use crate::base::options::{LockOptions, MAX_SPAN};
 use crate::protocol::{HoldTimeouts, reservation_life};
-use crate::redis::reservations::VOUCHES_FOR;
+use crate::redis::reservations::{MaxPause, VOUCHES_FOR};
 
 /// How late the timers of a node may run.
 const NODE_SLACK: Duration = Duration::from_millis(500);
@@ -28,6 +29,9 @@ const ALERT: Duration = Duration::from_secs(3);
 impl Target {
     /// The times by which a lock is held. With `reconnect` they need [`knows_overlap`](Self::knows_overlap).
     pub(crate) fn timeouts(&self, options: &LockOptions) -> HoldTimeouts {
+        if let Some(max_pause) = self.max_pause_of(options) {
+            return timeouts_within(max_pause, options);
+        }
         let outage = if options.reconnect { self.failover_time() } else { Duration::ZERO };
         if outage.is_zero() {
             return options.timeouts();
@@ -45,10 +49,31 @@ impl Target {
         timeouts
     }
 
+    /// The parameter `max_pause` of the URL.
+    pub(crate) fn max_pause(&self) -> Option<MaxPause> {
+        self.sentinels()?.max_pause
+    }
+
+    /// Locks without `reconnect` have no pause, so the parameter does not concern them.
+    fn max_pause_of(&self, options: &LockOptions) -> Option<MaxPause> {
+        self.max_pause().filter(|_| options.reconnect)
+    }
+
+    /// Fails if the times of a lock do not fit into `max_pause`.
+    pub(crate) fn check_times(&self, options: &LockOptions) -> Result<()> {
+        self.max_pause_of(options)
+            .map_or(Ok(()), |pause| pause.check(timeouts_within(pause, options)))
+    }
+
+    /// The grace of the command, whose `usual` one may not fit into `max_pause`.
+    pub(crate) fn default_grace(&self, usual: Duration, session: Option<Duration>) -> Duration {
+        self.max_pause().map_or(usual, |pause| pause.default_grace(usual, session))
+    }
+
     /// The times by the lowest setting that the servers tell now, if the session follows one. A new client may pause only for those.
     pub(crate) fn shortest_timeouts(&self, options: &LockOptions) -> Option<HoldTimeouts> {
         let silence = match &self.topology {
-            _ if !options.follows_failovers() => None,
+            _ if !options.follows_failovers() || self.max_pause().is_some() => None,
             Topology::Single(_) => None,
             Topology::Sentinel(_) => {
                 self.router.sentinels(|routes| routes.votes.lowest_down_after(Instant::now()))?
@@ -60,6 +85,10 @@ impl Target {
 
     /// How long a reservation has to live, and a new master has to make none. The URL may ask for more.
     pub(crate) fn needed_life(&self, timeouts: HoldTimeouts, options: &LockOptions) -> Duration {
+        if self.max_pause().is_some() {
+            // Earlier versions refuse this URL.
+            return reservation_life(timeouts, VOUCHES_FOR);
+        }
         let by_majority = self.counts_majority();
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
         // Members of earlier versions believe one sentinel, and their session does not follow the topology.
@@ -67,7 +96,7 @@ impl Target {
         reservation_life(timeouts, overlap).max(earlier)
     }
 
-    /// The parameter `reservation_time` of the URL, or zero.
+    /// The longer one of the parameters `reservation_time` and `max_pause` of the URL, or zero.
     pub(crate) fn least_reservation_time(&self) -> Duration {
         self.reservation_times.least()
     }
@@ -127,6 +156,10 @@ fn silence_of_node(timeout: Duration) -> Duration {
 
 fn session_for(outage: Duration) -> Duration {
     Duration::from_secs((outage * 4 / 3).as_millis().div_ceil(1_000) as u64).min(MAX_SPAN)
+}
+
+fn timeouts_within(max_pause: MaxPause, options: &LockOptions) -> HoldTimeouts {
+    options.timeouts_with_session(max_pause.default_session(options.grace_period()))
 }
 
 fn timeouts_for(options: &LockOptions, outage: Duration) -> HoldTimeouts {

@@ -14,6 +14,7 @@ use super::router::{MasterReport, Poller, SentinelRoutes};
 use crate::base::error::{Error, Status};
 use crate::base::mutex::lock;
 use crate::protocol::Mutation;
+use crate::redis::reservations::MaxPause;
 use crate::redis::server::{BlockingConnection, Server};
 use crate::redis::transport::{OwnSocket, Validity};
 
@@ -34,6 +35,7 @@ pub(crate) struct Sentinels {
     sentinels: Vec<Server>,
     /// Whether a sentinel is believed that does not see a majority of the others.
     accepts_minority: bool,
+    pub(super) max_pause: Option<MaxPause>,
     /// Whether the sentinels allow subscriptions.
     pub(super) subscribes: AtomicBool,
     /// Whether the log has said that they are too few.
@@ -43,11 +45,17 @@ pub(crate) struct Sentinels {
 }
 
 impl Sentinels {
-    pub(super) fn new(name: String, sentinels: Vec<Server>, accepts_minority: bool) -> Self {
+    pub(super) fn new(
+        name: String,
+        sentinels: Vec<Server>,
+        accepts_minority: bool,
+        max_pause: Option<MaxPause>,
+    ) -> Self {
         Self {
             name,
             sentinels,
             accepts_minority,
+            max_pause,
             subscribes: AtomicBool::new(true),
             has_warned: AtomicBool::new(false),
             listener: OnceBox::new(),
@@ -57,13 +65,17 @@ impl Sentinels {
 
     pub(super) fn routes(&self) -> SentinelRoutes {
         let (name, count) = (self.name.clone(), self.sentinels.len());
-        SentinelRoutes::new(
+        let mut routes = SentinelRoutes::new(
             name,
             self.to_string(),
             count,
             self.accepts_minority,
             Mutation::default(),
-        )
+        );
+        if self.max_pause.is_some() {
+            routes.votes.insist_on_majority();
+        }
+        routes
     }
 
     pub(super) fn name(&self) -> &str {

@@ -36,7 +36,7 @@ pub use crate::redis::memory::call::{ScriptHost, run_call, run_call_strays};
 pub use crate::redis::memory::pings::run_ping;
 pub use crate::redis::memory::{Hash, MemoryConnection, Reply, Reservations};
 pub use crate::redis::reservations::{
-    OwnTime, ReservationTimes, SentinelVotes, VOUCHES_FOR, Vote, clock_key,
+    MaxPause, OwnTime, ReservationTimes, SentinelVotes, VOUCHES_FOR, Vote, clock_key,
 };
 pub use crate::redis::resp::catalog::{SCRIPTS, script_of};
 use crate::redis::server::{Kind, RespVersion};

@@ -16,7 +16,7 @@ use crate::support::dice::Dice;
 use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, wait_until};
 use crate::{number, worker};
-use servers::Servers;
+use servers::{Servers, WithMaxPause};
 
 const CONTENDERS: usize = 20;
 /// How many sections there are at least after a fault, and again before the next one.
@@ -66,6 +66,16 @@ fn holds_with_reconnect_outlive_failovers_with_default_settings() {
         [sentinels.join().unwrap(), of_cluster]
     });
     assert_eq!(needless_losses, [0, 0], "holds are lost in failovers within their session");
+}
+
+#[test]
+#[ignore = "takes five minutes: ./dev soak chaos"]
+fn holders_with_max_pause_never_overlap_in_failovers() {
+    let faults = number("PORTALOCK_CHAOS_MAX_PAUSE_FAILOVERS", 16);
+    let servers = WithMaxPause(Estate::start().with_one_candidate());
+    // The default session timeout at this URL.
+    let session = Duration::from_millis(4_830);
+    run("sentinels with max_pause=8", servers, session, faults, Dice::new());
 }
 
 /// Returns how many holds were lost although there was a new master before their deadline.

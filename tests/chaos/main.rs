@@ -5,6 +5,7 @@
 //! * `PORTALOCK_CHAOS_PROCESSES`: how many processes contend (default 12).
 //! * `PORTALOCK_CHAOS_FAILOVERS`: how many failovers and restarts the test of `reconnect` makes (default 102).
 //! * `PORTALOCK_CHAOS_SLOW_FAILOVERS`: how many it makes with the default settings of Sentinel and Cluster (default 12).
+//! * `PORTALOCK_CHAOS_MAX_PAUSE_FAILOVERS`: how many it makes with `max_pause` in the URL (default 16).
 //! * `PORTALOCK_SEED`: repeats the choice of faults of an earlier run. Their effects depend on the machine.
 //! * `PORTALOCK_SERVER`: another server program.
 //!

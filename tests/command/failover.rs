@@ -6,9 +6,10 @@ use portalock::LockOptions;
 use crate::process::{Ended, Program};
 use crate::support::cluster::Cluster;
 use crate::support::locks::client;
+use crate::support::network::{BOTH_WAYS, Network};
 use crate::support::reconnect::holds::Hold;
 use crate::support::reconnect::{settle, settle_cluster};
-use crate::support::sentinel::{Estate, MASTER};
+use crate::support::sentinel::{Estate, MASTER, Sentinel};
 use crate::support::wait_until;
 
 /// After so many milliseconds a master counts as dead. The command's usual session is as long.
@@ -119,4 +120,37 @@ fn exclusion_holds_if_a_lower_setting_puts_the_deadline_of_a_job_into_the_past()
     // A new client may have the lock by now, so there is no time to clean up.
     let is_killed = || running.err().contains("portalock kills the command");
     assert!(wait_until(crate::process::LONG, is_killed), "{}", running.err());
+}
+
+#[test]
+fn the_default_grace_fits_into_max_pause_and_one_that_is_set_has_to() {
+    let estate = Estate::start();
+    settle(&estate.servers[0]);
+    let url = format!("{}?max_pause=15", estate.url());
+    let refused = portalock(&url).args(&["run", "--reconnect", "--grace=20", "job", "true"]).run();
+    assert!(refused.code() == 64 && refused.err.contains("set max_pause=24 "), "{}", refused.err);
+
+    let job = ["run", "--reconnect", "job", "-c", "echo in; exec sleep 600"];
+    let running = portalock(&url).args(&job).start();
+    running.await_out("in");
+    let life: u64 = estate.servers[0].run(&["PTTL", "job-lock-hold"]);
+    assert!(life <= 15_000, "{life} ms");
+}
+
+#[test]
+fn with_max_pause_a_job_that_ignores_sigterm_has_ended_before_the_next_one_starts() {
+    let mut estate = Estate::start();
+    settle(&estate.servers[0]);
+    let ports: Vec<_> =
+        estate.sentinels.iter().map(Sentinel::port).chain([estate.servers[0].port()]).collect();
+    let network = Network::to(&estate.url(), &ports);
+    let run = |url: &str, job: &str| {
+        portalock(&format!("{url}?max_pause=8")).args(&["run", "--reconnect", "job", "-c", job])
+    };
+    let first = run(&network.url, "trap '' TERM; echo $$ in; exec sleep 600").start();
+    first.await_out("in");
+    network.silence(BOTH_WAYS);
+    estate.servers[0].restart();
+    let pid = first.out().split(' ').next().unwrap().to_owned();
+    assert_eq!(run(&estate.url(), &format!("! kill -0 {pid}")).code(), 0);
 }

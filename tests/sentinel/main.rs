@@ -15,6 +15,7 @@ mod cut_off;
 mod exclusion;
 mod failover;
 mod finding;
+mod max_pause;
 mod period;
 mod plain_front;
 mod recipes;

@@ -207,7 +207,8 @@ pub struct Run {
     /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a year
     ///
     /// After this time the lock is lost. Other clients wait for this time plus --grace before they take the
-    /// lock from a silent holder. The default is 10 seconds, and with --reconnect at least the time of a failover.
+    /// lock from a silent holder. The default is 10 seconds, and with --reconnect at least the time of a failover, or
+    /// what fits into the URL's max_pause.
     #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Lock")]
     pub session_timeout: Option<Duration>,
@@ -244,10 +245,10 @@ pub struct Run {
     /// How long the command has to exit before it is killed, with --on-lost=kill
     ///
     /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has ended before the next
-    /// one starts.
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
+    /// one starts. The default is 10 seconds, or with --reconnect what fits into the URL's max_pause.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     #[arg(allow_negative_numbers = true, help_heading = "Command")]
-    pub grace: Duration,
+    pub grace: Option<Duration>,
     /// Forward signals only to the command, and not to the processes that it has started
     ///
     /// This is for a command that stops its own workers. Processes that outlast it still get SIGTERM, and a loss still

@@ -5,6 +5,7 @@
 //! and decodes for them. This folder may use `protocol`. It does no I/O, and is told the time.
 
 mod clock;
+mod max_pause;
 mod own_times;
 mod scripts;
 mod term;
@@ -12,6 +13,7 @@ mod times;
 mod votes;
 
 pub use clock::clock_key;
+pub use max_pause::MaxPause;
 #[cfg(feature = "simulation")]
 pub use own_times::OwnTime;
 pub(crate) use scripts::{ANCHOR, PAUSE_FIELD, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE};

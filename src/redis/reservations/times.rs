@@ -17,7 +17,7 @@ const MOST_REMEMBERED: usize = 4_096;
 /// The time in the URL of a client, those of its lock objects, and those of the other members that it has met.
 #[derive(Debug, Default)]
 pub struct ReservationTimes {
-    /// The parameter `reservation_time` of the URL.
+    /// The longer one of the parameters `reservation_time` and `max_pause` of the URL.
     least: OnceBox<Duration>,
     /// By the name of a lock, the longest time that its members announce, if that is not the own one.
     longest: Mutex<BTreeMap<String, Duration>>,

@@ -65,13 +65,20 @@ pub struct SentinelVotes {
     /// The answer by which the client has found the master. It decides if the URL names too few for a majority.
     believed: Option<Vote>,
     accepts_minority: bool,
+    /// Whether a majority is needed even if the URL names too few for one.
+    insists_on_majority: bool,
     mutation: Mutation,
 }
 
 impl SentinelVotes {
     /// For a URL with this number of addresses. With `accepts_minority`, one answer is enough, and for ever.
     pub fn new(named: usize, accepts_minority: bool, mutation: Mutation) -> Self {
-        Self { votes: vec![None; named], believed: None, accepts_minority, mutation }
+        Self { votes: vec![None; named], accepts_minority, mutation, ..Self::default() }
+    }
+
+    /// Never lets one answer stand in for a majority. `max_pause` leaves no time for a sentinel to notice that it is cut off.
+    pub fn insist_on_majority(&mut self) {
+        self.insists_on_majority = !self.mutation.is(Mutant::MaxPauseByOneSentinel);
     }
 
     /// Records the answer from the address with this index, unless a later one has overtaken it.
@@ -101,7 +108,7 @@ impl SentinelVotes {
         votes
     }
 
-    /// How many sentinels have to agree. `None` if the loss of one that the URL names would leave too few.
+    /// How many sentinels have to agree. `None` if one decides, because the loss of one that the URL names would leave too few.
     pub(crate) fn majority(&self) -> Option<usize> {
         let named = self.distinct().len() + self.unheard();
         let told = self.votes.iter().chain([&self.believed]).flatten();
@@ -114,7 +121,13 @@ impl SentinelVotes {
             all = told.max(named.min(3));
         }
         let needed = if self.mutation.is(Mutant::OneSentinelVouches) { 1 } else { all / 2 + 1 };
-        (!self.accepts_minority && (named >= all || named > needed)).then_some(needed)
+        let has_enough = named >= all || named > needed;
+        (self.insists_on_majority || has_enough && !self.accepts_minority).then_some(needed)
+    }
+
+    /// Whether all sentinels of the URL together are no majority, although one is needed.
+    pub(crate) fn is_majority_unlisted(&self) -> bool {
+        self.majority().is_some_and(|needed| self.distinct().len() + self.unheard() < needed)
     }
 
     /// The lowest `down-after-milliseconds` in a recent answer. A new client may go by that sentinel.

@@ -128,7 +128,9 @@ impl SentinelRoutes {
         }
         let mut text =
             format!("no majority of the sentinels names {} as {}", self.whereabouts(), self.label);
-        if let unheard @ 1.. = self.votes.unheard() {
+        if self.votes.is_majority_unlisted() {
+            text += "; max_pause needs one, so list all sentinels in the URL";
+        } else if let unheard @ 1.. = self.votes.unheard() {
             text += &format!(
                 "; {unheard} of the URL's addresses do not answer, and each counts: remove those that are out of use"
             );

@@ -23,6 +23,8 @@ pub use spelling::normalize_url;
 use super::target::{Target, Topology};
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::ClientOptions;
+use crate::protocol::Mutation;
+use crate::redis::reservations::MaxPause;
 use crate::redis::server::Server;
 use crate::redis::transport::{StreamOptions, Tls};
 
@@ -82,8 +84,18 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
             "fixed_server is for a single server, and not for sentinels or a cluster",
         ));
     }
+    let max_pause = parameters.time_of_pause("max_pause")?;
+    if max_pause.is_some() && kind != Kind::Sentinels {
+        return Err(invalid(
+            "max_pause needs a URL with sentinels, for example redis-sentinel://…",
+        ));
+    }
     let mut target = match kind {
-        Kind::Sentinels => sentinels::parse(&rest, &options),
+        Kind::Sentinels => sentinels::parse(
+            &rest,
+            &options,
+            max_pause.map(|span| MaxPause::new(span, Mutation::default())),
+        ),
         Kind::Cluster => cluster::parse(&rest, &options),
         Kind::Memory => server::memory(&format!("memory:{rest}")).map(single),
         // With `rediss`, the redis crate would use its own TLS.
@@ -94,7 +106,9 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     parameters.set_login(&mut login, kind)?;
     target.login().set(login);
     target.access.is_fixed = is_fixed;
-    target.reservation_times.set_least(parameters.reservation_time()?);
+    // A longer `reservation_time` covers the clients that do not have `max_pause` yet.
+    let least = parameters.time_of_pause("reservation_time")?.max(max_pause);
+    target.reservation_times.set_least(least.unwrap_or_default());
     target.access.reservation_time = target.least_reservation_time();
     Ok(target)
 }

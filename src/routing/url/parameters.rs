@@ -12,8 +12,9 @@ use crate::base::error::Result;
 use crate::base::options::{ClientOptions, MAX_SPAN};
 use crate::redis::resp::Login;
 
-const OPTIONS: [&str; 6] = [
+const OPTIONS: [&str; 7] = [
     "fixed_server",
+    "max_pause",
     "prefix",
     "password_file",
     "reservation_time",
@@ -135,10 +136,13 @@ impl Parameters {
         Ok(())
     }
 
-    pub(super) fn reservation_time(&self) -> Result<Duration> {
-        let span = self.seconds("reservation_time")?.unwrap_or_default();
-        let too_long = || invalid("reservation_time in the URL must be at most a year");
-        Some(span).filter(|span| *span <= MAX_SPAN).ok_or_else(too_long)
+    /// Reads `reservation_time` or `max_pause`.
+    pub(super) fn time_of_pause(&self, name: &str) -> Result<Option<Duration>> {
+        let span = self.seconds(name)?;
+        if span > Some(MAX_SPAN) {
+            return Err(invalid(format!("{name} in the URL must be at most a year")));
+        }
+        Ok(span)
     }
 
     pub(super) fn fixed_server(&self) -> Result<bool> {
@@ -213,6 +217,13 @@ mod tests {
             ("redis://h?db=hunter2", "db"),
             ("redis://h?socket_timeout=-1", "socket_timeout"),
             ("redis://h?reservation_time=1e9", "reservation_time"),
+            ("redis-sentinel://h/m?max_pause=1e9", "max_pause in the URL must be at most"),
+            ("redis-sentinel://h/m?max_pause=hunter2", "max_pause in the URL is not a number"),
+            ("redis-sentinel://h/m?max_pause=8&sentinel_majority=ignored", "needs a majority"),
+            ("redis://h?max_pause=8", "needs a URL with sentinels"),
+            ("redis-cluster://h?max_pause=8", "needs a URL with sentinels"),
+            ("unix:///s?max_pause=8", "needs a URL with sentinels"),
+            ("memory://m?max_pause=8", "needs a URL with sentinels"),
             ("redis://h?prefix=a&prefix=b", "prefix is set twice"),
         ] {
             refuses(url, Status::Invalid, part);

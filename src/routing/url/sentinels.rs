@@ -5,6 +5,7 @@
 use super::error::{invalid, unknown};
 use super::server;
 use crate::base::error::Result;
+use crate::redis::reservations::MaxPause;
 use crate::redis::transport::StreamOptions;
 use crate::routing::sentinels::Sentinels;
 use crate::routing::target::{Target, Topology};
@@ -24,7 +25,11 @@ struct Settings<'a> {
 }
 
 /// Reads a URL. `rest` is the part after the scheme and its colon.
-pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
+pub(super) fn parse(
+    rest: &str,
+    options: &StreamOptions,
+    max_pause: Option<MaxPause>,
+) -> Result<Target> {
     let Some(rest) = rest.strip_prefix("//") else {
         return Err(invalid("the URL names no sentinel"));
     };
@@ -34,6 +39,9 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
     let (master, db) = path.split_once('/').unwrap_or((path, ""));
     check_master(master)?;
     let settings = read_settings(query)?;
+    if settings.accepts_minority && max_pause.is_some() {
+        return Err(invalid("max_pause needs a majority, so remove sentinel_majority=ignored"));
+    }
     let protocol = settings.protocol;
     // Only the login, the database and the protocol are used. The host is a placeholder.
     let of_master = server::parse(&format!("redis://{login}master/{db}?{protocol}"), options)?;
@@ -48,7 +56,8 @@ pub(super) fn parse(rest: &str, options: &StreamOptions) -> Result<Target> {
         server::parse(&format!("redis://{of_sentinels}{host}?{protocol}"), &options)
     };
     let sentinels = hosts.split(',').map(sentinel).collect::<Result<Vec<_>>>()?;
-    let sentinels = Sentinels::new(master.to_owned(), sentinels, settings.accepts_minority);
+    let sentinels =
+        Sentinels::new(master.to_owned(), sentinels, settings.accepts_minority, max_pause);
     Ok(Target::new(Topology::Sentinel(sentinels), of_master.access))
 }
 

@@ -92,6 +92,23 @@ impl Servers for Estate {
     }
 }
 
+/// Sentinels whose URL has `max_pause=8`.
+pub struct WithMaxPause(pub Estate);
+
+impl Servers for WithMaxPause {
+    fn url(&self) -> String {
+        format!("{}?max_pause=8", self.0.url())
+    }
+
+    fn prepare(&mut self, dice: &mut Dice) -> Fault {
+        self.0.prepare(dice)
+    }
+
+    fn inject(&mut self, fault: Fault, dice: &mut Dice) {
+        self.0.inject(fault, dice);
+    }
+}
+
 impl Servers for Cluster {
     fn url(&self) -> String {
         self.url()

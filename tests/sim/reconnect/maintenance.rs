@@ -8,15 +8,15 @@ use super::world::World;
 use crate::agenda::{MS, Moment, SECOND};
 
 /// The seeds choose the protocol, shared connections, latencies and the rates of the clocks.
-const SEEDS: std::ops::RangeInclusive<u64> = 1..=10;
-const HOLDER: usize = 0;
-const NEWCOMER: usize = 1;
+pub const SEEDS: std::ops::RangeInclusive<u64> = 1..=10;
+pub const HOLDER: usize = 0;
+pub const NEWCOMER: usize = 1;
 /// The library's default at a plain URL.
 const SESSION: Moment = 4 * SECOND;
 /// For how long sentinels may leave an old master in its role.
 const DEMOTION: Moment = 20 * SECOND;
 
-fn plan(seed: u64, timeout: Moment) -> Plan {
+pub fn plan(seed: u64, timeout: Moment) -> Plan {
     let plan = Plan::draw(seed, Some(&[]), None);
     let host = |at: usize, begins_at| Setting {
         reconnects: true,
@@ -31,7 +31,7 @@ fn plan(seed: u64, timeout: Moment) -> Plan {
 }
 
 impl World {
-    fn with_holder(plan: Plan, sentinels: i64) -> Self {
+    pub fn with_holder(plan: Plan, sentinels: i64) -> Self {
         let mut world = Self::new(plan);
         world.masters.all[0].node.sentinels = sentinels;
         loop {
@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    fn pass(&mut self, span: Moment) {
+    pub fn pass(&mut self, span: Moment) {
         (0..span / MS).for_each(|_| self.step());
     }
 
@@ -55,7 +55,7 @@ impl World {
         new
     }
 
-    fn start_newcomer(&mut self) {
+    pub fn start_newcomer(&mut self) {
         self.processes[NEWCOMER].threads[0].doing = Doing::Idle { until: self.now };
     }
 
@@ -65,7 +65,7 @@ impl World {
     }
 
     #[track_caller]
-    fn has_kept_the_hold(&self, seed: u64) {
+    pub fn has_kept_the_hold(&self, seed: u64) {
         assert_eq!(
             (&self.judge.violation, self.judge.returns, self.judge.losses),
             (&None, 1, 0),
@@ -74,7 +74,7 @@ impl World {
     }
 
     #[track_caller]
-    fn has_had_two_holders(&self, seed: u64) {
+    pub fn has_had_two_holders(&self, seed: u64) {
         let violation = &self.judge.violation;
         assert!(
             violation.as_ref().is_some_and(|what| what.contains("believes")),

@@ -2,12 +2,13 @@
 //!
 //! * [`plan`], [`scenes`]: what is simulated. [`world`]: one run, and its network.
 //! * [`masters`]: the servers, with their [`sentinels`]. [`programs`]: the processes, with their [`jobs`].
-//! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`]: planned failovers, step by step.
+//! * [`judge`], [`periods`], [`operator`]: the checks. [`maintenance`], [`max_pause`]: planned failovers, step by step.
 
 mod jobs;
 mod judge;
 mod maintenance;
 mod masters;
+mod max_pause;
 mod operator;
 mod periods;
 mod plan;

@@ -127,6 +127,10 @@ pub struct Setting {
     pub lingers: bool,
     /// Whether it stores its period after the grant, and waits for the answer.
     pub is_command: bool,
+    /// The parameter of its URL, in seconds. Zero for none.
+    pub max_pause: u64,
+    /// How many of the last sentinels its URL leaves out.
+    pub unlisted: usize,
 }
 
 impl Setting {
@@ -198,6 +202,8 @@ impl Plan {
             period: 0,
             lingers: true,
             is_command: false,
+            max_pause: 0,
+            unlisted: 0,
             distance: if has_far_host && number == 0 { dice.pick(&[0, 90 * MS]) } else { 0 },
         };
         let hosts = (0..count).map(setting).collect();

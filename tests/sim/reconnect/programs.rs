@@ -75,7 +75,7 @@ impl Process {
             paused_until: 0,
             master: 0,
             learns_at: None,
-            votes: votes(plan),
+            votes: votes(plan, setting),
             times: Arc::default(),
             master_check: Arc::default(),
             check_reply: None,
@@ -125,8 +125,13 @@ impl Process {
     }
 }
 
-fn votes(plan: &Plan) -> SentinelVotes {
-    SentinelVotes::new(plan.sentinels, false, plan.mutant().into())
+fn votes(plan: &Plan, setting: Setting) -> SentinelVotes {
+    let mut votes =
+        SentinelVotes::new(plan.sentinels - setting.unlisted, false, plan.mutant().into());
+    if setting.max_pause > 0 {
+        votes.insist_on_majority();
+    }
+    votes
 }
 
 impl World {
@@ -177,9 +182,12 @@ impl World {
         }
         let process = &mut self.processes[host];
         process.asks_at = self.now + ASK_EVERY;
-        for at in 0..self.plan.sentinels {
+        for at in 0..self.plan.sentinels - process.setting.unlisted {
             let now = (self.now, process.clock.instant(self.now));
             let Some((names, vote)) = self.sentinels.ask(at, host, now) else { continue };
+            if names.epoch >= process.epoch {
+                process.votes.believe(vote.clone());
+            }
             process.votes.record(at, vote);
             for line in &mut process.lines {
                 let master = location(self.masters.all[line.master].address);
@@ -202,7 +210,8 @@ impl World {
         }
         process.lines.clear();
         process.orphans.clear();
-        (process.votes, process.epoch, process.asks_at) = (votes(&self.plan), 0, 0);
+        (process.votes, process.epoch, process.asks_at) =
+            (votes(&self.plan, process.setting), 0, 0);
         process.times = Arc::default();
         process.master_check = Arc::default();
         process.check_reply = None;
@@ -394,7 +403,11 @@ impl Driver for World {
         let at = open.unwrap_or_else(|| self.open(host, usage));
         let overlap = if self.plan.slip == Some(Slip::NoOverlap) { 0 } else { self.plan.overlap };
         let needed = reservation_life(timeouts, span(overlap));
-        let life = needed.max(Duration::from_secs(self.plan.reservation_time));
+        let life = match self.plan.hosts[host].max_pause {
+            0 => needed,
+            seconds => Duration::from_secs(seconds),
+        };
+        let life = life.max(Duration::from_secs(self.plan.reservation_time));
         let entry = |id, mode| Entry {
             id,
             mode,

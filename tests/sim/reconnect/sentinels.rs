@@ -77,6 +77,11 @@ impl Sentinels {
         self.island = Some((Vec::new(), hosts.to_vec(), until));
     }
 
+    /// Cuts the first sentinel off for good, together with this host.
+    pub fn isolate_first_with(&mut self, host: usize) {
+        self.island = Some((vec![0], vec![host], Moment::MAX));
+    }
+
     /// Restarts the sentinels that are cut off, or any other. They may have lost their lists of the others.
     pub fn restart(&mut self, dice: &mut Dice, now: Moment) {
         let (any, is_alone) = (vec![dice.below(self.all.len() as u64) as usize], dice.one_in(2));

@@ -2,14 +2,27 @@
 
 use std::time::{Duration, Instant};
 
-use portalock::Lock;
+use portalock::{Client, Lock};
+
+use crate::arguments::Run;
 
 /// The session timeout, unless the user sets one, or a failover needs more.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The grace, unless the user sets one, or `max_pause` leaves less.
+const GRACE: Duration = Duration::from_secs(10);
 /// The shortest and the longest part of the grace that is kept for killed processes to end.
 const MARGIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// The shortest and the longest time between two looks at the lock. Its session can become shorter.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+
+/// The value of `--grace`, or its default.
+pub fn grace(client: &Client, arguments: &Run) -> Duration {
+    match arguments.grace {
+        Some(grace) => grace,
+        None if arguments.reconnect => client.default_grace(GRACE, arguments.session_timeout),
+        None => GRACE,
+    }
+}
 
 /// The lock's grace for this `--grace`. Even a job that is killed at once needs time to end.
 pub fn announced(grace: Duration) -> Duration {
@@ -19,7 +32,7 @@ pub fn announced(grace: Duration) -> Duration {
 /// Follows the deadline of a hold. A lost lock does not tell it any more, and the news of the loss may come late.
 pub struct Deadline<'a> {
     lock: &'a Lock,
-    grace: Duration,
+    pub grace: Duration,
     /// The latest deadline that was seen. The true one is earlier only if the session has just become shorter.
     seen: Instant,
     /// The deadline by the shortest session, if the session can become shorter.

@@ -147,8 +147,9 @@ fn run_once(
     }
     names::warn_if_cut(arguments);
     let has_guard = guard.socket.next_report().is_ok();
+    let grace = deadline::grace(client, arguments);
     let outcome =
-        Watch::start(guard, lock, limit, arguments).map(|watch| watch.until_it_ends(inbox));
+        Watch::start(guard, lock, limit, grace, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
         // A guard that is killed may have started the job without a report.
         (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
@@ -215,7 +216,7 @@ fn is_over(lock: &Lock, limit: Option<JobLimit>, inbox: &mut Inbox) -> Option<u8
 
 /// The lock object of the run: a semaphore, a lock set, or one lock.
 fn lock_of(client: &Client, arguments: &Run) -> Result<Lock, Failure> {
-    let (name, mut options) = (&arguments.name, options(arguments)?);
+    let (name, mut options) = (&arguments.name, options(client, arguments)?);
     let mode = if arguments.shared { Mode::Shared } else { Mode::Exclusive };
     Ok(match arguments.permits {
         Some(permits) => client.semaphore(name, permits, options)?,
@@ -228,7 +229,7 @@ fn lock_of(client: &Client, arguments: &Run) -> Result<Lock, Failure> {
     })
 }
 
-fn options(arguments: &Run) -> Result<LockOptions, Failure> {
+fn options(client: &Client, arguments: &Run) -> Result<LockOptions, Failure> {
     let mut options = LockOptions::new();
     options.fencing(arguments.fence_env).fencing_clock(arguments.fence_clock);
     options.fencing_expiry(arguments.fence_expiry.unwrap_or_default())?;
@@ -238,7 +239,7 @@ fn options(arguments: &Run) -> Result<LockOptions, Failure> {
         Some(timeout) => options.session_timeout(timeout)?,
         None => options.least_session_timeout(deadline::SESSION_TIMEOUT),
     };
-    options.grace(deadline::announced(arguments.grace))?;
+    options.grace(deadline::announced(deadline::grace(client, arguments)))?;
     options.hold_at_most(time_limit::of_hold(arguments))?;
     if arguments.hold_at_least.is_some_and(|span| !span.is_zero()) {
         options.expect_periods();

@@ -62,11 +62,11 @@ impl<'a> Watch<'a> {
         guard: &'a Guard,
         lock: &'a Lock,
         limit: Option<JobLimit>,
+        grace: Duration,
         arguments: &'a Run,
     ) -> Result<Self, Failure> {
         let may_shorten = arguments.reconnect && arguments.session_timeout.is_none();
-        let deadline =
-            Deadline::of(lock, arguments.grace, may_shorten, limit.map(|limit| limit.ends));
+        let deadline = Deadline::of(lock, grace, may_shorten, limit.map(|limit| limit.ends));
         if arguments.on_lost != OnLost::Ignore {
             guard.socket.order(Order::RunUntil(Some(deadline.limit())));
         }
@@ -202,7 +202,7 @@ impl<'a> Watch<'a> {
             }
         };
         if self.arguments.on_lost == OnLost::Kill {
-            self.kill_by(limit.min(now + self.arguments.grace));
+            self.kill_by(limit.min(now + self.deadline.grace));
         }
         say(&format!("{} is lost: {why}; {then}", quote(&self.arguments.name)));
     }
@@ -226,7 +226,7 @@ impl<'a> Watch<'a> {
             self.job.end_remaining(passed_on);
         }
         if self.arguments.on_lost == OnLost::Kill {
-            self.kill_by(Instant::now() + self.arguments.grace);
+            self.kill_by(Instant::now() + self.deadline.grace);
         }
         self.phase = Phase::Ending { code: code_of(status), was_asked: false };
     }

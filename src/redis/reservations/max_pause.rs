@@ -1,0 +1,109 @@
+//! The parameter `max_pause` of a Sentinel URL: a reservation time that is given, and the times of holds that follow from it.
+//!
+//! A holder's last renewal at an old master needs votes from before the failover. So the holder has stopped after
+//! [`VOUCHES_FOR`], its session timeout and its grace, and these three have to fit into the pause.
+
+use std::time::Duration;
+
+use super::votes::VOUCHES_FOR;
+use crate::base::error::{Error, Result, Status};
+use crate::base::options::{GRACE, SESSION_TIMEOUT};
+use crate::protocol::{HoldTimeouts, Mutant, Mutation, drift_in};
+
+/// A default session timeout below this would end holds at every short stall, without the program having asked for that.
+const LEAST_DEFAULT_SESSION: Duration = Duration::from_secs(1);
+
+/// The reservation time of all locks with `reconnect` at one URL.
+#[derive(Clone, Copy, Debug)]
+pub struct MaxPause {
+    pub(crate) span: Duration,
+    mutation: Mutation,
+}
+
+impl MaxPause {
+    /// For a URL whose parameter has this value.
+    pub fn new(span: Duration, mutation: Mutation) -> Self {
+        Self { span, mutation }
+    }
+
+    /// The most that a session timeout and a grace may have together.
+    fn room(self) -> Duration {
+        let votes = if self.mutation.is(Mutant::MaxPauseWithoutVotes) {
+            Duration::ZERO
+        } else {
+            VOUCHES_FOR
+        };
+        let with_drift = Duration::from_secs(1) + drift_in(Duration::from_secs(1));
+        let millis = self.span.div_f64(with_drift.as_secs_f64()).saturating_sub(votes).as_millis();
+        // An id announces three digits exactly. It rounds a finer time up, and other members would extend the pause for that.
+        let step = 10_u128.pow(millis.max(1).ilog10().saturating_sub(2));
+        Duration::from_millis((millis / step * step) as u64)
+    }
+
+    /// The longest session timeout that fits beside this grace. If none does, the result fails [`check`](Self::check).
+    pub fn default_session(self, grace: Duration) -> Duration {
+        self.room().saturating_sub(grace).max(LEAST_DEFAULT_SESSION)
+    }
+
+    /// Shortens a default grace that is longer than the library's. Unless the session timeout is set, the grace leaves it half of
+    /// the time, and at least its usual length.
+    pub(crate) fn default_grace(self, usual: Duration, session: Option<Duration>) -> Duration {
+        let session = session.unwrap_or(SESSION_TIMEOUT.max(self.room() / 2));
+        self.room().saturating_sub(session).max(GRACE).min(usual)
+    }
+
+    /// Fails if a holder with these times could outlast the pause.
+    pub(crate) fn check(self, timeouts: HoldTimeouts) -> Result<()> {
+        let fits = |pause: Self| timeouts.reap_after() <= pause.room();
+        if fits(self) {
+            return Ok(());
+        }
+        let mut enough = timeouts.reap_after().as_secs();
+        while !fits(Self { span: Duration::from_secs(enough), ..self }) {
+            enough += 1;
+        }
+        let session = timeouts.certain_for();
+        let text = format!(
+            "a session_timeout of {} s and a grace of {} s do not fit into max_pause={}: shorten them, or set \
+             max_pause={enough} in the URL of all clients",
+            session.as_secs_f64(),
+            (timeouts.reap_after() - session).as_secs_f64(),
+            self.span.as_secs_f64()
+        );
+        Err(Error::new(Status::Invalid, text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::{announced_in, reservation_life};
+
+    fn of_seconds(seconds: u64) -> MaxPause {
+        MaxPause::new(Duration::from_secs(seconds), Mutation::default())
+    }
+
+    #[test]
+    fn the_default_session_fills_the_pause_and_is_announced_exactly() {
+        for pause in (5..2_000).chain([86_400, 31_622_400]).map(of_seconds) {
+            let timeouts = HoldTimeouts::session(pause.default_session(GRACE), GRACE);
+            pause.check(timeouts).unwrap();
+            let life = reservation_life(timeouts, VOUCHES_FOR);
+            assert!((pause.span * 99 / 100..=pause.span).contains(&life), "{pause:?}: {life:?}");
+            assert_eq!(announced_in(timeouts.announce_in(0)), Some(timeouts.reap_after()));
+        }
+    }
+
+    #[test]
+    fn a_long_default_grace_leaves_room_for_the_session() {
+        let grace = |pause, session: Option<u64>| {
+            let session = session.map(Duration::from_secs);
+            of_seconds(pause).default_grace(Duration::from_secs(10), session).as_millis()
+        };
+        assert_eq!(
+            [0, 6, 8, 15, 30].map(|pause| grace(pause, None)),
+            [500, 500, 1_330, 6_050, 10_000]
+        );
+        assert_eq!([2, 60].map(|session| grace(8, Some(session))), [3_330, 500]);
+    }
+}
