@@ -105,10 +105,7 @@ pub(super) fn of_master(
     names: &Names,
     lengths: &Lengths,
 ) -> Result<Option<Finding>> {
-    let quorum = target
-        .router
-        .sentinels(|routes| routes.votes.quorum(&routes.whereabouts(), Instant::now()))
-        .flatten();
+    let quorum = target.router.sentinels(|routes| routes.quorum(Instant::now())).flatten();
     let Some(age) = connection.age_of_master(names, quorum)? else { return Ok(None) };
     let [own, of_command] =
         [lengths.own, lengths.of_command].map(|length| length.saturating_sub(age));

@@ -184,6 +184,10 @@ pub enum Mutant {
     CloseAtRefusedLeave,
     /// Doubts all nodes of a cluster when one has failed.
     DoubtAllNodes,
+    /// Follows a redirect to a master that the map of the slots lacks.
+    RedirectKeepsMap,
+    /// Counts only the votes that spell the master as the followed sentinel does.
+    VotesBySpelling,
     /// Lets a sentinel confirm its master only if DNS answers.
     ConfirmOnlyByDns,
     /// Lets a sentinel confirm the open connections although a new process has the master's name.

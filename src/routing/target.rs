@@ -151,9 +151,7 @@ impl Target {
                 (address.location(), Kind::Master(sentinels.name().to_owned()))
             }
             Topology::Cluster(_) => {
-                let anchors =
-                    self.router.lock().cluster().map(|cluster| cluster.map.anchors(address));
-                (address.location(), Kind::Node(anchors.unwrap_or_default()))
+                (address.location(), Kind::Node(self.router.lock().anchors(address)))
             }
         };
         Server { location, access: self.access.clone(), kind }

@@ -256,7 +256,7 @@ impl<P: Transport> Session<P> {
 
     /// Tells it what the sentinels say of its server, which they know as `master`.
     pub fn count_votes(&mut self, votes: &SentinelVotes, master: &str, now: Instant) {
-        self.inner.note_quorum(votes.quorum(master, now));
+        self.inner.note_quorum(votes.quorum(&[master.to_owned()], now));
     }
 
     /// Ends the connection, as the client does when the sentinels do not vouch for its server.

@@ -101,8 +101,8 @@ struct Core {
     /// When it became idle after its last lock.
     idle_since: Option<Instant>,
     server: Arc<Server>,
-    /// The answers of the sentinels, from the first lock with a reservation on, and the name by which they know the server.
-    votes: Option<(Arc<SharedRouter>, String)>,
+    /// The answers of the sentinels, from the first lock with a reservation on, and the address of the server.
+    votes: Option<(Arc<SharedRouter>, Address)>,
 }
 
 impl Core {
@@ -117,9 +117,9 @@ impl Core {
         // In this order, the session's clock is never ahead.
         let (uptime, now) = (uptime(), Instant::now());
         self.session.note_uptime(now, uptime);
-        if let Some((router, master)) = &self.votes {
+        if let Some((router, address)) = &self.votes {
             self.session
-                .note_quorum(router.sentinels(|routes| routes.votes.quorum(master, now)).flatten());
+                .note_quorum(router.sentinels(|routes| routes.quorum_at(address, now)).flatten());
         }
         now
     }
@@ -257,8 +257,7 @@ impl Connection {
 
     /// Lets claims on this connection count only while the sentinels name its server.
     pub(super) fn go_by(&self, router: &Arc<SharedRouter>) {
-        let core = &mut *self.lock();
-        core.votes.get_or_insert_with(|| (router.clone(), core.server.location.to_string()));
+        self.lock().votes.get_or_insert_with(|| (router.clone(), self.address.clone()));
     }
 
     /// The address of the server.

@@ -141,15 +141,15 @@ impl SentinelVotes {
         self.votes.iter().filter(|vote| vote.is_none()).count()
     }
 
-    /// What the sentinels say of the master at this location. `None` if they do not vouch for it now.
-    pub(crate) fn quorum(&self, master: &str, now: Instant) -> Option<Quorum> {
+    /// What the sentinels say of the master, which they may name by any of these locations. `None` if they do not vouch for it now.
+    pub(crate) fn quorum(&self, master: &[String], now: Instant) -> Option<Quorum> {
         let (mut votes, needed) = match self.majority() {
             Some(needed) => (self.distinct(), needed),
             None => (self.believed.iter().collect(), 1),
         };
         let is_for_ever = self.accepts_minority || self.mutation.is(Mutant::VotesNeverAge);
         votes.retain(|vote| {
-            vote.master.iter().any(|its| its == master)
+            vote.master.iter().any(|its| master.contains(its))
                 && (is_for_ever || now < vote.asked + VOUCHES_FOR)
         });
         let agreeing = |epoch| votes.iter().filter(move |vote| vote.epoch == epoch);
@@ -201,8 +201,9 @@ mod tests {
             }
             votes.record(at, vote);
         }
-        assert!(votes.quorum("a", now + VOUCHES_FOR).is_none());
-        votes.quorum("a", now).map(|quorum| quorum.epoch)
+        let master = ["a".to_owned()];
+        assert!(votes.quorum(&master, now + VOUCHES_FOR).is_none());
+        votes.quorum(&master, now).map(|quorum| quorum.epoch)
     }
 
     #[test]

@@ -36,11 +36,13 @@ pub(in crate::routing) struct ClusterRoutes {
     /// The nodes that have failed or owe an answer, and since when. The latest is last.
     suspects: Vec<(Location, Instant)>,
     /// Where nodes have said that slots are. Each entry is used once.
-    pub(super) redirects: BTreeMap<u16, Location>,
+    redirects: BTreeMap<u16, Redirect>,
     refresh: Option<Refresh>,
     /// The number of the latest refresh, and when it began.
     refreshes: u64,
     refresh_began: Option<Instant>,
+    /// The number of the latest refresh that has ended.
+    ended_refresh: u64,
     /// Why the latest refresh has failed, and until when that counts for new callers.
     failure: Option<(Error, Instant)>,
     /// Known from the first lock with reservations on.
@@ -48,6 +50,12 @@ pub(in crate::routing) struct ClusterRoutes {
     workers: Vec<Worker>,
     pub(super) to_start: Vec<Worker>,
     mutation: Mutation,
+}
+
+struct Redirect {
+    to: Location,
+    /// The number of the latest refresh that had begun before the redirect came.
+    after_refresh: u64,
 }
 
 /// Asks the nodes in turn, until one answers that the cluster is up.
@@ -68,8 +76,14 @@ impl ClusterRoutes {
     pub(super) fn route(&mut self, request: &Request, now: Instant) -> Result<Option<Location>> {
         let Need { slot, reserves, login } = request.need;
         let lacks_timeout = reserves && self.node_timeout.is_none();
-        if !lacks_timeout && let Some(node) = slot.and_then(|slot| self.redirects.remove(&slot)) {
-            return Ok(Some(node));
+        if !lacks_timeout && let Some(slot) = slot {
+            if self.redirects.get(&slot).is_some_and(|redirect| self.awaits_map(redirect)) {
+                self.begin_refresh(login, now);
+                return Ok(None);
+            }
+            if let Some(redirect) = self.redirects.remove(&slot) {
+                return Ok(Some(redirect.to));
+            }
         }
         let master = self.master_of(slot).cloned();
         let is_fresh = self.map_asked.is_some_and(|asked| now < asked + FRESH);
@@ -94,6 +108,20 @@ impl ClusterRoutes {
             return Ok(None);
         }
         Ok(Some(master))
+    }
+
+    pub(super) fn note_redirect(&mut self, slot: u16, to: Location) {
+        if self.redirects.get(&slot).is_none_or(|known| known.to != to) {
+            self.redirects.insert(slot, Redirect { to, after_refresh: self.refreshes });
+        }
+    }
+
+    /// Whether a redirect names a master that the map lacks, and no refresh has looked for it yet. A connection to such a master
+    /// would not know the slots that keep the master's age, so each later client would start the pause again.
+    fn awaits_map(&self, redirect: &Redirect) -> bool {
+        self.ended_refresh <= redirect.after_refresh
+            && !self.map.masters().any(|master| *master == redirect.to)
+            && !self.mutation.is(Mutant::RedirectKeepsMap)
     }
 
     fn master_of(&self, slot: Option<u16>) -> Option<&Location> {
@@ -165,13 +193,13 @@ impl ClusterRoutes {
         let next_at =
             self.refresh_began.map_or(now, |began| (began + SPACING).clamp(now, now + SPACING));
         (self.refreshes, self.refresh_began) = (self.refreshes + 1, Some(next_at));
-        self.refresh = Some(Refresh {
-            login,
-            unasked: self.candidates().into(),
-            unanswered: 0,
-            next_at,
-            error: None,
-        });
+        let mut unasked = VecDeque::from(self.candidates());
+        // A new master knows of its slots before the other nodes do.
+        for redirect in self.redirects.values().filter(|redirect| self.awaits_map(redirect)) {
+            unasked.retain(|node| *node != redirect.to);
+            unasked.push_front(redirect.to.clone());
+        }
+        self.refresh = Some(Refresh { login, unasked, unanswered: 0, next_at, error: None });
         self.start(&Worker::Slots, WORKERS);
     }
 
@@ -250,6 +278,7 @@ impl ClusterRoutes {
             }
         }
         self.refresh = None;
+        self.ended_refresh = self.refreshes;
         true
     }
 

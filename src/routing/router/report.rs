@@ -35,16 +35,22 @@ impl MasterReport {
         self.master == other.master && self.epoch == other.epoch
     }
 
+    /// Whether both describe one process, with no failover in between.
+    pub(super) fn is_of_same_process(&self, other: &Self) -> bool {
+        self.run_id.is_some() && self.run_id == other.run_id && self.epoch == other.epoch
+    }
+
+    /// The ways in which a sentinel can name this master, if it has these addresses.
+    pub(super) fn spellings(&self, addresses: &[Address]) -> Vec<String> {
+        addresses.iter().filter_map(Address::numeric).chain([self.master.to_string()]).collect()
+    }
+
     /// The answer as a vote for a master with these addresses.
     pub(super) fn vote(&self, addresses: &[Address]) -> Vote {
         Vote {
             sentinel: self.sentinel.clone(),
             sentinels: self.sentinels.map(|number| number as usize),
-            master: addresses
-                .iter()
-                .filter_map(Address::numeric)
-                .chain([self.master.to_string()])
-                .collect(),
+            master: self.spellings(addresses),
             epoch: self.epoch,
             asked: self.asked,
             named_for: self.named_for,

@@ -12,13 +12,15 @@ use super::report::MasterReport;
 use crate::base::error::{Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::protocol::{Mutant, Mutation};
-use crate::redis::reservations::{SentinelVotes, VOTE_EVERY, VOUCHES_FOR};
+use crate::redis::reservations::{Quorum, SentinelVotes, VOTE_EVERY, VOUCHES_FOR};
 use crate::redis::transport::{Address, Found, Location};
 
 /// How long an answer stays valid for new connections. Longer than the time between two questions.
 const FRESH: Duration = Duration::from_secs(2);
 /// The time until the next question after a failure. So long a failed search also counts for later callers.
 const RETRY: Duration = Duration::from_millis(200);
+/// The same if nothing depends on the answer. Below [`MAJORITY_WITHIN`], so that the next caller gets its votes in time.
+const IDLE_RETRY: Duration = Duration::from_millis(750);
 /// How long a caller waits for a majority.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
 /// How long a master is trusted without news, if the sentinels do not tell their own limit.
@@ -46,6 +48,10 @@ pub struct SentinelRoutes {
     /// Why the latest search has failed, and when it has ended.
     failure: Option<Error>,
     searched: Option<Instant>,
+    /// Whether the latest failed search has ended all connections.
+    is_cut_off: bool,
+    /// When a caller has last asked or waited for the master.
+    requested: Option<Instant>,
     /// How many reports of the followed sentinel wait for DNS.
     unresolved: usize,
     /// The votes, for reservations.
@@ -89,6 +95,7 @@ impl SentinelRoutes {
 
     /// The master for a request. `None` if it has to wait for a poller.
     pub(super) fn route(&mut self, request: &mut Request, now: Instant) -> Result<Option<Route>> {
+        self.requested = Some(now);
         let route = match (&self.failure, &self.master) {
             (Some(error), _) => {
                 // The next caller may have new certificates.
@@ -206,11 +213,26 @@ impl SentinelRoutes {
                 if self.misses.len() == self.count {
                     self.end_search(&mut verdict, now);
                 }
-                if poller == Poller::Any && !verdict.has_failed { Duration::ZERO } else { RETRY }
+                if poller == Poller::Any && !verdict.has_failed {
+                    Duration::ZERO
+                } else {
+                    self.retry(now)
+                }
             }
         };
         self.pollers.schedule(poller, now + pause);
         verdict
+    }
+
+    /// The time until the next question after a useless reply. It is longer while no caller waits and no connection is left.
+    fn retry(&self, now: Instant) -> Duration {
+        let has_ended_connections = self.is_cut_off || self.lapse().is_some_and(|at| at <= now);
+        let has_caller = self.requested.is_some_and(|at| now < at + FRESH);
+        if self.failure.is_some() && has_ended_connections && !has_caller {
+            IDLE_RETRY
+        } else {
+            RETRY
+        }
     }
 
     fn believes(&self, report: &MasterReport) -> bool {
@@ -279,6 +301,7 @@ impl SentinelRoutes {
         };
         (verdict.has_failed, verdict.cut_off) = (true, is_cut_off.then(|| error.clone()));
         (self.failure, self.searched) = (Some(error), Some(now));
+        self.is_cut_off = is_cut_off;
     }
 
     pub(super) fn trouble(&self) -> Option<&Error> {
@@ -290,13 +313,20 @@ impl SentinelRoutes {
 
     /// The known addresses, if a report is about the same process as before. It then confirms the open connections
     /// without DNS. A new process may have the old name at a new address.
-    pub(super) fn addresses_for(&self, report: &MasterReport) -> Option<Found<Address>> {
-        let master = self.master.as_ref().filter(|master| master.report.agrees_with(report))?;
+    pub(super) fn addresses_for(&self, judged: &JudgedReport) -> Option<Found<Address>> {
+        let (master, report) = (self.master.as_ref()?, &judged.report);
+        if !master.report.agrees_with(report) {
+            // The followed sentinel has reached this process at a literal address, so another's name for it needs no DNS.
+            let is_alias = !judged.is_followed
+                && !master.report.master.needs_lookup()
+                && master.report.is_of_same_process(report);
+            return is_alias.then(|| master.found.clone());
+        }
         if master.replaced.is_some_and(|at| master.found.asked < at + DNS_SETTLES) {
             return None;
         }
-        let is_same_process = report.run_id.is_some() && report.run_id == master.report.run_id
-            || self.mutation.is(Mutant::ConfirmAnyProcess);
+        let is_same_process =
+            master.report.is_of_same_process(report) || self.mutation.is(Mutant::ConfirmAnyProcess);
         (is_same_process && !self.mutation.is(Mutant::ConfirmOnlyByDns))
             .then(|| master.found.clone())
     }
@@ -387,7 +417,20 @@ impl SentinelRoutes {
         if !self.has_reservations {
             return None;
         }
-        self.votes.quorum(&self.whereabouts(), now).map_or(Some(now), |quorum| quorum.until)
+        self.quorum(now).map_or(Some(now), |quorum| quorum.until)
+    }
+
+    /// What a majority says of the master, by its host name or by any of its addresses.
+    pub(crate) fn quorum(&self, now: Instant) -> Option<Quorum> {
+        let Master { report, found, .. } = self.master.as_ref()?;
+        let addresses =
+            if self.mutation.is(Mutant::VotesBySpelling) { &[] } else { &found.addresses[..] };
+        self.votes.quorum(&report.spellings(addresses), now)
+    }
+
+    /// The same for a connection to this address. `None` unless that leads to the master.
+    pub(crate) fn quorum_at(&self, address: &Address, now: Instant) -> Option<Quorum> {
+        self.quorum(now).filter(|_| self.leads_to_master(address))
     }
 
     pub(super) fn is_vouched_for(&self, now: Instant) -> bool {

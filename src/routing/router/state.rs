@@ -243,8 +243,7 @@ impl<C> Router<C> {
         self.outputs.extend(cut_off.map(Output::CutOff));
         for judged in reports {
             let location = judged.report.master.clone();
-            let known =
-                self.sentinels().and_then(|sentinels| sentinels.addresses_for(&judged.report));
+            let known = self.sentinels().and_then(|sentinels| sentinels.addresses_for(&judged));
             if known.is_some() && judged.is_followed {
                 self.look_up(location.clone(), Purpose::Check, now);
             }
@@ -299,10 +298,15 @@ impl<C> Router<C> {
         self.serve_waiting(false, now);
     }
 
+    /// The slots whose keys keep the age of the node at this address. Empty if the map lacks that node.
+    pub fn anchors(&mut self, address: &Address) -> Vec<u16> {
+        self.cluster().map(|cluster| cluster.map.anchors(address)).unwrap_or_default()
+    }
+
     /// Notes that a node has answered `MOVED`.
     pub fn moved(&mut self, slot: u16, to: Location) {
         if let Some(cluster) = self.cluster() {
-            cluster.redirects.insert(slot, to);
+            cluster.note_redirect(slot, to);
         }
     }
 }

@@ -36,6 +36,8 @@ pub struct Sentinel {
     pub server: usize,
     pub epoch: u64,
     pub sees_majority: bool,
+    /// Without `announce-hostnames` it names the address of its server.
+    pub announces_name: bool,
 }
 
 /// Each answer comes with the time that it takes.
@@ -49,6 +51,8 @@ pub struct Deployment {
     pub sentinels: [Sentinel; SENTINELS],
     /// The host name of the master of each slot.
     pub slots: [usize; MASTERS],
+    /// The masters before a failover, as long as they still tell the map from that time.
+    pub outdated_slots: Option<[usize; MASTERS]>,
 }
 
 pub fn location(name: usize) -> Location {
@@ -86,8 +90,14 @@ impl Health {
 
 impl Deployment {
     pub fn new(round_trip: Moment) -> Self {
-        let sentinel =
-            Sentinel { health: Health::Up, name: 0, server: 0, epoch: 1, sees_majority: true };
+        let sentinel = Sentinel {
+            health: Health::Up,
+            name: 0,
+            server: 0,
+            epoch: 1,
+            sees_majority: true,
+            announces_name: true,
+        };
         Self {
             round_trip,
             dns: Health::Up,
@@ -96,6 +106,7 @@ impl Deployment {
             servers: [Health::Up; SERVERS],
             sentinels: [sentinel; SENTINELS],
             slots: [0, 1, 2],
+            outdated_slots: None,
         }
     }
 
@@ -123,10 +134,15 @@ impl Deployment {
     }
 
     pub fn ask_sentinel(&self, index: usize, asked: Instant) -> (Moment, SentinelReply) {
-        let Sentinel { health, name, server, epoch, sees_majority } = self.sentinels[index];
+        let Sentinel { health, name, server, epoch, sees_majority, announces_name } =
+            self.sentinels[index];
         let report = MasterReport {
             sentinel: index.to_string(),
-            master: location(name),
+            master: if announces_name {
+                location(name)
+            } else {
+                Location::Tcp(ip_of(server).to_string(), 6379)
+            },
             run_id: Some(server.to_string()),
             epoch,
             down_after: Some(span(DOWN_AFTER)),
@@ -146,7 +162,15 @@ impl Deployment {
             master: location(name),
             id: name.to_string(),
         };
-        self.ask_node(node, (0..).zip(self.slots).map(range).collect())
+        let outdated = self.outdated_slots.filter(|masters| masters.contains(&name_of(node)));
+        self.ask_node(node, (0..).zip(outdated.unwrap_or(self.slots)).map(range).collect())
+    }
+
+    /// Where a server of the cluster sends a lock of this slot with `MOVED`.
+    pub fn redirect(&self, server: usize, slot: usize) -> Option<Location> {
+        let master = self.slots[slot];
+        (self.servers[server] == Health::Up && self.records[master] != server)
+            .then(|| location(master))
     }
 
     pub fn ask_node<T>(&self, node: &Location, value: T) -> (Moment, Result<T>) {

@@ -101,6 +101,108 @@ fn one_failed_acquire_is_enough_to_find_the_successor_of_a_stalled_master() {
     });
 }
 
+fn redirect_to_new_master(world: &mut World) {
+    time_acquire(world, 0);
+    world.run_for_up_to(2 * SECOND);
+    world.deployment.outdated_slots = world.dice.one_in(2).then_some(world.deployment.slots);
+    world.deployment.slots[0] = 3;
+    assert_eq!(world.acquire(0, SECOND), Some(3));
+    assert_eq!(world.unmapped_connections, 0, "a connection cannot learn the age of its node");
+}
+
+#[test]
+fn a_redirect_to_an_unknown_master_refreshes_the_map_first() {
+    check(Cluster, redirect_to_new_master);
+}
+
+#[test]
+fn a_redirect_is_followed_although_no_node_tells_the_map() {
+    check(Cluster, |world| {
+        time_acquire(world, 0);
+        world.deployment.servers = [Refusing; SERVERS];
+        world.workers.router.moved(0, deployment::location(3));
+        world.request(Some(0), false);
+        assert!(world.reaches(SECOND, |world| world.routes == [Some(3)]));
+    });
+}
+
+/// Takes lock 0, and waits for the votes of all sentinels.
+fn hold_with_votes(world: &mut World) {
+    assert_eq!(world.acquire(0, SECOND), Some(0));
+    world.request(None, true);
+    world.run_for(POLL);
+}
+
+fn has_no_majority(world: &World) -> bool {
+    is_lost(world) || !world.is_vouched_for()
+}
+
+fn roll_out_announced_names(world: &mut World) {
+    let before = world.dice.one_in(2);
+    world.deployment.sentinels.iter_mut().for_each(|sentinel| sentinel.announces_name = before);
+    hold_with_votes(world);
+    let mut order = [0, 1, 2];
+    world.dice.shuffle(&mut order);
+    for index in order {
+        world.deployment.sentinels[index].announces_name = !before;
+        assert!(!world.reaches(DOWN_AFTER, has_no_majority), "votes for the master do not count");
+    }
+}
+
+#[test]
+fn votes_count_for_a_server_however_the_sentinels_spell_it() {
+    check(Sentinels, roll_out_announced_names);
+}
+
+#[test]
+fn a_dns_outage_ends_no_hold_while_the_sentinels_spell_the_master_differently() {
+    check(Sentinels, |world| {
+        for sentinel in &mut world.deployment.sentinels {
+            sentinel.announces_name = world.dice.one_in(2);
+        }
+        hold_with_votes(world);
+        world.deployment.dns = world.dice.pick(&[Refusing, Silent]);
+        assert!(!world.reaches(3 * DOWN_AFTER, has_no_majority));
+    });
+}
+
+#[test]
+fn votes_for_an_address_do_not_follow_a_name_to_another_server() {
+    check(Sentinels, |world| {
+        world.deployment.sentinels[1..].iter_mut().for_each(|one| one.announces_name = false);
+        hold_with_votes(world);
+        world.deployment.records[0] = 1;
+        assert!(world.reaches(2 * POLL, is_lost));
+        world.run_for(3 * POLL);
+        assert!(!world.reaches(DOWN_AFTER, World::is_vouched_for));
+    });
+}
+
+#[test]
+fn an_idle_client_asks_sentinels_without_a_majority_less_often() {
+    check(Sentinels, |world| {
+        time_acquire(world, 0);
+        let reserves = world.dice.one_in(2);
+        world.request(None, reserves);
+        world.run_for(POLL);
+        let healthy = world.deployment.sentinels;
+        world.deployment.sentinels[..2].iter_mut().for_each(|one| one.health = Refusing);
+        world.deployment.sentinels[2].sees_majority = false;
+        world.run_for(3 * SECOND);
+        let before = world.workers.questions;
+        world.run_for(10 * SECOND);
+        let each = (world.workers.questions - before) / SENTINELS as u64;
+        assert!(each <= 15, "{each} questions to each sentinel in 10 s");
+
+        world.run_for_up_to(SECOND);
+        world.deployment.sentinels = healthy;
+        // A caller gets the latest failure for 200 ms.
+        world.run_for(250 * MS);
+        world.request(None, reserves);
+        assert!(world.reaches(SECOND, |world| world.routes == [Some(0); 2]), "no recovery");
+    });
+}
+
 fn dns_outage(world: &mut World) {
     hold(world);
     world.deployment.dns = world.dice.pick(&[Refusing, Silent]);
@@ -306,6 +408,8 @@ fn the_scenarios_find_known_faults() {
         })
     };
     assert!(is_caught(DoubtAllNodes, Cluster, stall_beside_open_connections, "is delayed"));
+    assert!(is_caught(RedirectKeepsMap, Cluster, redirect_to_new_master, "cannot learn the age"));
+    assert!(is_caught(VotesBySpelling, Sentinels, roll_out_announced_names, "do not count"));
     assert!(is_caught(ConfirmOnlyByDns, Sentinels, dns_outage, "hold is lost"));
     assert!(is_caught(ConfirmAnyProcess, Sentinels, new_process_without_dns, "keeps its holder"));
 }

@@ -58,6 +58,9 @@ pub struct World {
     pub keeps_connections: bool,
     /// The servers that the router has named to callers without a lock. `None` stands for an error.
     pub routes: Vec<Option<usize>>,
+    /// How many connections were opened to a node of the cluster that the router's map lacked.
+    pub unmapped_connections: usize,
+    is_cluster: bool,
     clock: Clock,
     nodes: [Node; SERVERS],
     connections: BTreeMap<usize, Connection>,
@@ -104,6 +107,8 @@ impl World {
             locks: (0..MASTERS).map(lock).collect(),
             keeps_connections: true,
             routes: Vec::new(),
+            unmapped_connections: 0,
+            is_cluster: topology == Topology::Cluster,
             nodes: Default::default(),
             connections: BTreeMap::new(),
             serial: 0,
@@ -143,6 +148,11 @@ impl World {
     /// Asks the router as an observer does, or a lock with reservations.
     pub fn request(&mut self, slot: Option<u16>, reserves: bool) {
         self.workers.request(Need { slot, reserves, login: 0 }, None);
+    }
+
+    /// Whether a majority of the sentinels lets locks with reservations go on.
+    pub fn is_vouched_for(&self) -> bool {
+        self.workers.router.allows_reservations(self.clock.instant(self.now))
     }
 
     pub fn close(&mut self) {
@@ -261,6 +271,9 @@ impl World {
 
     fn connect(&mut self, lock: usize) -> usize {
         let address = self.locks[lock].route.clone().expect("the router has answered");
+        if self.is_cluster && self.workers.router.anchors(&address).is_empty() {
+            self.unmapped_connections += 1;
+        }
         let socket = Socket { connected: true, room: usize::MAX / 2, ..Socket::default() };
         let (socket, now) = (Rc::new(RefCell::new(socket)), self.clock.at(self.now));
         let (plugs, timeout) = ((Plug(socket.clone()), None), span(CONNECT_TIMEOUT));
@@ -321,6 +334,17 @@ impl Driver for World {
         });
         if pooled.is_none() && join.connect_within.is_none() {
             return Input::NoConnection;
+        }
+        let address =
+            pooled.map(|id| &self.connections[&id].address).or(self.locks[lock].route.as_ref());
+        // The simulated servers know no slots, so the refusal comes without a round trip.
+        if self.is_cluster
+            && let Some(address) = address
+            && let Some(master) = self.deployment.redirect(server_at(address), lock)
+        {
+            self.workers.router.moved(lock as u16, master);
+            self.workers.router.doubt(Some(lock as u16), Some(address), now);
+            return Input::NotJoined(passing_error());
         }
         let id = pooled.unwrap_or_else(|| self.connect(lock));
         let connection = self.connections.get_mut(&id).unwrap();
