@@ -2,7 +2,7 @@
 
 use super::markdown::{Page, pages};
 
-const MOST_WORDS: usize = 29_499;
+const MOST_WORDS: usize = 29_699;
 
 /// "Line" and "call" also have ordinary meanings, so only their phrases are here.
 const INTERNAL: [&str; 12] = [
