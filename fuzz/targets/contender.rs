@@ -20,10 +20,7 @@ fn run(u: &mut Unstructured) -> Result<()> {
     let gives_up_at = if u.arbitrary()? { Some(span(u)?) } else { None };
     let mut contender = Contender::new(id(u)?, mode(u)?, timing(u)?).until(gives_up_at);
     if u.arbitrary()? {
-        contender = match u.arbitrary()? {
-            true => contender.expecting_line(),
-            false => contender.expecting_long_line(),
-        };
+        contender = contender.expecting_line();
     } else if u.ratio(1, 4)? {
         contender = contender.expecting_turn();
     }
@@ -200,7 +197,7 @@ fn ping(u: &mut Unstructured, watch: &Watch) -> Result<Ping> {
     };
     let named = u.ratio(1, 16)?;
     let reply_to = if named { ReplyTo::Name("elsewhere".into()) } else { ReplyTo::Token(token) };
-    Ok(Ping { reply_to, asker, audience: audience(u)? })
+    Ok(Ping { reply_to, asker, audience: audience(u)?, is_brief: u.arbitrary()? })
 }
 
 fn shared_id(u: &mut Unstructured) -> Result<Option<SharedConnectionId>> {

@@ -132,7 +132,7 @@ fn meant_as_ping(names: &Names, value: &Value) -> Option<Ping> {
         true => Audience::Writers,
         false => Audience::All,
     };
-    Some(Ping { reply_to, asker, audience })
+    Some(Ping { reply_to, asker, audience, is_brief: value["brief"] == true })
 }
 
 fn meant_as_pong(value: &Value) -> Pong {
@@ -241,7 +241,7 @@ fn write_and_read(names: &Names, u: &mut Unstructured) -> Result<()> {
     let reply_to = ReplyTo::Token(u.arbitrary()?);
     let reads = matches!(asker, Asker::Member { wants: Mode::Shared, .. });
     let audience = if reads && u.arbitrary()? { Audience::Writers } else { Audience::All };
-    let ping = Ping { reply_to, asker, audience };
+    let ping = Ping { reply_to, asker, audience, is_brief: u.arbitrary()? };
     assert_eq!(read_ping(names, &write_ping(names, &ping)), Some(ping));
     Ok(())
 }

@@ -134,7 +134,7 @@ impl Pings {
         commands.open_response((&response).into());
         self.numbers.insert(response.clone().into_bytes(), number);
         ping.responses.push(response);
-        let message = Ping { reply_to, asker: Asker::Observer, audience: Audience::All };
+        let message = Ping::new(reply_to, Asker::Observer, Audience::All);
         wire::write_ping(&ping.names, &message)
     }
 

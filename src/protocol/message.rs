@@ -41,6 +41,15 @@ pub struct Ping {
     pub asker: Asker,
     /// The members that have to answer.
     pub audience: Audience,
+    /// Whether it belongs to a reap scan that its sender has no time to finish.
+    pub is_brief: bool,
+}
+
+impl Ping {
+    /// Makes a ping that is not brief.
+    pub fn new(reply_to: ReplyTo, asker: Asker, audience: Audience) -> Self {
+        Self { reply_to, asker, audience, is_brief: false }
+    }
 }
 
 /// The members that have to answer a ping.

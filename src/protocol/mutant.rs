@@ -156,6 +156,12 @@ pub enum Mutant {
     ScanOnlyInTurn,
     /// Lets each reader scan as if it were the only one.
     EveryReaderScans,
+    /// Leaves the scan to any other reader, even to one that is about to give up.
+    RelyOnAnyScan,
+    /// Calls only one waiter for a seat that it gives up before it has heard all members.
+    WasteSeats,
+    /// Leaves the scan to readers that hold the lock.
+    RelyOnHolders,
     /// Fetches a full list at the first late answer, however much time the acquire has.
     ListAtOnce,
     /// Does not remember the ids in pings and pongs, so that every reap needs a full list.

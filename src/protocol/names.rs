@@ -37,6 +37,8 @@ const READERS_TOKEN: u128 = 2;
 const WRITERS_TOKEN: u128 = 3;
 const TURN_TOKEN: u128 = 4;
 const TICKET_TOKENS: u128 = 1 << 64;
+/// No block of tickets has this level, and no release accepts such a channel as the name of a lock.
+const WAITING_READERS_TOKEN: u128 = TICKET_TOKENS | 5 << 56;
 
 /// The reason why a string cannot be the name of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -256,6 +258,11 @@ impl Names {
             Mode::Shared => READERS_TOKEN,
             Mode::Exclusive => WRITERS_TOKEN,
         })
+    }
+
+    /// Returns the channel by which the readers that wait are counted.
+    pub fn waiting_readers(&self) -> Name<'_> {
+        self.token_channel(WAITING_READERS_TOKEN)
     }
 
     /// Tells whether `token` belongs to the writers channel.

@@ -72,6 +72,9 @@ pub fn write_ping(names: &Names, ping: &Ping) -> Vec<u8> {
     if ping.audience == Audience::Writers {
         fields["answer"] = ANSWER_WRITERS.into();
     }
+    if ping.is_brief {
+        fields["brief"] = true.into();
+    }
     fields.to_string().into_bytes()
 }
 
@@ -88,7 +91,8 @@ pub fn read_ping(names: &Names, payload: &[u8]) -> Option<Ping> {
         Some(ANSWER_WRITERS) if reads => Audience::Writers,
         _ => Audience::All,
     };
-    Some(Ping { reply_to, asker, audience })
+    let is_brief = fields.get("brief") == Some(&Value::Bool(true));
+    Some(Ping { reply_to, asker, audience, is_brief })
 }
 
 fn read_asker(fields: &Map<String, Value>) -> Asker {
@@ -183,8 +187,7 @@ pub fn write_pong_withheld(
 
 /// Writes the ping of a holder that has returned. It is that of an observer, with one more field.
 pub fn write_return(names: &Names, reply_to: ReplyTo) -> Vec<u8> {
-    let mut ping =
-        write_ping(names, &Ping { reply_to, asker: Asker::Observer, audience: Audience::All });
+    let mut ping = write_ping(names, &Ping::new(reply_to, Asker::Observer, Audience::All));
     ping.pop();
     [&ping, RETURNED].concat()
 }

@@ -189,10 +189,7 @@ impl<'a> Book<'a> {
                 begun.until(Some(if self.case.hasty { Time::from_millis(1) } else { Time::MAX }));
         }
         if self.case.expects_line {
-            begun = match self.case.timeouts {
-                0 => begun.expecting_line(),
-                _ => begun.expecting_long_line(),
-            };
+            begun = begun.expecting_line();
         }
         if self.case.expects_turn {
             begun = begun.expecting_turn();
@@ -416,7 +413,7 @@ impl<'a> Book<'a> {
         if who == self.case.foreign_number() {
             let asker = portalock::protocol::Asker::Foreign;
             let audience = Audience::All;
-            return Input::Ping(Ping { reply_to: ReplyTo::Token(token), asker, audience });
+            return Input::Ping(Ping::new(ReplyTo::Token(token), asker, audience));
         }
         let plan = self.case.plan(who);
         let asker = portalock::protocol::Asker::Member {
@@ -426,7 +423,7 @@ impl<'a> Book<'a> {
             ticket: None,
         };
         let audience = if message.n == 1 { Audience::Writers } else { Audience::All };
-        Input::Ping(Ping { reply_to: ReplyTo::Token(token), asker, audience })
+        Input::Ping(Ping::new(ReplyTo::Token(token), asker, audience))
     }
 
     fn id_of(&self, who: u8) -> HolderId {

@@ -100,16 +100,12 @@ fn random_input(own: &Contender, dice: &mut Dice, now: &mut Time) -> Input {
                 1 => Asker::Observer,
                 _ => Asker::Foreign,
             };
-            Input::Ping(Ping { reply_to: ReplyTo::Token(7), asker, audience: Audience::All })
+            Input::Ping(Ping::new(ReplyTo::Token(7), asker, Audience::All))
         }
         2 | 3 => {
             let asker =
                 Asker::Member { id: own.id(), wants: own.wants(), shared_id: None, ticket: None };
-            Input::Ping(Ping {
-                reply_to: ReplyTo::Token(own.reply_to(number)),
-                asker,
-                audience: Audience::All,
-            })
+            Input::Ping(Ping::new(ReplyTo::Token(own.reply_to(number)), asker, Audience::All))
         }
         4 | 5 => {
             let record = Record {

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::thread;
+use std::time::Duration;
 
 use portalock::{Client, Lock, LockOptions, Mode, Status, Wait};
 
@@ -97,6 +98,20 @@ fn a_free_lock_is_not_locked_while_the_server_owes_its_token() {
     let server = Server::start();
     let client = client(&stalling_at(&server, b"job-fence"));
     assert_eq!(try_at_stall(&client, Mode::Exclusive), Err(Status::Unresponsive));
+}
+
+#[test]
+fn an_acquire_that_ends_before_the_members_have_had_their_time_is_not_refused() {
+    let server = Server::start();
+    let mut connection = server.connection();
+    let mut member = connection.as_pubsub();
+    member.subscribe("job").unwrap();
+    for (seconds, timeout, expected) in [(12, 200, Status::Timeout), (1, 3_000, Status::Locked)] {
+        let mut options = LockOptions::new();
+        options.fail_when_locked(true).unavailable_timeout(Duration::from_secs(seconds)).unwrap();
+        let lock = client(&server.url()).lock("job", options).unwrap();
+        assert_eq!(lock.acquire(wait(timeout)).unwrap_err().status(), expected);
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::driver::{Driver, Progress};
 use crate::host::{Actor, Doing};
 use crate::judge::Begun;
 use crate::net::Plug;
-use crate::setup::{WAKE, is_about_time};
+use crate::setup::{Role, WAKE, is_about_time};
 use crate::world::World;
 
 /// The most unused connections of a process.
@@ -44,8 +44,11 @@ impl World {
     }
 
     fn rest(&mut self, actor: usize) {
-        let (least, most) = self.setup.actors[actor].think;
-        let until = self.now.max(self.setup.actors[actor].starts) + self.dice.between(least, most);
+        let Role { think: (least, most), starts, pace, .. } = self.setup.actors[actor];
+        let until = match pace {
+            Some(pace) => pace.next(starts, self.now),
+            None => self.now.max(starts) + self.dice.between(least, most),
+        };
         self.actors[actor].doing = Doing::Idle(until);
         self.act_at(actor, until);
     }
@@ -115,9 +118,13 @@ impl World {
         self.trace(|| format!("actor {actor} wants lock {} {mode:?} {wait:?}", role.lock));
         let begun_ms = self.day_time(actor) / MS;
         self.judge.begun(actor, Begun { lock: role.lock, mode, begun_ms, at: self.now });
-        if role.cancels > 0 && self.dice.one_in(role.cancels) {
-            let life = self.hosts[role.host].life;
-            let at = self.now + self.dice.skewed(0, SECOND);
+        let cancel_after = match role.pace {
+            Some(pace) => pace.cancel_after,
+            None => (role.cancels > 0 && self.dice.one_in(role.cancels))
+                .then(|| self.dice.skewed(0, SECOND)),
+        };
+        if let Some(span) = cancel_after {
+            let (life, at) = (self.hosts[role.host].life, self.now + span);
             self.agenda.put(at, Event::Cancel { host: role.host, life, actor, serial });
         }
         self.act(actor);

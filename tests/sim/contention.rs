@@ -17,6 +17,12 @@ pub struct ContentionMemory {
 }
 
 impl World {
+    pub fn remembering_contention(mut self) -> Self {
+        let of_hosts = self.hosts.iter().map(|_| BusyLocks::default()).collect();
+        self.contention = Some(ContentionMemory { of_hosts, failed_at: 0 });
+        self
+    }
+
     fn busy_locks(&self, actor: usize) -> Option<&BusyLocks> {
         Some(&self.contention.as_ref()?.of_hosts[self.setup.actors[actor].host])
     }
@@ -39,9 +45,7 @@ impl World {
         let last_rival =
             std::mem::replace(&mut memory.failed_at, self.now).max(self.judge.freed_at);
         let is_alone = self.judge.holds.is_empty() && self.judge.waits.len() == 1;
-        if status == Status::Timeout {
-            memory.of_hosts[self.setup.actors[actor].host].note_timeout("", span(self.now));
-        } else if is_alone && last_rival < self.judge.waits[&actor].begun.at {
+        if status == Status::Locked && is_alone && last_rival < self.judge.waits[&actor].begun.at {
             self.judge.violates(format!("actor {actor} is refused a free lock"));
         }
     }
@@ -60,6 +64,7 @@ fn role(wait: Wait, section: Moment, think: Moment) -> Role {
         health_every: 60 * SECOND,
         fencing: false,
         cancels: 0,
+        pace: None,
     }
 }
 
@@ -85,10 +90,7 @@ fn run(seed: u64, hosts: usize, roles: Vec<Role>, change: impl FnOnce(&mut Setup
         ..Setup::draw(&mut dice)
     };
     change(&mut setup);
-    let mut world = World::new(setup, dice);
-    let of_hosts = (0..hosts).map(|_| BusyLocks::default()).collect();
-    world.contention = Some(ContentionMemory { of_hosts, failed_at: 0 });
-    world.run()
+    World::new(setup, dice).remembering_contention().run()
 }
 
 fn tries_beside_late_releases(seed: u64, mutant: Option<Mutant>) -> Option<String> {
@@ -121,13 +123,4 @@ fn a_refused_try_costs_few_commands_behind_a_writer_and_behind_many_readers() {
         assert_eq!(violation, None);
         assert!(stats.timeouts > 500 && stats.commands <= most * stats.timeouts, "{stats:?}");
     }
-}
-
-#[test]
-fn short_timeouts_under_overload_keep_the_lock_busy() {
-    let roles = vec![role(Wait::For(span(700 * MS)), 20 * MS, 400 * MS); 256];
-    let Outcome { violation, stats, .. } = run(1, 8, roles, |_| ());
-    assert_eq!(violation, None);
-    // A hold and a hand-over take 40 ms, so 250 are possible.
-    assert!(stats.sections >= 200, "{stats:?}");
 }

@@ -29,6 +29,7 @@ pub fn queue(dice: &mut Dice, hosts: &[usize], hold: Moment) -> Setup {
         health_every: 0,
         fencing: false,
         cancels: 0,
+        pace: None,
     };
     Setup {
         hosts: 2,

@@ -38,6 +38,7 @@ fn impatient_line(dice: &mut Dice, faults: &[Fault]) -> Setup {
             health_every: SECOND,
             fencing: false,
             cancels: dice.pick(&[0, 1, 3]),
+            pace: None,
         }
     };
     Setup {

@@ -42,6 +42,8 @@ pub struct Lists {
     pub is_full: bool,
     /// Whether these connections reach another process, which has no members.
     pub has_twin: bool,
+    /// So many of the first connections have a user of their own. Others leave no notes about them.
+    pub other_user: usize,
 }
 
 /// The ids of connections in the reply to `HELLO`.
@@ -470,7 +472,8 @@ impl Node {
         for (conn, client) in self.clients.iter().filter(|(id, client)| which(**id, client)) {
             let name = String::from_utf8_lossy(&client.name);
             let sub = client.channels.len();
-            text += &format!("id={conn} addr=sim:{conn} name={name} flags=P sub={sub}\n");
+            let user = if *conn <= self.lists.other_user { " user=other" } else { "" };
+            text += &format!("id={conn} addr=sim:{conn} name={name} flags=P sub={sub}{user}\n");
         }
         text
     }

@@ -85,6 +85,7 @@ fn one_holder(dice: &mut Dice, timeouts: HoldTimeouts, waiters: u64, end: Moment
         health_every: 0,
         fencing: dice.one_in(3),
         cancels: 0,
+        pace: None,
     };
     let hosts = 1 + waiters as usize;
     let waiter = |host| Role {

@@ -9,6 +9,7 @@ use portalock::simulation::{Machine, Settings};
 use portalock::{LockOptions, Status, Wait};
 
 use crate::agenda::{MS, Moment, SECOND, micros, span};
+use crate::arrivals::Pace;
 use crate::dice::Dice;
 use crate::faults::{ALL_FAULTS, Fault};
 use crate::net::Buffers;
@@ -98,6 +99,8 @@ pub struct Role {
     pub fencing: bool,
     /// One of so many acquires is cancelled. With 0 none is.
     pub cancels: u64,
+    /// Replaces `think` and `cancels`.
+    pub pace: Option<Pace>,
 }
 
 impl Setup {
@@ -172,6 +175,7 @@ impl Setup {
             health_every: SECOND,
             fencing: false,
             cancels: 0,
+            pace: None,
         };
         let faults = dice.pick(&[&[][..], &[Fault::Crash], &[Fault::Kick]]);
         Self {
@@ -308,6 +312,7 @@ impl Role {
             health_every: dice.pick(&[0, 100 * MS, 300 * MS, SECOND, 3 * SECOND]),
             fencing: dice.one_in(3),
             cancels: dice.pick(&[0, 0, 3]),
+            pace: None,
         }
     }
 }

@@ -73,6 +73,7 @@ fn keeper(host: usize, lock: usize, starts: Moment) -> Role {
         health_every: 0,
         fencing: false,
         cancels: 0,
+        pace: None,
     }
 }
 
@@ -167,6 +168,7 @@ fn worker(dice: &mut Dice, host: usize, lock: usize) -> Role {
         think: (0, dice.pick(&[0, 0, 200 * MS])),
         fencing: dice.one_in(4),
         cancels: dice.pick(&[0, 0, 3]),
+        pace: None,
         ..keeper(host, lock, 0)
     }
 }

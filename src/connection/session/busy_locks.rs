@@ -19,8 +19,6 @@ const REMEMBERED: u64 = 16;
 pub struct Contention<T = bool> {
     /// One has found a line.
     pub line: T,
-    /// One has timed out.
-    pub timeout: T,
     /// One that did not wait has found several members.
     pub crowd: T,
 }
@@ -41,11 +39,6 @@ impl BusyLocks {
             }
             _ => {}
         }
-    }
-
-    /// Notes that an acquire has timed out.
-    pub fn note_timeout(&self, channel: &str, now: Duration) {
-        self.mark(channel, |place| &place.timeout, Some(now));
     }
 
     /// Sets a mark, or removes it without a time.
@@ -69,11 +62,7 @@ impl BusyLocks {
             let mark = mark.load(Ordering::Relaxed);
             mark & !TIME == hash && ticks(clock()).wrapping_sub(mark & TIME) < REMEMBERED
         };
-        Contention {
-            line: counts(&place.line),
-            timeout: counts(&place.timeout),
-            crowd: counts(&place.crowd),
-        }
+        Contention { line: counts(&place.line), crowd: counts(&place.crowd) }
     }
 
     fn find(&self, channel: &str) -> (&Contention<AtomicU64>, u64) {

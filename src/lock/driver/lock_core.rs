@@ -14,7 +14,7 @@ use super::holder_info;
 use super::process_holds::ProcessHold;
 use super::tally::Tally;
 use super::wait_reason::WaitReason;
-use crate::base::error::{Error, Status};
+use crate::base::error::Error;
 use crate::base::first_time::warn_once;
 use crate::base::mutex::lock;
 use crate::connection::session::{
@@ -277,12 +277,7 @@ impl LockCore {
         match notice {
             Notice::Trouble(error) => handle.report(EventKind::Trouble(error)),
             Notice::Reaped(whom) => handle.report(EventKind::Reaped(whom.map(|id| id.to_string()))),
-            Notice::Failed(error, _) => {
-                if error.status() == Status::Timeout {
-                    self.pool.busy_locks.note_timeout(self.names.channel(), uptime());
-                }
-                handle.acquired(Err(error));
-            }
+            Notice::Failed(error, _) => handle.acquired(Err(error)),
             Notice::Granted { .. } => {
                 let list = |on: &Arc<Connection>| {
                     ProcessHold::new(self.names.channel(), handle.latest_hold(), on.address())

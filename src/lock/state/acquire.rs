@@ -487,8 +487,7 @@ impl<C: Clone> Acquire<C> {
             && cx.member.removals.may_have_blocked
             && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
         {
-            let unclear = orphan_error(&cx.settings.subject());
-            return self.policy.postpone(unclear, cx.now + AFTER_ORPHAN);
+            return self.policy.postpone(orphan_error(), cx.now + AFTER_ORPHAN);
         }
         let deferred = self.pause_ends(cx.now).filter(|_| error.status() == Status::Server);
         let next = match deferred.and_then(|until| self.policy.defer(&error, until, cx.now)) {

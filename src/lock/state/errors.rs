@@ -41,7 +41,7 @@ pub(crate) fn pause_hint(may_be_fixed: bool) -> &'static str {
     if may_be_fixed { HINT } else { "" }
 }
 
-pub(super) fn orphan_error(subject: &str) -> Error {
+pub(super) fn orphan_error() -> Error {
     let why = "a reservation from an earlier attempt was not removed in time";
-    Error::new(Status::Server, format!("it is unclear whether {subject} is held: {why}"))
+    Error::new(Status::Server, format!("it is unclear whether the lock is held: {why}"))
 }

@@ -38,7 +38,6 @@ pub(super) enum Purpose {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Expected {
     pub(super) line: bool,
-    pub(super) timed_out: bool,
     pub(super) crowd: bool,
     /// Whether foreign members take turns.
     pub(super) turn: bool,
@@ -100,11 +99,7 @@ impl Join {
 
 impl Expected {
     fn prepare(self, contender: Contender) -> Contender {
-        let contender = match (self.line, self.timed_out) {
-            (false, _) => contender,
-            (true, false) => contender.expecting_line(),
-            (true, true) => contender.expecting_long_line(),
-        };
+        let contender = if self.line { contender.expecting_line() } else { contender };
         let contender = if self.crowd { contender.expecting_crowd() } else { contender };
         if self.turn { contender.expecting_turn() } else { contender }
     }

@@ -190,9 +190,8 @@ impl<C: Clone> Machine<C> {
     }
 
     /// Tells the next acquire what other lock objects of the client have just met.
-    pub fn expect(&mut self, Contention { line, timeout, crowd }: Contention) {
+    pub fn expect(&mut self, Contention { line, crowd }: Contention) {
         self.expected.line |= line;
-        self.expected.timed_out |= timeout;
         // Only a member learns of a new master's pause, and of the end of a period.
         self.expected.crowd = crowd && !self.settings.reconnects() && !self.settings.has_periods;
     }
@@ -218,7 +217,6 @@ impl<C: Clone> Machine<C> {
         let policy = RetryPolicy::new(wait, timing.non_blocking, patience, step, now);
         self.expected.turn = self.turn.is_some_and(|(end, _)| now < end + TURNS_REMEMBERED);
         let mut acquire = Box::new(Acquire::new(mode, policy, arrival, self.expected));
-        self.expected.timed_out = false;
         if let Some((end, is_due)) = &mut self.turn
             && take(is_due)
             && acquire.policy.outlasts(*end)
@@ -599,7 +597,6 @@ impl<C: Clone> Machine<C> {
         // An acquire that gives up at once has not waited.
         let waited = self.acquiring().and_then(|acquire| acquire.waited(now));
         let waited = waited.filter(|_| error.status() != Status::Locked);
-        self.expected.timed_out = error.status() == Status::Timeout;
         self.state = State::Idle;
         self.outbox.notices.push_back(Notice::Failed(error, waited));
     }

@@ -258,8 +258,8 @@ impl RetryPolicy {
         now: Instant,
     ) -> Error {
         let waited = self.elapsed(now).as_millis();
-        // A semaphore puts its own name before the message.
-        let subject = settings.semaphore.is_none().then(|| settings.subject());
+        let name = settings.names.channel();
+        let subject = (!settings.is_of_semaphore).then(|| format!("lock {name:?}"));
         if queued {
             let subject = subject.as_deref().unwrap_or("one");
             return Error::new(Status::Locked, format!("{holder} holds {subject}"));
@@ -268,7 +268,9 @@ impl RetryPolicy {
             let text = format!("the server has not answered for {waited} ms: {silence}");
             return Error::new(Status::Unresponsive, text);
         }
-        let status = if self.non_blocking { Status::Locked } else { Status::Timeout };
+        // Members count as holders only after they have had their time to answer. Before that, the lock may be free.
+        let is_refused = self.non_blocking && self.elapsed(now) >= settings.timing.unavailable;
+        let status = if is_refused { Status::Locked } else { Status::Timeout };
         let who = match ahead {
             Err(why) => why,
             Ok(0) => format!("{holder} holds it, and no other waiter is ahead"),

@@ -46,8 +46,8 @@ pub struct Settings {
     pub(super) lingers: bool,
     /// Whether it is the gate of a semaphore, whose recipe acts on a scan.
     pub(super) is_gate: bool,
-    /// The name of the semaphore that it is a part of.
-    pub(super) semaphore: Option<Arc<str>>,
+    /// Whether it is a part of a semaphore, which puts its own name into messages.
+    pub(super) is_of_semaphore: bool,
     pub(super) tokens: Option<Tokens>,
     pub(super) usage: Usage,
 }
@@ -78,7 +78,7 @@ impl Settings {
             has_periods: options.has_periods(),
             lingers: options.linger,
             is_gate: options.is_gate,
-            semaphore: options.semaphore.clone(),
+            is_of_semaphore: options.semaphore.is_some(),
             tokens: options
                 .fencing_clock
                 .then_some(timed)
@@ -90,14 +90,6 @@ impl Settings {
     /// What the ids of its members announce. A waiter at the gate of a semaphore may be the next holder of a permit.
     pub(super) fn announced(&self) -> (HoldTimeouts, Usage) {
         (self.timeouts, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
-    }
-
-    /// What the program has asked for, for a message.
-    pub(super) fn subject(&self) -> String {
-        match &self.semaphore {
-            Some(name) => format!("a permit of {name:?}"),
-            None => format!("lock {:?}", self.names.channel()),
-        }
     }
 
     pub(super) fn reconnects(&self) -> bool {

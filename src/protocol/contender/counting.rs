@@ -1,7 +1,6 @@
 //! The counts by which a waiter notices a member that has gone without a `left` event (rule 6).
 
 use super::io::Output;
-use super::readers::Readers;
 use super::stage::{Stage, Waiting};
 use super::state::Contender;
 use crate::protocol::Time;
@@ -46,16 +45,16 @@ impl Contender {
     /// ones count less often. One that scans does not, because its counts drive the scan.
     pub(super) fn first_waiters_gap(&self, waiting: &Waiting) -> Time {
         let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
-        let ahead = if self.is_scanning() { 0 } else { self.readers.likely_ahead() };
+        let ahead = if self.is_scanning() { 0 } else { waiting.readers_ahead.unwrap_or(0) };
         let least = self.timing.count_every.saturating_mul(ahead.saturating_add(1));
         part.max(least).min(self.timing.check_interval)
     }
 
-    /// Tells a reader how many other readers the server has counted. Call this before the input with the same count.
+    /// Tells a reader how many other readers wait. That steers only timers.
     pub fn note_other_readers(&mut self, others: u32) {
-        match self.stage {
-            Stage::Joining { .. } => self.readers = Readers::at_join(others),
-            _ => self.readers.note(others),
+        if let Some(waiting) = self.waiting_mut() {
+            waiting.other_readers = others;
+            waiting.readers_ahead = Some(waiting.readers_ahead.unwrap_or(others).min(others));
         }
     }
 

@@ -20,23 +20,20 @@ use crate::protocol::message::{Audience, Call, Called, Cause, Come, Counter, Fro
 const PATIENCE: Time = Time::from_millis(100);
 /// An acquire with a shorter timeout cannot wait until others have passed over silent waiters.
 const HASTY: Time = Time::from_millis(800);
-/// One in so many short acquires that follow a timeout checks for dead members.
-const SAMPLE: u32 = 8;
 /// The least time between two looks, for each waiter in the line.
 const LOOK_EACH: Time = Time::from_millis(20);
 /// The longest time between two looks is 1 to 1.5 times this, and twice that in a long line.
 const LOOK_EVERY: Time = Time::from_secs(1);
 /// A waiter goes without a sign of life for `unavailable` and 1 to 1.5 times this at most. All others in the line may be dead.
-const ASK_EVERY: Time = Time::from_secs(4);
+const ASK_EVERY: Time = Time::from_secs(3);
 /// A line with more waiters is long. They can rely on each other to notice a fault.
 const SHORT: u32 = 32;
-/// In a line with more waiters, short acquires that follow a timeout give up their places early. It has to be well below the
-/// length at which they stay out of the line, because the line then settles at that length.
-const OVERLOADED: u32 = 40;
-/// A line of unknown length counts as long, but not as so long that a waiter gives up.
+/// A line of unknown length counts as long.
 const LEAST_GUESS: u32 = 40;
 /// Each call that passes over waiters goes to twice as many as the one before, up to this number.
 const WIDEST: u32 = 256;
+/// Under overload the lock channel gets up to so many times its seats.
+pub(super) const WIDENING: u32 = 8;
 /// A call searches at least so many tickets below the caller's own.
 const REACH: u64 = 4 << 16;
 
@@ -54,8 +51,9 @@ pub(super) struct Line {
     /// The number of calls without a reply. Only the reply to the latest one counts.
     unanswered: u32,
     called_at: Time,
-    /// The longest time that the server has taken for a reply.
+    /// The longest and the shortest time that the server has taken for a reply.
     slowest: Time,
+    quickest: Time,
     /// The number of waiters in the line, by the latest reply.
     length: u32,
     /// That reply had no true count.
@@ -92,8 +90,6 @@ pub(super) struct Waiter {
 #[derive(Clone, Debug)]
 struct Standing {
     waiter: Waiter,
-    /// Whether its timeout is short, and an acquire of its client has just timed out.
-    expects_overload: bool,
     since: Time,
     /// The number of waiters ahead that the acquire was told. Until then it does not time out.
     told: Option<usize>,
@@ -132,6 +128,7 @@ impl Line {
             unanswered: 0,
             called_at: Time::ZERO,
             slowest: Time::ZERO,
+            quickest: Time::MAX,
             length: 0,
             is_length_guessed: false,
             crowd: 0,
@@ -174,51 +171,29 @@ impl Line {
 
     /// Enters the line.
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
-        // Of short acquires that time out again and again, a few are enough to find dead members.
-        let follows_timeout = self.has_counted() && self.call.seats == 0;
-        let expects_overload = waiter.is_hasty() && follows_timeout;
-        let is_spare = expects_overload && !waiter.jitter.is_multiple_of(SAMPLE);
-        if is_spare && self.is_hopeless(now, waiter) {
-            let ahead = self.length as usize;
-            self.place = Place::OutOfTime { ahead };
-            return out.push_back(Output::Queued { ahead });
-        }
-        let question = if is_spare {
-            Question::Closed { at: now, is_answered: true }
-        } else {
-            Question::Unasked
-        };
         let standing = Standing {
             waiter,
-            expects_overload,
             since: now,
             told: None,
             seated: (0, 0),
             members: 0,
-            question,
+            question: Question::Unasked,
         };
         self.place = Place::Standing(Box::new(standing));
         out.push_back(Output::EnterLine);
         self.call(now, Cause::Entered, out);
     }
 
-    /// Counts the waiters before the other outputs. Finds the first one, too, if fewer than `times` the
+    /// Counts the waiters before the other outputs. Finds the first one, too, if fewer than twice the
     /// seats are taken.
-    pub(super) fn count(&mut self, now: Time, times: u32, out: &mut Outputs) {
-        self.send(now, Call { count: 0, ..self.one_for(self.seats.saturating_mul(times)) }, out);
+    pub(super) fn count(&mut self, now: Time, out: &mut Outputs) {
+        self.send(now, Call { count: 0, ..self.one_for(self.seats.saturating_mul(2)) }, out);
         out.rotate_right(1);
     }
 
     /// Tells whether the latest call was that of [`count`](Self::count).
     fn has_counted(&self) -> bool {
         self.call.count == 0
-    }
-
-    /// Tells whether the counted line is too long for a short timeout, now that a round trip is over.
-    /// Waiters that all time out would only slow down the server, until nobody is served.
-    fn is_hopeless(&self, now: Time, waiter: Waiter) -> bool {
-        let needed = now.saturating_mul(self.length.saturating_mul(2));
-        self.length > 2 * SHORT && waiter.gives_up_at.is_some_and(|end| end < needed)
     }
 
     /// Leaves the line for a seat. Returns the id after which the contender has to join. Then it has to
@@ -252,9 +227,18 @@ impl Line {
 
     /// Ends the acquire's part in the line. It has given up its seat or its place, and a call may have
     /// been meant for it.
-    pub(super) fn exit(&mut self, now: Time, out: &mut Outputs) {
+    ///
+    /// Under overload each waiter is called just before it gives up, and none stays long enough to get the lock or to
+    /// reap. So a seat that `was_wasted` goes to two waiters, until the calls reach those that have more time.
+    pub(super) fn exit(&mut self, now: Time, was_wasted: bool, out: &mut Outputs) {
         let may_be_called = matches!(self.place, Place::OutOfTime { .. }) && self.unanswered > 0;
-        if self.is_seated() || self.is_standing() || may_be_called {
+        if self.is_seated() && self.ticket.is_some() && was_wasted {
+            self.send(
+                now,
+                Call { count: 2, ..self.one_for(self.seats.saturating_mul(WIDENING)) },
+                out,
+            );
+        } else if self.is_seated() || self.is_standing() || may_be_called {
             self.call(now, if self.is_seated() { Cause::Other } else { Cause::GaveUp }, out);
         }
         (self.place, self.awaited) = (Place::Outside, None);
@@ -298,7 +282,9 @@ impl Line {
         if self.unanswered > 0 || !(self.is_standing() || self.is_seated()) {
             return None;
         }
-        self.slowest = self.slowest.max(now.saturating_sub(self.called_at));
+        let took = now.saturating_sub(self.called_at);
+        self.slowest = self.slowest.max(took);
+        self.quickest = self.quickest.min(took);
         if self.is_standing() && front.called.is_some_and(|it| Some(it.last) == self.ticket) {
             out.extend((self.length == 1).then_some(Output::MetLine(false)));
             return None;
@@ -486,15 +472,11 @@ impl Line {
             }
             (Timer::LivenessCheck, Question::Open { since }) => (since, patience),
             (Timer::LivenessCheck, Question::Closed { at, .. }) => (at, seldom),
-            // If many waiters have short timeouts, the first one has always given up when its call
-            // arrives. So they leave first, and follow a call that crosses their leaving.
+            // Under overload the first waiter has always given up when its call arrives, and nobody is served. So each
+            // leaves when a call could no longer lead to a grant in time, and follows a call that crosses its leaving.
             (Timer::OutOfTime, _) => {
                 let end = told.and(waiter.gives_up_at).filter(|end| !end.is_zero())?;
-                // Otherwise each waiter would reach the front just before its timeout, and waste a seat.
-                if self.length > OVERLOADED && self.standing()?.expects_overload {
-                    return Some(end / 2);
-                }
-                return Some(end.saturating_sub(self.slowest.saturating_mul(3).min(end / 8)));
+                return Some(end.saturating_sub(self.quickest.saturating_mul(2).min(end / 8)));
             }
             _ => return None,
         };

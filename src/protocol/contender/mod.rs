@@ -9,7 +9,6 @@ mod io;
 mod line;
 mod lining_up;
 mod order;
-mod readers;
 mod reap_scan;
 mod reaping;
 mod scan_schedule;
@@ -144,7 +143,7 @@ impl Contender {
             Asker::Member { id, wants, shared_id, .. } => {
                 self.note_life(&MemberId::Hex(id), shared_id);
                 self.note_asker(now, id, wants);
-                self.note_scan_of_other(now, wants, ping.audience);
+                self.note_scan_of_other(now, &ping);
                 if wants == Mode::Exclusive {
                     self.line.note_member(id);
                 }
@@ -300,6 +299,11 @@ impl Contender {
     }
 
     fn leave(&mut self, now: Time) {
+        let was_wasted = match &self.stage {
+            _ if self.is_mutant(Mutant::WasteSeats) => false,
+            Stage::Waiting(waiting) => !waiting.has_met_all && waiting.next_notes.is_zero(),
+            stage => matches!(stage, Stage::Joining { .. }),
+        };
         match self.stage {
             Stage::AskingHolder { .. } => {
                 self.outputs.extend(self.holder_query().map(Output::StopAskingHolder));
@@ -321,12 +325,12 @@ impl Contender {
                 self.outputs.push_back(Output::LeaveLine { confirm: true });
             }
             Stage::BackedOff(_) | Stage::DrawingTicket | Stage::InLine => {
-                self.line.exit(now, &mut self.outputs);
+                self.line.exit(now, false, &mut self.outputs);
                 return self.gone();
             }
             Stage::Leaving { .. } | Stage::Gone => return,
         }
-        self.line.exit(now, &mut self.outputs);
+        self.line.exit(now, was_wasted, &mut self.outputs);
         self.forget_call_if(Mutant::ForgetToCall);
     }
 

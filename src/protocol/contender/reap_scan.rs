@@ -32,6 +32,8 @@ pub(super) struct ReapScan {
     /// When the contender asked for the second list.
     pub(super) relisted_at: Time,
     pub(super) trial: Trial,
+    /// How many scans in a row have ended because more members were found.
+    pub(super) restarts: u8,
     /// `None` from the first trial on, which shortens the list.
     pub(super) coverage: Option<Coverage>,
 }
@@ -83,6 +85,7 @@ impl ReapScan {
             overdue: Vec::new(),
             relisted_at: Time::ZERO,
             trial: Trial::Waiting,
+            restarts: 0,
             coverage: Some(Coverage { missing_before: missing, ..Coverage::default() }),
         }
     }
@@ -173,6 +176,6 @@ impl Hash for ReapScan {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.since.is_some(), &self.listed, &self.heard, &self.shared_ids, self.trial)
             .hash(hasher);
-        self.coverage.hash(hasher);
+        (&self.coverage, self.restarts).hash(hasher);
     }
 }

@@ -78,7 +78,7 @@ impl Contender {
         }
     }
 
-    fn reap_scan(&self) -> Option<&ReapScan> {
+    pub(super) fn reap_scan(&self) -> Option<&ReapScan> {
         self.waiting()?.reap_scan.as_deref()
     }
 
@@ -115,13 +115,14 @@ impl Contender {
     }
 
     /// Begins a new scan. A member that was found may have come after the ping from which the running scan counts.
-    /// A scan that has begun to judge other members finishes that first.
+    /// A scan that has begun to judge other members finishes that first. So does the third in a row, because a stream of
+    /// slow newcomers would begin the time of a dead member again and again.
     pub(super) fn on_found(&mut self, now: Time) {
-        if self
-            .reap_scan()
-            .is_some_and(|scan| scan.coverage.is_some() || scan.silent().next().is_none())
-        {
+        let Some(scan) = self.reap_scan() else { return };
+        let restarts = (scan.restarts + 1).min(3);
+        if scan.coverage.is_some() && restarts < 3 || scan.silent().next().is_none() {
             self.begin_scan(now);
+            self.reap_scan_mut().into_iter().for_each(|scan| scan.restarts = restarts);
         }
     }
 

@@ -4,9 +4,10 @@
 //! server. If all acted at once, the load would cost healthy holders their locks. These rules only delay a scan, so
 //! exclusion does not depend on them.
 
+use super::line::WIDENING;
 use super::stage::Waiting;
 use super::state::Contender;
-use crate::protocol::message::{Audience, Mode};
+use crate::protocol::message::{Asker, Audience, Mode, Ping};
 use crate::protocol::mutant::Mutant;
 use crate::protocol::probe::Open;
 use crate::protocol::{Time, announced_in};
@@ -28,27 +29,26 @@ impl Contender {
     pub(super) fn scan_begins_at(&self, waiting: &Waiting, open: &Open) -> Time {
         let late_at = open.at.saturating_add(open.patience);
         let ready_at = match waiting.late_since {
-            _ if !self.is_later_reader() => late_at,
+            _ if !self.is_later_reader(waiting) => late_at,
             since => self.turn_among_readers(waiting, since.unwrap_or(late_at)),
         };
         ready_at.max(self.turn_in_queue(waiting))
     }
 
-    /// The first waiter scans for all. Each later waiter scans only if the scans before it have not helped. But one near
-    /// the front does not wait for a turn that comes after its timeout: the waiters ahead may be about to give up, too.
+    /// The first waiter scans for all. Each later waiter scans only if the scans before it have not helped. But one with
+    /// a seat does not wait for a turn that may come after its end: the waiters ahead may be about to give up, too.
     fn turn_in_queue(&self, waiting: &Waiting) -> Time {
         let ahead = self.place() - 1;
-        let turn =
-            waiting.asked_since.saturating_add(self.timing.unavailable.saturating_mul(ahead));
-        let hurries = ahead <= self.timing.channel_waiters
-            && self.gives_up_at.is_some_and(|at| at < turn)
+        let delay = self.timing.unavailable.saturating_mul(ahead);
+        let hurries = ahead / WIDENING < self.timing.seats()
+            && self.expected_time(waiting) < delay
             && !self.is_mutant(Mutant::ScanOnlyInTurn);
-        if hurries { Time::ZERO } else { turn }
+        if hurries { Time::ZERO } else { waiting.asked_since.saturating_add(delay) }
     }
 
-    fn is_later_reader(&self) -> bool {
+    fn is_later_reader(&self, waiting: &Waiting) -> bool {
         self.asks_only_writers()
-            && self.readers.most_ahead() >= PROMPT_READERS
+            && waiting.readers_ahead >= Some(PROMPT_READERS)
             && !self.is_mutant(Mutant::EveryReaderScans)
     }
 
@@ -56,34 +56,43 @@ impl Contender {
     /// many readers as the one before it, and those that hear a scan leave the work to its reader.
     fn turn_among_readers(&self, waiting: &Waiting, late_since: Time) -> Time {
         let unavailable = self.timing.unavailable;
-        let lots = u64::from(self.readers.most_ahead()) * 4;
+        let lots = u64::from(waiting.readers_ahead.unwrap_or(0)) * 4;
         let round_of = |lot: u64| u64::BITS - lot.leading_zeros();
-        // The last round leaves a short acquire half of its time. Even a try has a quarter of `unavailable`.
-        let time = self.time_left(waiting.asked_since).max(unavailable / 4) / 2;
-        let round = (ROUND_PER_READER * self.readers.others())
+        // The last round leaves the acquire half of its time. Even a try has a quarter of `unavailable`.
+        let time = self.expected_time(waiting).max(unavailable / 4) / 2;
+        let round = (ROUND_PER_READER * waiting.other_readers)
             .min(time / round_of(lots))
             .max(self.round_trip)
             .min(unavailable / 4);
         let delay = round.saturating_mul(round_of((lots * u64::from(waiting.lot)) >> 16));
         // The user of the reader that scans may lack `CLIENT KILL`. So about one more reader scans after each pause.
-        let pause = unavailable.saturating_mul(2);
-        let limit = part_of(pause.saturating_mul(self.readers.others()), waiting.lot);
+        let pause = unavailable.saturating_add(unavailable / 2);
+        let limit = part_of(pause.saturating_mul(waiting.other_readers), waiting.lot);
         let quiet_at = waiting.scan_heard_at.map_or(Time::ZERO, |at| at.saturating_add(pause));
         quiet_at.clamp(late_since, late_since.saturating_add(limit)).saturating_add(delay)
     }
 
-    /// Records the ping of another member. A reader asks all members when it scans.
-    pub(super) fn note_scan_of_other(&mut self, now: Time, wants: Mode, audience: Audience) {
-        if let (Some(waiting), Mode::Shared, Audience::All) = (self.waiting_mut(), wants, audience)
-        {
-            waiting.scan_heard_at = Some(now);
+    /// Records the ping of another reader's scan. A reader that could finish a scan relies only on one that can too. That
+    /// has to be an earlier reader, or a stream of acquires that are cancelled would keep it waiting.
+    pub(super) fn note_scan_of_other(&mut self, now: Time, ping: &Ping) {
+        let Asker::Member { id, wants: Mode::Shared, .. } = ping.asker else { return };
+        let is_reliable = !ping.is_brief && id < self.id || self.is_mutant(Mutant::RelyOnAnyScan);
+        if ping.audience == Audience::All && (is_reliable || self.is_brief(now)) {
+            self.waiting_mut().into_iter().for_each(|waiting| waiting.scan_heard_at = Some(now));
         }
+    }
+
+    /// Tells whether the acquire ends before its reap scan can, or before one that begins now.
+    pub fn is_brief(&self, now: Time) -> bool {
+        let since = self.reap_scan().and_then(|scan| scan.since).unwrap_or(now);
+        self.time_left(since).is_some_and(|left| left < self.time_to_reap())
     }
 
     /// Tells whether the contender scans, or leaves that to other readers.
     pub fn suspects_silence(&self) -> bool {
-        let is_late = self.waiting().is_some_and(|waiting| waiting.late_since.is_some());
-        self.is_scanning() || is_late && self.is_later_reader()
+        let defers =
+            |waiting: &Waiting| waiting.late_since.is_some() && self.is_later_reader(waiting);
+        self.is_scanning() || self.waiting().is_some_and(defers)
     }
 
     /// Returns the time from which the waiter may fetch a full list to find a silent member. Waiters of different
@@ -103,24 +112,31 @@ impl Contender {
         waiting.asked_since.saturating_add(delay.mul_f64(most.div_duration_f64(MOST_LIST_DELAY)))
     }
 
-    /// Estimates how much more time the acquire has than it needs to pass a silent member. Only the list tells the time of
-    /// that member, so the own time stands in for it.
+    /// Estimates how much more time the acquire has than it needs to pass a silent member.
     fn time_to_spare(&self, now: Time) -> Time {
-        let reap = announced_in(self.id.0).unwrap_or_default().max(self.timing.unavailable);
+        let reap = self.time_to_reap();
         match self.time_left(now) {
             // The program may have a deadline of its own, such as that of a Go context. Only a long session timeout or a
             // long wait shows that it is patient.
-            Time::MAX => reap.max(now).saturating_sub(USUAL_TIMEOUT),
-            left => left.saturating_sub(reap.saturating_mul(2)),
+            None => reap.max(now).saturating_sub(USUAL_TIMEOUT),
+            Some(left) => left.saturating_sub(reap.saturating_mul(2)),
         }
     }
 
-    fn time_left(&self, now: Time) -> Time {
-        match self.gives_up_at {
-            _ if self.timing.non_blocking => Time::ZERO,
-            Some(end) => end.saturating_sub(now),
-            None => Time::MAX,
-        }
+    /// Only the list tells how long a silent member has for its answer, so the own time stands in for that.
+    fn time_to_reap(&self) -> Time {
+        announced_in(self.id.0).unwrap_or_default().max(self.timing.unavailable)
+    }
+
+    /// Returns how long the acquire can count on from its unanswered ping. Without a timeout it may be cancelled, so it
+    /// counts on as much time as it has had.
+    fn expected_time(&self, waiting: &Waiting) -> Time {
+        self.time_left(waiting.asked_since).unwrap_or(waiting.asked_since)
+    }
+
+    fn time_left(&self, now: Time) -> Option<Time> {
+        let end = if self.timing.non_blocking { Time::ZERO } else { self.gives_up_at? };
+        Some(end.saturating_sub(now))
     }
 }
 

@@ -63,6 +63,9 @@ pub(super) struct Waiting {
     pub(super) late_since: Option<Time>,
     /// When another reader last pinged for its reap scan.
     pub(super) scan_heard_at: Option<Time>,
+    /// For a reader: how many other readers wait, and the lowest such count. No more than that have come before it.
+    pub(super) other_readers: u32,
+    pub(super) readers_ahead: Option<u32>,
     /// A random number below 65,536, which keeps waiters from acting at the same moment.
     pub(super) lot: u32,
     /// The number of repeated pings since `asked_since`.
@@ -98,6 +101,8 @@ impl Waiting {
             asked_since: now,
             late_since: None,
             scan_heard_at: None,
+            other_readers: 0,
+            readers_ahead: None,
             lot,
             repeats: 0,
             has_met_all: false,

@@ -5,7 +5,6 @@ use std::hash::{Hash, Hasher};
 
 use super::io::{Output, Phase, Timing};
 use super::line::Line;
-use super::readers::Readers;
 use super::stage::{Absence, Stage, Waiting};
 use crate::protocol::Time;
 use crate::protocol::id::{HolderId, MemberId, SharedConnectionId};
@@ -23,7 +22,6 @@ pub struct Contender {
     pub(super) timing: Timing,
     pub(super) stage: Stage,
     pub(super) roster: Roster,
-    pub(super) readers: Readers,
     /// The number of the latest ping. Right after a join it is the number of the next one.
     pub(super) number: u32,
     /// The earlier pings whose response channels are still subscribed.
@@ -74,7 +72,6 @@ impl Contender {
             timing,
             stage: Stage::Joining { heard_ping: false },
             roster: Roster::new(),
-            readers: Readers::default(),
             number: 0,
             kept_pings: Vec::new(),
             precision: Precision::Plain,
@@ -103,17 +100,6 @@ impl Contender {
         if self.wants == Mode::Exclusive && !self.timing.non_blocking {
             self.stage = Stage::DrawingTicket;
             self.outputs = VecDeque::from([Output::DrawTicket]);
-        }
-        self
-    }
-
-    /// Like [`expecting_line`](Self::expecting_line), but the acquire stays out of a line that is far
-    /// too long for its timeout. Use this if an acquire of the lock has just timed out.
-    #[must_use]
-    pub fn expecting_long_line(mut self) -> Self {
-        self = self.expecting_line();
-        if matches!(self.stage, Stage::DrawingTicket) {
-            self.line.count(Time::ZERO, 0, &mut self.outputs);
         }
         self
     }
@@ -183,7 +169,7 @@ impl Contender {
     pub fn joins_at(&mut self, now: Time) {
         self.begun_at = now;
         if self.ticket().is_some() {
-            self.line.count(now, 2, &mut self.outputs);
+            self.line.count(now, &mut self.outputs);
         }
     }
 

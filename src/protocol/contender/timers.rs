@@ -61,7 +61,8 @@ impl Contender {
             (Probe::Open(open), Timer::Recheck) => self.due_hurry(waiting, open),
             (Probe::Open(open), Timer::ReapScan) => self.due_reap_scan(waiting, open),
             (Probe::Open(open), Timer::Count) if !self.counting && open.expected.is_some() => {
-                let gap = self.timing.count_every.saturating_mul(self.place());
+                let place = if self.is_scanning() { 1 } else { self.place() };
+                let gap = self.timing.count_every.saturating_mul(place);
                 // A stalled holder must not make all its standbys count faster at once.
                 let gap = gap.max(self.first_waiters_gap(waiting));
                 Some(waiting.counted_at.max(open.at).saturating_add(gap))

@@ -95,7 +95,7 @@ fn a_written_ping_reads_back_unchanged() {
     });
     for asker in [wants[0], wants[1], Asker::Observer, Asker::Foreign] {
         for reply_to in [ReplyTo::Token(9), ReplyTo::Name("elsewhere".into())] {
-            let ping = Ping { reply_to, asker, audience: Audience::All };
+            let ping = Ping::new(reply_to, asker, Audience::All);
             assert_eq!(read_ping(&names, &write_ping(&names, &ping)), Some(ping));
         }
     }
@@ -155,10 +155,7 @@ fn foreign_members_read_the_right_mode_in_a_pong() {
 fn reads_the_pings_of_portalocker() {
     let ping = format!(r#"{{"message": "ping", "response_channel": "jobs-{HEX}"}}"#);
     let read = read_ping(&names(), ping.as_bytes()).unwrap();
-    assert_eq!(
-        read,
-        Ping { reply_to: ReplyTo::Token(ID.0), asker: Asker::Foreign, audience: Audience::All }
-    );
+    assert_eq!(read, Ping::new(ReplyTo::Token(ID.0), Asker::Foreign, Audience::All));
     let other = read_ping(&names(), br#"{"response_channel": "x"}"#).unwrap();
     assert_eq!(other.reply_to, ReplyTo::Name("x".into()));
 }
@@ -339,8 +336,7 @@ fn every_reader_survives_garbage() {
 fn a_truncated_message_is_not_a_message() {
     let names = names();
     let asker = Asker::Member { id: ID, wants: Mode::Shared, shared_id: None, ticket: None };
-    let ping =
-        write_ping(&names, &Ping { reply_to: ReplyTo::Token(9), asker, audience: Audience::All });
+    let ping = write_ping(&names, &Ping::new(ReplyTo::Token(9), asker, Audience::All));
     (0..ping.len()).for_each(|end| assert_eq!(read_ping(&names, &ping[..end]), None));
     let event = write_event(Event::Left(ID));
     (0..event.len()).for_each(|end| assert_eq!(read_event(&event[..end]), None));
@@ -402,7 +398,7 @@ fn the_ticket_and_the_place_read_back_unchanged() {
     let names = names();
     for ticket in TICKETS {
         let asker = Asker::Member { id: ID, wants: Mode::Exclusive, shared_id: None, ticket };
-        let ping = Ping { reply_to: ReplyTo::Token(9), asker, audience: Audience::All };
+        let ping = Ping::new(ReplyTo::Token(9), asker, Audience::All);
         assert_eq!(read_ping(&names, &write_ping(&names, &ping)), Some(ping));
         let (sender, holder_info) = ((ID, Mode::Exclusive, None, ticket), HolderInfo::default());
         let answer = Answer { state: State::Waiting, holds: None, elected: Some(false) };
@@ -421,7 +417,7 @@ fn an_invalid_ticket_is_ignored() {
         [json!("7"), json!(-1), json!(1.5), json!(1e30), json!(null), json!([7]), json!({})]
     {
         let asker = Asker::Member { id: ID, wants: Mode::Shared, shared_id: None, ticket: None };
-        let ping = Ping { reply_to: ReplyTo::Token(9), asker, audience: Audience::All };
+        let ping = Ping::new(ReplyTo::Token(9), asker, Audience::All);
         let written = with(write_ping(&names, &ping), json!({"ticket": ticket}));
         assert_eq!(read_ping(&names, written.as_bytes()), Some(ping));
         let read = read_pong(altered(json!({"ticket": ticket, "place": 7})).as_bytes(), 0);
@@ -441,12 +437,11 @@ fn only_queue_readers_can_ask_the_writers_alone() {
         (Asker::Observer, Audience::All),
         (Asker::Foreign, Audience::All),
     ] {
-        let asks = Ping { reply_to: ReplyTo::Token(9), asker, audience: Audience::Writers };
+        let asks = Ping::new(ReplyTo::Token(9), asker, Audience::Writers);
         let read = read_ping(&names, &write_ping(&names, &asks)).unwrap();
         assert_eq!((read.asker, read.audience), (asker, wanted));
     }
-    let all =
-        Ping { reply_to: ReplyTo::Token(9), asker: member(Mode::Shared), audience: Audience::All };
+    let all = Ping::new(ReplyTo::Token(9), member(Mode::Shared), Audience::All);
     for answer in [json!("readers"), json!(""), json!(true), json!(["writers"]), json!(null)] {
         let written = with(write_ping(&names, &all), json!({"answer": answer}));
         assert_eq!(read_ping(&names, written.as_bytes()), Some(all.clone()), "{answer}");

@@ -1,5 +1,5 @@
 //! Asks the holders of all slots for a sign of life, for the whole queue. A client does that with its own slots in hand,
-//! or while it waits for a silent member of the gate.
+//! or while it waits in the queue.
 //!
 //! It waits at each used slot until the holder answers. At a silent one that begins a reap scan, whose note on the server lets a
 //! later check end the holder.
@@ -37,7 +37,9 @@ impl HolderCheck {
         now: Instant,
     ) -> Self {
         // A holder without a session timeout gets no note, so one check has to outlast its `unavailable_timeout`.
-        let time = limit.bounded(now + config.patience() * 3).saturating_duration_since(now) / 2;
+        let time = limit.bounded(now + config.patience() * 3).saturating_duration_since(now);
+        // With a permit in hand, the check delays the grant.
+        let time = if own.is_empty() { time } else { time / 2 };
         let mut counting = Counting::new(part, Scope { slots: true, ..Scope::default() });
         counting.is_of_crowd = true;
         Self {

@@ -171,9 +171,10 @@ impl Queue {
             },
             (Step::Checking(check), _) => {
                 let has_offer = self.offers.takes_offers() && self.offers.offer().is_some();
-                let is_over = holds_gate || has_offer || check.advance(config, parts);
+                let is_done = !holds_gate && !has_offer && check.advance(config, parts);
+                self.offers.has_to_check &= !is_done;
                 let connection = check.connection;
-                (is_over || self.follow(config, parts)?.is_some())
+                (holds_gate || has_offer || is_done || self.follow(config, parts)?.is_some())
                     .then(|| self.end_check(connection, config, parts))
             }
             (Step::Offered(trial), _) => trial.advance(config, parts, limit)?.map(|outcome| {
@@ -235,18 +236,22 @@ impl Queue {
         Ok(draws_now.then_some(Step::Waiting))
     }
 
-    /// Begins a check of the slots during a lasting silence at the gate. A dead host often has members at both. With the notes
-    /// of the check, their times to be reaped run side by side, and not one after the other.
+    /// Begins a check of the slots if the server has ordered one, or during a lasting silence at the gate. A dead host often has
+    /// members at both. With the notes of the check, their times to be reaped run side by side, and not one after the other.
     fn check_slots(
         &mut self,
         config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Option<HolderCheck> {
-        let since = parts.progress(self.gate()).scans_since?;
-        // A check can end before it has left its notes. So it is repeated, ever less often.
-        let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
-        if config.is_try(limit) || !parts.is_due(since + (latest * 4).max(config.patience() / 2)) {
+        let silent_since = parts.progress(self.gate()).scans_since;
+        let is_due = self.offers.has_to_check
+            || silent_since.is_some_and(|since| {
+                // A check can end before it has left its notes. So it is repeated, ever less often.
+                let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
+                parts.is_due(since + (latest * 4).max(config.patience() / 2))
+            });
+        if config.is_try(limit) || !is_due {
             return None;
         }
         self.checked_at = Some(parts.now());

@@ -12,7 +12,7 @@ pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> O
             host.send(channel, ping);
             &[channel]
         }
-        [b"0", channel, readers, writers, ping, response] if WRITERS_PING.is(script) => {
+        [b"0", channel, readers, writers, ping, response, waiting] if WRITERS_PING.is(script) => {
             let in_queue = host.subscribers(readers) + host.subscribers(writers);
             let to: &[&[u8]] = if host.subscribers(channel) == in_queue {
                 &[writers, response]
@@ -22,7 +22,7 @@ pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> O
                 &[]
             };
             to.iter().for_each(|channel| host.send(channel, ping));
-            &[channel, readers]
+            &[channel, readers, waiting]
         }
         _ => return None,
     };

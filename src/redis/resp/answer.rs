@@ -233,8 +233,6 @@ pub(crate) enum Answer {
         writers: u64,
         /// Waiters in the line.
         line: u64,
-        /// For a reader, an estimate of the other readers.
-        other_readers: u32,
     },
     /// A ticket of the line. `None` if the server refuses to count.
     Ticket(Option<Ticket>),
@@ -247,11 +245,13 @@ pub(crate) enum Answer {
     /// The number of members of the lock channel.
     Counted(u64),
     /// The number of members of the lock channel, without readers other than this one.
-    CountedWriters { members: u64, other_readers: u32 },
+    CountedWriters(u64),
     /// The number of waiters that leave the lock channel to foreign members.
     Turn(u64),
     /// The server has executed ping `number`.
     Pinged(u32, Count),
+    /// The server has executed a reader's ping to the writers. `other_readers` is an estimate of those that wait.
+    PingedWriters { number: u32, count: Count, other_readers: u32 },
     /// The server refused the exact form of ping `number`, with this error.
     ExactRefused(u32, String),
     /// The server has sent ping `number` in its exact form, but its scripts are not atomic.

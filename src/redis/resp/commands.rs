@@ -264,18 +264,19 @@ impl Commands {
         self.count_all(Expect::Turn, &[names.turn()]);
     }
 
-    /// Publishes ping `number` of a reader to the writers and counts them, in one atomic step.
+    /// Publishes ping `number` of a reader to the writers and counts them, in one atomic step. Also counts the readers on `waiting`.
     pub(crate) fn ping_writers(
         &mut self,
         number: u32,
         names: &Names,
         response: Name<'_>,
+        waiting: Name<'_>,
         payload: &[u8],
     ) {
         self.guard();
         let (readers, writers) =
             (names.mode_channel(Mode::Shared), names.mode_channel(Mode::Exclusive));
-        let arguments = words![names.channel(), readers, writers, payload, response];
+        let arguments = words![names.channel(), readers, writers, payload, response, waiting];
         self.eval(Expect::ExactWriters(number), &WRITERS_PING, &[], arguments);
     }
 

@@ -92,9 +92,7 @@ impl Frame {
     /// What the usual replies say.
     pub(crate) fn of_expected(outcome: Outcome) -> Self {
         Self::Answer(match outcome {
-            Outcome::Alone { writers } => {
-                Answer::Joined { members: 1, writers, line: 0, other_readers: 0 }
-            }
+            Outcome::Alone { writers } => Answer::Joined { members: 1, writers, line: 0 },
             Outcome::Free { writers } => Answer::Free { writers },
             Outcome::Left => Answer::Left,
             Outcome::SameRole => Answer::Nothing,

@@ -93,11 +93,12 @@ end
 local messages, is_full, is_blocked, counts, at = {}, false, false, {}, 1
 
 -- Waiters that get slots quickly never meet a silent holder. So now and then the one that is served has to ask all holders.
+local has_ordered
 local function order_check(channel)
-  if math.abs(now - checked) >= CHECK_MS then checked, messages[#messages + 1] = now, {channel, 'check'} end
+  if math.abs(now - checked) >= CHECK_MS then checked, has_ordered, messages[#messages + 1] = now, true, {channel, 'check'} end
 end
 
-for _ = 1, MOST_SKIPPED do
+for turn = 1, MOST_SKIPPED do
   if head > last then break end
   if at > #counts then
     local channels = {}
@@ -110,8 +111,9 @@ for _ = 1, MOST_SKIPPED do
   local channel, ticket = counts[at], counts[at]:sub(-16)
   if counts[at + 1] > 0 then
     is_blocked = head < own and counts[at + 3] == 0 and count({stem .. BLOCKED .. ticket})[2] > 0
-    -- The look is most of the cost, and an arrival frees no slot for those before it.
-    if step == 'enter' and head < own then break end
+    -- The look is most of the cost, and an arrival frees no slot for those before it. But if the first waiter has gone, its
+    -- offer may have crossed its leaving, and under overload all later ones may be gone before they call.
+    if step == 'enter' and head < own and turn == 1 then break end
     if not vacant then look() end
     if not has_offer[ticket] then
       -- This waiter needs other slots, or looks for itself. Nobody passes it.
@@ -132,4 +134,8 @@ end
 open = open .. table.concat(offers)
 save()
 for _, message in ipairs(messages) do call('PUBLISH', unpack(message)) end
+-- In a full queue the served waiter's time is nearly up, so the newest one checks too. The last tickets may not have subscribed yet.
+for number = has_ordered and last or 0, math.max(head + 1, last - MOST_SKIPPED), -1 do
+  if call('PUBLISH', stem .. ANY_SIZE .. format('%016x', number), 'check') > 0 then break end
+end
 return is_known and {math.max(own - head, 0), is_blocked and 2 or is_full and own >= head and 1 or 0} or {}

@@ -173,7 +173,8 @@ impl Judge {
         self.holders.retain(|_, holder| *holder != thread);
     }
 
-    pub fn crashed(&mut self, thread: usize) {
+    /// The thread has crashed, or its acquire was cancelled.
+    pub fn vanished(&mut self, thread: usize) {
         self.ended(thread);
         self.acquires.remove(&thread);
     }

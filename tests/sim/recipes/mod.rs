@@ -1,8 +1,9 @@
 //! Semaphores, places and sets, with the library's recipes and its Lua script for offers.
 //!
-//! [`plan`] says what is simulated, [`world`] and [`threads`] run it, and [`judge`] checks the limit, the order, progress,
+//! [`arrivals`] has requests at a fixed rate. [`plan`] says what is simulated, [`world`] and [`threads`] run it, and [`judge`] checks the limit, the order, progress,
 //! that each refusal was true, and for how long permits stay with the dead.
 
+mod arrivals;
 mod judge;
 mod plan;
 mod threads;
@@ -171,6 +172,9 @@ fn free_permits_do_not_stay_with_any_number_of_dead_waiters() {
     for (seed, ((dead, processes), (reconnects, holders_die))) in
         (0..).zip(crowds.chain([((1_000, 200), (false, true))]))
     {
+        if setting("PORTALOCK_SIM_SEED").is_some_and(|traced| traced != seed) {
+            continue;
+        }
         let once = |host, starts| Role { starts, think: 1 << 50, ..Role::busy(host, 2, MS) };
         let waiters =
             (0..dead).map(|number| once(2 + number % processes, 500 * MS + number as u64 * MS));

@@ -7,6 +7,7 @@ use portalock::simulation::{self, Refusals, plan_places, plan_semaphore, plan_se
 use portalock::{LockOptions, Wait};
 
 use crate::agenda::{MS, Moment, SECOND, span};
+use crate::arrivals::Pace;
 use crate::dice::Dice;
 use crate::scripts::Engine;
 
@@ -34,6 +35,8 @@ pub struct Role {
     pub work: Moment,
     pub think: Moment,
     pub starts: Moment,
+    /// Replaces `think`.
+    pub pace: Option<Pace>,
 }
 
 impl Role {
@@ -46,6 +49,7 @@ impl Role {
             work,
             think: 0,
             starts: 0,
+            pace: None,
         }
     }
 }
@@ -126,6 +130,7 @@ impl Plan {
                 work,
                 think: dice.pick(&[50 * MS, 500 * MS]),
                 starts: 0,
+                pace: None,
             }
         };
         let fault = |dice: &mut Dice| {

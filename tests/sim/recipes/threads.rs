@@ -53,6 +53,7 @@ pub struct Thread {
     /// The recipe runs only when it is woken, so a forgotten timer shows.
     bell: Arc<Bell>,
     wakes_at: Moment,
+    cancelled_at: Moment,
 }
 
 impl Thread {
@@ -66,6 +67,7 @@ impl Thread {
             doing: Doing::Idle { until: starts },
             bell,
             wakes_at: 0,
+            cancelled_at: Moment::MAX,
         }
     }
 
@@ -97,7 +99,7 @@ impl World {
         }
         let is_due = match own.doing {
             Doing::Idle { until } => (until..self.plan.end).contains(&now),
-            Doing::Acquiring(_) => own.wakes_at <= now,
+            Doing::Acquiring(_) => own.wakes_at.min(own.cancelled_at) <= now,
             Doing::Holding { until } => until.max(self.work_resumes_at) <= now,
         };
         for part in Vec::from_iter(
@@ -127,10 +129,18 @@ impl Composite<'_> {
         let (thread, now) = (self.thread, self.world.now);
         let role = self.world.plan.roles[thread].clone();
         let limit = match self.world.threads[thread].doing {
+            Doing::Acquiring(_) if self.world.threads[thread].cancelled_at <= now => {
+                self.world.judge.vanished(thread);
+                recipe.reset(self);
+                return self.rest(&role);
+            }
             Doing::Acquiring(limit) => limit,
             Doing::Idle { .. } if is_due => {
                 self.world.trace(|| format!("thread {thread} begins: {role:?}"));
                 self.world.judge.begun(thread, now);
+                let cancel_after = role.pace.and_then(|pace| pace.cancel_after);
+                self.world.threads[thread].cancelled_at =
+                    cancel_after.map_or(Moment::MAX, |span| now + span);
                 recipe.reset(self);
                 Limit::of(role.wait, self.now())
             }
@@ -163,7 +173,11 @@ impl Composite<'_> {
     }
 
     fn rest(&mut self, role: &Role) -> Doing {
-        Doing::Idle { until: self.world.now + self.world.dice.below(2 * role.think + MS) }
+        let until = match role.pace {
+            Some(pace) => pace.next(role.starts, self.world.now),
+            None => self.world.now + self.world.dice.below(2 * role.think + MS),
+        };
+        Doing::Idle { until }
     }
 
     fn begin_periods(&mut self) {

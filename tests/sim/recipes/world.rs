@@ -168,7 +168,7 @@ impl World {
                 self.lines.retain(|_, line| line.host != host);
                 self.hosts[host] = Host::default();
                 for thread in self.threads_of(host) {
-                    self.judge.crashed(thread);
+                    self.judge.vanished(thread);
                     self.threads[thread] = Thread::new(
                         &self.plan,
                         &self.plan.roles[thread],

@@ -182,22 +182,22 @@ impl Membership {
                 self.keys_checked(check, cx);
                 return None;
             }
-            Answer::Joined { members, writers, line, other_readers } => {
-                self.contender.note_other_readers(other_readers);
-                Input::Joined { members, writers, line }
-            }
+            Answer::Joined { members, writers, line } => Input::Joined { members, writers, line },
             Answer::Ticket(ticket) => {
                 self.keep_counter(ticket, cx);
                 Input::Drawn(ticket)
             }
             Answer::Called(front) => Input::Called(front),
             Answer::Counted(members) => Input::Counted { members, audience: Audience::All },
-            Answer::CountedWriters { members, other_readers } => {
-                self.contender.note_other_readers(other_readers);
+            Answer::CountedWriters(members) => {
                 Input::Counted { members, audience: Audience::Writers }
             }
             Answer::Turn(waiters) => Input::TurnSeen { waiters },
             Answer::Pinged(number, count) => Input::Asked { number, count },
+            Answer::PingedWriters { number, count, other_readers } => {
+                self.contender.note_other_readers(other_readers);
+                Input::Asked { number, count }
+            }
             Answer::ExactRefused(number, words) => {
                 self.report_refusal(rule::SCRIPT, &words);
                 Input::ExactRefused { number }

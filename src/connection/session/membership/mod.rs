@@ -63,6 +63,8 @@ pub(crate) struct Membership {
     needs_role: bool,
     /// Whether it is subscribed to the events channel.
     follows_events: bool,
+    /// Whether it is subscribed to the channel of the waiting readers.
+    is_waiting_reader: bool,
     /// The other mode, if a membership with that one was still leaving when this one joined. If the server refuses that leave, the
     /// connection must not stay a reader without being a member: other readers would then overlook a writer.
     pub(super) earlier_mode: Option<Mode>,
@@ -106,6 +108,7 @@ impl Membership {
             usage,
             needs_role: false,
             follows_events: false,
+            is_waiting_reader: false,
             earlier_mode: None,
             is_leave_refused: false,
             has_seat: false,

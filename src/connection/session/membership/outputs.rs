@@ -150,7 +150,7 @@ impl Membership {
             }
             Output::StopAskingHolder(token) => commands.drop_response(names.token_channel(token)),
             Output::Ask { number, exact, subscribe, drop, audience } => {
-                self.ask(number, exact, subscribe, audience, commands);
+                self.ask(number, exact, subscribe, audience, now, commands);
                 self.needs_role = !commands.role_age.is_zero();
                 self.responses(drop).for_each(|old| commands.drop_response(old));
             }
@@ -182,7 +182,12 @@ impl Membership {
                 }
             }
             // The hold decides whether it counts.
-            Output::Granted => self.joined = Some(now),
+            Output::Granted => {
+                self.joined = Some(now);
+                if std::mem::take(&mut self.is_waiting_reader) {
+                    commands.drop_response(names.waiting_readers());
+                }
+            }
             Output::Queued { ahead } => {
                 self.is_queued = true;
                 self.request.tell_place(ahead, self.request.is_undecided(now));
@@ -227,6 +232,7 @@ impl Membership {
         // wait. A writer with a seat is about to ping.
         self.follows_events = seated || self.contender.shared_id().is_some();
         self.has_seat = seated;
+        self.is_waiting_reader = false;
         let names = &self.owner.names;
         // Other members take a connection with this name for a member that is on the lock channel, or about to join
         // it.
@@ -273,11 +279,7 @@ impl Membership {
 
     fn ask_as_observer(&self, asked: Audience, token: u128, commands: &mut Commands) {
         let names = &self.owner.names;
-        let ping = Ping {
-            reply_to: ReplyTo::Token(token),
-            asker: Asker::Observer,
-            audience: Audience::All,
-        };
+        let ping = Ping::new(ReplyTo::Token(token), Asker::Observer, Audience::All);
         let channel = match asked {
             Audience::All => names.channel(),
             Audience::Writers => &names.mode_channel(Mode::Exclusive).to_string(),
@@ -307,7 +309,7 @@ impl Membership {
     }
 
     /// The channels of a member: the lock channel, the channel of its mode, and the channels for answers to its pings.
-    /// Also the presence channel, and the events channel and the seats as soon as it needs them.
+    /// Also the presence channel, and those of the events, the seats and the waiting readers while it needs them.
     fn channels(&self) -> Vec<Name<'_>> {
         let names = &self.owner.names;
         let mode_channel = names.mode_channel(self.contender.wants());
@@ -317,6 +319,7 @@ impl Membership {
         channels.push(self.presence_channel());
         channels.extend(self.follows_events.then(|| Name::from(names.events())));
         channels.extend(self.has_seat.then(|| names.seats()));
+        channels.extend(self.is_waiting_reader.then(|| names.waiting_readers()));
         channels
     }
 
@@ -326,12 +329,19 @@ impl Membership {
         exact: bool,
         subscribe: bool,
         audience: Audience,
+        now: Instant,
         commands: &mut Commands,
     ) {
-        if !self.follows_events {
-            // From now on, it has to know when members leave.
-            self.follows_events = true;
-            commands.subscribe(&[self.owner.names.events().into()]);
+        let mut channels = Vec::new();
+        // From now on, it has to know when members leave.
+        if !std::mem::replace(&mut self.follows_events, true) {
+            channels.push(self.owner.names.events().into());
+        }
+        if audience == Audience::Writers && !std::mem::replace(&mut self.is_waiting_reader, true) {
+            channels.push(self.owner.names.waiting_readers());
+        }
+        if !channels.is_empty() {
+            commands.subscribe(&channels);
         }
         if subscribe {
             commands.open_response(self.response(number));
@@ -341,11 +351,18 @@ impl Membership {
         let reply_to = ReplyTo::Token(self.contender.reply_to(number));
         let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
         let asker = Asker::Member { id, wants, shared_id, ticket };
-        let payload = wire::write_ping(names, &Ping { reply_to, asker, audience });
+        let scans_for_readers = wants == Mode::Shared && self.contender.is_scanning();
+        let is_brief = scans_for_readers && self.contender.is_brief(self.time(now));
+        let payload = wire::write_ping(names, &Ping { reply_to, asker, audience, is_brief });
         let payload = wire::with_client(payload, self.client_id);
         match audience {
             Audience::Writers => {
-                commands.ping_writers(number, names, self.response(number), &payload);
+                let waiting = if self.mutation().is(Mutant::RelyOnHolders) {
+                    names.mode_channel(Mode::Shared)
+                } else {
+                    names.waiting_readers()
+                };
+                commands.ping_writers(number, names, self.response(number), waiting, &payload);
             }
             Audience::All if exact => commands.exact_ping(number, names.channel(), &payload),
             Audience::All => commands.ping(number, names.channel(), &payload),

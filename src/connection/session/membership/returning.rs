@@ -19,7 +19,9 @@ impl Membership {
         let ping = wire::write_return(names, reply_to);
         self.send(Priority::Vital, cx, |commands| match self.wants() {
             Mode::Exclusive => commands.ask_members(names.channel(), &ping),
-            Mode::Shared => commands.ping_writers(0, names, self.response(0), &ping),
+            Mode::Shared => {
+                commands.ping_writers(0, names, self.response(0), names.waiting_readers(), &ping)
+            }
         });
     }
 

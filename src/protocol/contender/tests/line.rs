@@ -282,7 +282,7 @@ fn a_waiter_leaves_the_line_before_its_timeout_and_follows_a_crossing_call() {
         bench.now = ms(10);
         bench.on(full(2));
         assert_eq!(bench.fire_only(Timer::OutOfTime), [LEAVES, Output::Unqueued, calls(0)]);
-        assert_eq!(bench.now, ms(970));
+        assert_eq!(bench.now, ms(980));
         bench
     };
     assert_eq!(leaves().on(full(1)), [Output::Queued { ahead: 4 }]);
@@ -332,23 +332,6 @@ fn a_writer_that_expects_a_line_does_not_touch_the_lock_channel() {
 }
 
 #[test]
-fn a_short_acquire_stays_out_of_a_line_that_is_far_too_long() {
-    for (timeout, length, enters) in
-        [(50, 1_000, false), (50, 64, true), (700, 300, true), (800, 1_000, true)]
-    {
-        let contender = Contender::new(HIGH, Mode::Exclusive, TIMING).until(Some(ms(timeout)));
-        let mut bench = Bench { contender: contender.expecting_long_line(), now: ms(1) };
-        assert!(matches!(
-            bench.outputs()[..],
-            [Output::Call(Call { seats: 0, .. }), Output::DrawTicket]
-        ));
-        bench.on(full(length));
-        let first = if enters { Output::EnterLine } else { Output::Queued { ahead: 1_000 } };
-        assert_eq!(bench.on(Input::Drawn(Some(OWN)))[0], first, "{timeout} ms, {length} waiters");
-    }
-}
-
-#[test]
 fn the_id_after_another_id_is_a_uuid_just_above_it() {
     let whole = HolderId(0x0193_0000_0000_7fff_8000_0000_0000_0001);
     let own = HolderId(0x0192_0000_0000_7abc_9000_0000_0000_0042);
@@ -356,17 +339,6 @@ fn the_id_after_another_id_is_a_uuid_just_above_it() {
     assert_eq!(after, HolderId(0x0193_0000_0001_7000_9000_0000_0000_0042));
     let next = own.just_after(after);
     assert_eq!(next, HolderId(0x0193_0000_0001_7001_9000_0000_0000_0042));
-}
-
-#[test]
-fn a_first_short_acquire_enters_a_long_line_after_it_has_waited_in_its_client() {
-    let contender = Contender::new(HIGH, Mode::Exclusive, TIMING).until(Some(ms(700)));
-    let mut bench = Bench { contender, now: ms(20) };
-    bench.contender.handle(ms(0), Input::Drawn(Some(OWN)));
-    bench.contender.joins_at(ms(20));
-    bench.on(full(100));
-    bench.on(joined(5, 100));
-    assert_eq!(bench.on(Input::Unsubscribed)[0], Output::EnterLine);
 }
 
 #[test]

@@ -80,16 +80,16 @@ impl Bench {
 
     fn own_ping(&self, number: u32) -> Ping {
         let reply_to = ReplyTo::Token(self.contender.reply_to(number));
-        Ping {
+        Ping::new(
             reply_to,
-            asker: Asker::Member {
+            Asker::Member {
                 id: self.contender.id(),
                 wants: self.contender.wants(),
                 shared_id: None,
                 ticket: None,
             },
-            audience: ALL,
-        }
+            ALL,
+        )
     }
 
     fn on(&mut self, input: Input) -> Vec<Output> {
@@ -140,7 +140,7 @@ fn held(wants: Mode) -> Standing {
 }
 
 fn foreign_ping() -> Ping {
-    Ping { reply_to: ReplyTo::Name("elsewhere".into()), asker: Asker::Foreign, audience: ALL }
+    Ping::new(ReplyTo::Name("elsewhere".into()), Asker::Foreign, ALL)
 }
 
 #[test]
@@ -153,11 +153,11 @@ fn a_lone_member_gets_the_lock_at_once() {
 #[test]
 fn a_lone_member_pings_if_it_has_received_a_ping() {
     let mut bench = Bench::new(Mode::Exclusive);
-    let ping = Ping {
-        reply_to: ReplyTo::Token(HIGH.0),
-        asker: Asker::Member { id: HIGH, wants: Mode::Exclusive, shared_id: None, ticket: None },
-        audience: ALL,
-    };
+    let ping = Ping::new(
+        ReplyTo::Token(HIGH.0),
+        Asker::Member { id: HIGH, wants: Mode::Exclusive, shared_id: None, ticket: None },
+        ALL,
+    );
     assert_eq!(bench.on(Input::Ping(ping)).len(), 1);
     assert!(matches!(bench.on(joined(1, 0))[..], [Output::TakeSeat, Output::Ask { .. }]));
 }
@@ -239,7 +239,7 @@ fn readers_do_not_answer_a_ping_for_the_writers() {
     let asker = |wants| Asker::Member { id: HIGH, wants, shared_id: None, ticket: None };
     let ping = |audience| {
         let (reply_to, asker) = (ReplyTo::Token(HIGH.0), asker(Mode::Shared));
-        Input::Ping(Ping { reply_to, asker, audience })
+        Input::Ping(Ping::new(reply_to, asker, audience))
     };
     let mut reader = Bench::new(Mode::Shared);
     assert_eq!(reader.on(ping(Audience::Writers)), []);
@@ -453,7 +453,7 @@ fn the_order_of_arrival_holds_if_clocks_differ() {
 fn waiters_leave_the_channel_for_the_turn_of_portalocker_3_2() {
     let asks = |last| {
         let reply_to = ReplyTo::Name(format!("name-0.123456{last}").into());
-        Input::Ping(Ping { reply_to, asker: Asker::Foreign, audience: ALL })
+        Input::Ping(Ping::new(reply_to, Asker::Foreign, ALL))
     };
     let mut bench = Bench::asking(Mode::Exclusive, 1);
     bench.pong(0, LOW, held(Mode::Exclusive));
@@ -486,7 +486,7 @@ fn a_holder_offers_a_turn_to_foreign_members_once() {
     let mut bench = Bench::new(Mode::Exclusive);
     bench.on(joined(1, 0));
     let reply_to = ReplyTo::Token(7);
-    let ping = Ping { reply_to, asker: Asker::Foreign, audience: ALL };
+    let ping = Ping::new(reply_to, Asker::Foreign, ALL);
     let offers = |outputs: &[Output]| outputs.contains(&Output::OfferTurn);
     assert!(offers(&bench.on(Input::Ping(ping.clone()))));
     assert!(!offers(&bench.on(Input::Ping(ping))));

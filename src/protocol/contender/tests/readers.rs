@@ -4,8 +4,8 @@ use super::*;
 
 fn reader_after(others: u32) -> Bench {
     let mut bench = Bench::new(Mode::Shared);
-    bench.contender.note_other_readers(others);
     bench.on(joined(2, 0));
+    bench.contender.note_other_readers(others);
     bench.run_ping(0, 1);
     bench
 }
@@ -18,7 +18,7 @@ fn a_later_reader_counts_less_often_until_the_earlier_ones_have_left() {
     let mut bench = reader_after(100);
     bench.contender.note_other_readers(105);
     assert_eq!(gap(&bench), TIMING.check_interval);
-    bench.contender.note_other_readers(5);
+    bench.contender.note_other_readers(0);
     assert_eq!(gap(&bench), TIMING.count_every);
 }
 
@@ -29,7 +29,7 @@ fn the_scan_of_another_reader_puts_off_the_own_one_for_a_limited_time() {
     bench.run_ping(1, 1);
     assert!(bench.contender.suspects_silence() && !bench.contender.is_scanning());
     let asker = Asker::Member { id: LOW, wants: Mode::Shared, shared_id: None, ticket: None };
-    let scan = Input::Ping(Ping { reply_to: ReplyTo::Token(LOW.0), asker, audience: ALL });
+    let scan = Input::Ping(Ping::new(ReplyTo::Token(LOW.0), asker, ALL));
     let due = |bench: &Bench| bench.contender.due(Timer::ReapScan).unwrap();
     let alone = due(&bench);
     bench.on(scan.clone());

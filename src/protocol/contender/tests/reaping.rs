@@ -98,7 +98,7 @@ fn a_late_answer_to_the_first_ping_of_a_reap_scan_counts() {
 fn a_member_that_pings_is_not_ended() {
     let mut bench = calling(1, &[suspect(1, LOW)]);
     let asker = Asker::Member { id: LOW, wants: Mode::Exclusive, shared_id: None, ticket: None };
-    bench.on(Input::Ping(Ping { reply_to: ReplyTo::Token(LOW.0), asker, audience: ALL }));
+    bench.on(Input::Ping(Ping::new(ReplyTo::Token(LOW.0), asker, ALL)));
     until_judged(&mut bench, 2);
     assert_eq!(judges(&mut bench, 2, &[suspect(1, LOW)]), []);
 }
@@ -159,10 +159,12 @@ fn without_a_list_no_member_is_ended() {
 
 /// `CLIENT LIST` costs the server more the more connections it has. So one waiter does it for all.
 #[test]
-fn only_the_first_waiter_starts_a_reap_scan() {
+fn a_waiter_with_time_leaves_the_reap_scan_to_the_first() {
     let mut bench = Bench::asking(Mode::Exclusive, 2);
     bench.pong(0, LOW, waiting(Mode::Exclusive));
     let first_turn = bench.now + TIMING.unavailable;
+    assert!(bench.contender.due(Timer::ReapScan) < Some(first_turn), "it may be cancelled soon");
+    bench.contender.gives_up_at = Some(first_turn * 2);
     assert!(bench.contender.due(Timer::ReapScan) >= Some(first_turn));
     assert!(
         bench.contender.due(Timer::AskAgain) < Some(first_turn),

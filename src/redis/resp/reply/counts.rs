@@ -9,7 +9,7 @@ use crate::protocol::{Called, Front};
 /// Higher counts are wrong. No server has so many connections, and the heap of a process begins above this address.
 /// `call.lua` and `writers_ping.lua` have the same limit.
 pub(crate) const COUNT_LIMIT: u64 = 1 << 22;
-/// Replaces a wrong count where it only steers the line: enough for a crowd, and too few for a waiter to pause or give up.
+/// Replaces a wrong count where it only steers the line: enough for a crowd, and too few for a waiter to pause.
 const GUESS: u64 = 8;
 /// The same for a waiter in the line.
 pub(super) const UNKNOWN_FRONT: Front =

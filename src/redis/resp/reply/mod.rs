@@ -45,15 +45,13 @@ pub(crate) fn read(
     let members = || members_of(value).ok_or(Refusal::Nonsense);
     // The `PUBLISH` before a count has counted too, but with the pattern subscribers.
     let beside = || members().map(|members| counts::exact(members).unwrap_or(*receivers));
-    let pinged = |number, count: Option<u64>| {
-        Answer::Pinged(number, count.map_or(Count::Unknown, Count::Exact))
-    };
+    let known = |count: Option<u64>| count.map_or(Count::Unknown, Count::Exact);
     Ok(match expect {
         Expect::Members(Members::AtJoin) => {
             let counts = counts(value).ok_or(Refusal::Nonsense)?;
             let [members, readers, line] = counts[..] else { return Err(Refusal::Nonsense) };
             let writers = counts::estimate_writers(members, readers);
-            Answer::Joined { members, writers, line: counts::estimate(line), other_readers: 0 }
+            Answer::Joined { members, writers, line: counts::estimate(line) }
         }
         Expect::Ticket => {
             // The counter is useless if another client has set it to a strange value. Without tickets, all waiters stay
@@ -75,20 +73,25 @@ pub(crate) fn read(
         {
             Answer::NotAtomic(number)
         }
-        Expect::ExactMembers(number) => pinged(number, counts::exact(members()?)),
+        Expect::ExactMembers(number) => Answer::Pinged(number, known(counts::exact(members()?))),
         Expect::Writers(Members::AtJoin) => {
             let (members, readers) = members_and_readers(value)?;
             let members = writers_at_most(members, readers, setting.product);
-            let other_readers = counts::estimate_other_readers(readers);
-            Answer::Joined { members, writers: members.saturating_sub(1), line: 0, other_readers }
+            Answer::Joined { members, writers: members.saturating_sub(1), line: 0 }
         }
         Expect::Writers(_) => {
             let (members, readers) = members_and_readers(value)?;
             counted_writers(members, readers, setting.product)
         }
         Expect::ExactWriters(number) => {
-            let (members, readers) = members_and_readers(value)?;
-            pinged(number, counts::without_other_readers(members, readers))
+            let counts = counts(value).ok_or(Refusal::Nonsense)?;
+            let [members, readers, waiting] = counts[..] else { return Err(Refusal::Nonsense) };
+            let count = known(counts::without_other_readers(members, readers));
+            Answer::PingedWriters {
+                number,
+                count,
+                other_readers: counts::estimate_other_readers(waiting),
+            }
         }
         Expect::Receivers(_) => {
             *receivers = integer(value).ok_or(Refusal::Nonsense)?;
@@ -377,10 +380,7 @@ fn writers_at_most(members: u64, readers: u64, product: Product) -> u64 {
 
 /// The answer to a reader's count of the lock channel and of the readers.
 pub(crate) fn counted_writers(members: u64, readers: u64, product: Product) -> Answer {
-    Answer::CountedWriters {
-        members: writers_at_most(members, readers, product),
-        other_readers: counts::estimate_other_readers(readers),
-    }
+    Answer::CountedWriters(writers_at_most(members, readers, product))
 }
 
 /// Whether each channel has subscribers, from the reply to `PUBSUB NUMSUB`.
