@@ -460,9 +460,9 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets whether an acquire fails with `Locked` as soon as it sees another holder or waiter, whatever its
-    /// timeout is. The default is no. This does not apply to trouble with the server: the acquire then tries
-    /// again until the time is up.
+    /// Sets whether an acquire fails with `Locked` as soon as it sees another holder or waiter. The default is no.
+    /// The timeout still limits the wait for a member that does not answer, and the retries after trouble with
+    /// the server.
     pub fn fail_when_locked(&mut self, yes: bool) -> &mut Self {
         self.fail_when_locked = yes;
         self
