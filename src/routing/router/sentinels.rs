@@ -68,6 +68,8 @@ struct Master {
     confirmed: Instant,
     /// When a sentinel has first reported the present process under the name of an earlier one.
     replaced: Option<Instant>,
+    /// What DNS has last said about the other host names that sentinels report.
+    aliases: BTreeMap<String, Found<Address>>,
 }
 
 /// What follows from one reply.
@@ -316,11 +318,13 @@ impl SentinelRoutes {
     pub(super) fn addresses_for(&self, judged: &JudgedReport) -> Option<Found<Address>> {
         let (master, report) = (self.master.as_ref()?, &judged.report);
         if !master.report.agrees_with(report) {
-            // The followed sentinel has reached this process at a literal address, so another's name for it needs no DNS.
+            // The followed sentinel has reached this process at a literal address. Another's name for it leads there
+            // too, until DNS says otherwise.
             let is_alias = !judged.is_followed
                 && !master.report.master.needs_lookup()
                 && master.report.is_of_same_process(report);
-            return is_alias.then(|| master.found.clone());
+            let found = master.aliases.get(&report.master.to_string()).unwrap_or(&master.found);
+            return is_alias.then(|| found.clone());
         }
         if master.replaced.is_some_and(|at| master.found.asked < at + DNS_SETTLES) {
             return None;
@@ -333,9 +337,12 @@ impl SentinelRoutes {
 
     /// Returns `true` if the master has other addresses now.
     pub(super) fn note_addresses(&mut self, location: &Location, found: &Found<Address>) -> bool {
-        self.master
-            .as_mut()
-            .is_some_and(|master| master.report.master == *location && master.found.update(found))
+        let Some(master) = &mut self.master else { return false };
+        if master.report.master == *location {
+            return master.found.update(found);
+        }
+        master.aliases.entry(location.to_string()).or_insert_with(|| found.clone()).update(found);
+        false
     }
 
     /// Counts a report, with the addresses of its master. Returns whether the client has taken its master from it, and fails
@@ -376,8 +383,8 @@ impl SentinelRoutes {
                 }
             }
             _ if names_master => {
-                self.master =
-                    Some(Master { confirmed: report.asked, replaced: None, report, found })
+                let (confirmed, aliases) = (report.asked, BTreeMap::new());
+                self.master = Some(Master { confirmed, replaced: None, report, found, aliases })
             }
             _ => {}
         }

@@ -243,8 +243,9 @@ impl<C> Router<C> {
         self.outputs.extend(cut_off.map(Output::CutOff));
         for judged in reports {
             let location = judged.report.master.clone();
-            let known = self.sentinels().and_then(|sentinels| sentinels.addresses_for(&judged));
-            if known.is_some() && judged.is_followed {
+            let Some(sentinels) = self.sentinels() else { return };
+            let known = sentinels.addresses_for(&judged);
+            if known.is_some() && (judged.is_followed || !sentinels.is_master(&location)) {
                 self.look_up(location.clone(), Purpose::Check, now);
             }
             let purpose = Purpose::Report(judged);

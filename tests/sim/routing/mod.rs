@@ -179,6 +179,16 @@ fn votes_for_an_address_do_not_follow_a_name_to_another_server() {
 }
 
 #[test]
+fn votes_for_a_name_that_has_moved_do_not_count_for_the_old_address() {
+    check(Sentinels, |world| {
+        world.deployment.sentinels[0].announces_name = false;
+        hold_with_votes(world);
+        world.deployment.records[0] = 1;
+        assert!(world.reaches(5 * POLL, has_no_majority), "the old server keeps its holder");
+    });
+}
+
+#[test]
 fn an_idle_client_asks_sentinels_without_a_majority_less_often() {
     check(Sentinels, |world| {
         time_acquire(world, 0);
