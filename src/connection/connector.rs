@@ -93,6 +93,7 @@ impl Connector {
             outcome = server.access.try_in(|| {
                 let login = self.target.login().revision();
                 let mut blocking = BlockingConnection::open(&server, address, via.deadline())?;
+                blocking.note_uptime(uptime());
                 let begun = Instant::now();
                 blocking.has_to_connect_by(begun + via.time_left() / shares as u32);
                 blocking.set_cancellation(via.cancellation());
@@ -134,10 +135,14 @@ impl Connector {
         let Via::Pooled { until, cancellation } = via else { return None };
         // The network may have dropped the connection in silence. A new one then needs time too.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
-        let pooled = self.idle.take_blocking(slot).filter(|pooled| pooled.took < patience)?;
+        let begun = Instant::now();
+        let pooled = self.idle.take_blocking(slot);
+        let pooled = pooled.or_else(|| self.idle.take_over_from_lock(slot, begun + patience));
+        let pooled = pooled.filter(|pooled| pooled.took < patience)?;
         let address = pooled.blocking.address().clone();
-        let (server, begun) = (self.target.at(&address), Instant::now());
+        let server = self.target.at(&address);
         let mut blocking = pooled.blocking.resume(&server, until);
+        blocking.note_uptime(uptime());
         blocking.has_to_connect_by(begun + patience);
         blocking.set_cancellation(cancellation);
         let outcome = talk(&mut blocking);

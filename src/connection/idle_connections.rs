@@ -1,4 +1,5 @@
 //! The unused connections of a client, those of locks and those of observers. `pool_size` and `idle_timeout` limit them.
+//! Each kind takes over one of the other kind if it finds none of its own. Otherwise they would push each other out of a full pool.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -80,6 +81,20 @@ impl IdleConnections {
         self.close_outdated_blocking();
         let idle = self.take(slot, |idle| idle.blocking().is_some())?;
         if let Idle::OfObserver(pooled) = idle { Some(pooled) } else { None }
+    }
+
+    /// Turns the unused connection of a lock into that of an observer. It may wait for the server, until this time at most.
+    pub(super) fn take_over_from_lock(
+        &self,
+        slot: Option<u16>,
+        until: Instant,
+    ) -> Option<Box<PooledBlockingConnection>> {
+        let (login, connection) = (self.target.login().revision(), self.take_for_lock(slot)?);
+        let Some((blocking, took)) = connection.hand_over(until) else {
+            connection.retire();
+            return None;
+        };
+        Some(Box::new(PooledBlockingConnection { blocking, login, since: uptime(), took }))
     }
 
     /// Takes the last used connection to the server of this slot. Closes those to former addresses of the server.

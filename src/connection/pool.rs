@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::connector::Connector;
 use super::credentials::Credentials;
-use super::driver::Connection;
 use super::driver::caller::Reader;
+use super::driver::{Connection, Destination};
 use super::idle_connections::IdleConnections;
 use super::list_caches::ListCaches;
 use super::master_monitor::MasterMonitor;
@@ -226,7 +226,8 @@ impl Pool {
             return self.add(&connection, membership(&connection)).ok();
         }
         loop {
-            let connection = self.connector.idle.take_for_lock(slot)?;
+            let of_lock = self.connector.idle.take_for_lock(slot);
+            let connection = of_lock.or_else(|| self.take_over_from_observer(slot))?;
             if connection.takes_locks()
                 && let Ok(reader) = self.add(&connection, membership(&connection))
             {
@@ -234,6 +235,40 @@ impl Pool {
             }
             connection.retire();
         }
+    }
+
+    /// Turns the unused connection of an observer into that of a lock. Does not block.
+    fn take_over_from_observer(&self, slot: Option<u16>) -> Option<Arc<Connection>> {
+        // Nothing ends an observer's connection at a failover, so it may lead to a former master.
+        if self.target.router.sentinels(|routes| routes.has_fresh_master(Instant::now()))
+            == Some(false)
+        {
+            return None;
+        }
+        let pooled = self.connector.idle.take_blocking(slot)?;
+        let to = self.destination(pooled.blocking.address());
+        let (keep_alive, parts) = (KeepAlive::get().ok()?, pooled.blocking.into_parts()?);
+        let counters = self.counters().clone();
+        let connection =
+            Connection::adopt(&keep_alive, to, parts, pooled.took, &self.options, counters).ok()?;
+        self.watch(&connection, pooled.login).ok()?;
+        Some(connection)
+    }
+
+    fn destination(&self, address: &Address) -> Destination {
+        self.list_caches.destination(
+            self.target.at(address),
+            address,
+            &self.options,
+            self.counters(),
+        )
+    }
+
+    /// Lets a connection follow the credentials, from this revision on, and end at a failover.
+    fn watch(&self, connection: &Arc<Connection>, revision: u32) -> Result<()> {
+        self.credentials.add(connection, revision);
+        let Some(monitor) = &self.monitor else { return Ok(()) };
+        monitor.add(connection).inspect_err(|error| connection.abort(LossReason::Internal, error))
     }
 
     /// Whether a suspended caller blocks a shared connection that a lock of this kind may use, or any without a kind.
@@ -267,16 +302,11 @@ impl Pool {
             if tries_again {
                 self.target.admit(address)?;
             }
-            let server = self.target.at(address);
-            let to = self.list_caches.destination(server, address, &self.options, self.counters());
+            let to = self.destination(address);
             let (revision, counters) = (self.target.login().revision(), self.counters().clone());
             let connection =
                 Connection::open(&keep_alive, to, limit, &self.options, shared_as, counters)?;
-            self.credentials.add(&connection, revision);
-            if let Some(monitor) = &self.monitor {
-                let watched = monitor.add(&connection);
-                watched.inspect_err(|error| connection.abort(LossReason::Internal, error))?;
-            }
+            self.watch(&connection, revision)?;
             Ok(connection)
         };
         let connection = match &self.shared {

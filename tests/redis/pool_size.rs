@@ -65,3 +65,43 @@ fn the_connection_of_an_observer_closes_after_the_idle_timeout() {
         assert!(wait_until(LONG, || tcp_connections(&server) == 0));
     }
 }
+
+#[test]
+fn an_unused_connection_serves_locks_and_observers_in_turn() {
+    const ROUNDS: u64 = 50;
+    let server = Server::start();
+    let mut options = ClientOptions::new();
+    options.pool_size(1).unwrap().idle_timeout(ms(0)).unwrap();
+    let client = Client::new(&server.tcp_url(), options).unwrap();
+    let (own, other) =
+        (lock(&client, "job"), Client::new(&server.url(), ClientOptions::new()).unwrap());
+    let rival = lock(&other, "job");
+    for _ in 0..ROUNDS {
+        rival.acquire(Wait::For(LONG)).unwrap();
+        assert_eq!(client.holders("job", LONG).unwrap().len(), 1);
+        assert!(own.acquire(Wait::Once).is_err());
+        rival.release_wait(LONG).unwrap();
+        assert!(client.holders("job", LONG).unwrap().is_empty());
+        own.acquire(Wait::For(LONG)).unwrap();
+        assert!(rival.acquire(Wait::Once).is_err());
+        own.release_wait(LONG).unwrap();
+    }
+    // An observer does not wait long for the answer to a lock's last command, so a slow machine needs a few more.
+    let opened = client.stats().unwrap().connections / server.connections_per_member() as u64;
+    assert!(opened < ROUNDS, "{opened} connections");
+}
+
+#[test]
+fn a_lock_replaces_the_connection_of_an_observer_that_the_server_has_closed() {
+    let server = Server::start();
+    let client = Client::new(&server.tcp_url(), ClientOptions::new()).unwrap();
+    let own = lock(&client, "job");
+    for _ in 0..2 {
+        assert!(client.holders("job", LONG).unwrap().is_empty());
+        for kind in ["normal", "pubsub"] {
+            server.run::<()>(&["CLIENT", "KILL", "TYPE", kind]);
+        }
+        own.acquire(Wait::Once).unwrap();
+        own.release_wait(LONG).unwrap();
+    }
+}

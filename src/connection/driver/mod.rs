@@ -24,7 +24,7 @@ use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
 use crate::connection::session::{AttemptId, Ended, Session, SharedListCache};
 use crate::protocol::SharedConnectionId;
-use crate::redis::server::{Server, dial};
+use crate::redis::server::{RespStream, Server, dial};
 use crate::redis::transport::{Address, Sockets, Stream};
 use crate::routing::SharedRouter;
 use crate::runtime::{AtomicUptime, KeepAlive, Timer, Wakeups, uptime};
@@ -64,6 +64,14 @@ pub(super) struct Destination {
     /// The client's list cache for that server.
     pub(super) list_cache: Arc<dyn SharedListCache>,
     pub(super) peer: Arc<dyn Peer>,
+}
+
+/// How a connection has begun. [`Connection`] and [`Core`] explain the fields.
+struct Opening {
+    sockets: Sockets,
+    uptime: Duration,
+    learned: u8,
+    login_time: Option<Duration>,
 }
 
 /// The server at one address, as all connections of a client see it.
@@ -194,39 +202,66 @@ impl Connection {
     /// the id of a shared connection.
     pub(super) fn open(
         keep_alive: &Arc<KeepAlive>,
-        Destination { server, address, list_cache, peer }: Destination,
+        to: Destination,
         limit: Duration,
         options: &ClientOptions,
         shared_as: Option<SharedConnectionId>,
         counters: Arc<Counters>,
     ) -> Result<Arc<Self>> {
         let (uptime, now) = (uptime(), Instant::now());
-        let learned = server.access.learned();
-        let transports = dial(&server, &address)?;
+        let learned = to.server.access.learned();
+        let transports = dial(&to.server, &to.address)?;
         let sockets = Sockets::of(&transports.0, transports.1.as_ref());
         let mut session = Session::new(
             transports,
-            &server,
-            list_cache,
-            server.access.login.get(),
+            &to.server,
+            to.list_cache.clone(),
+            to.server.access.login.get(),
             options.connect_timeout,
             now,
         )
-        .connected_in(limit)
-        .checked_at(keep_alive.check_phases.next());
+        .connected_in(limit);
         session.note_uptime(now, uptime);
         if let Some(id) = shared_as {
             // Sets and semaphores share connections also for users who have no rule for that channel.
             session = session.shared(id, options.shared_connection, now);
         }
+        let opening = Opening { sockets, uptime, learned, login_time: None };
+        Self::of_session(keep_alive, to, session, opening, options, counters)
+    }
+
+    /// Takes over the unused connection of an observer. `round_trips` stands in for the time of its login.
+    pub(super) fn adopt(
+        keep_alive: &Arc<KeepAlive>,
+        to: Destination,
+        (stream, sockets): (RespStream<Stream>, Sockets),
+        round_trips: Duration,
+        options: &ClientOptions,
+        counters: Arc<Counters>,
+    ) -> Result<Arc<Self>> {
+        let session =
+            Session::of_stream(stream, &to.server, to.list_cache.clone(), options.connect_timeout);
+        let learned = to.server.access.learned();
+        let opening = Opening { sockets, uptime: uptime(), learned, login_time: Some(round_trips) };
+        Self::of_session(keep_alive, to, session, opening, options, counters)
+    }
+
+    fn of_session(
+        keep_alive: &Arc<KeepAlive>,
+        Destination { server, address, peer, .. }: Destination,
+        session: Session<Stream>,
+        Opening { sockets, uptime, learned, login_time }: Opening,
+        options: &ClientOptions,
+        counters: Arc<Counters>,
+    ) -> Result<Arc<Self>> {
         let key = keep_alive.new_key();
         let core = Core {
-            session,
+            session: session.checked_at(keep_alive.check_phases.next()),
             timer: Timer::new(keep_alive, key),
             served_by: ServedBy::KeepAlive(None),
             take_over_at: None,
             rest: Rest::No,
-            login_time: None,
+            login_time,
             doubt: None,
             learned,
             retired: false,

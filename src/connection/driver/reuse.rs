@@ -7,6 +7,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::connection::network_path::Finding;
+use crate::redis::server::IdleBlockingConnection;
+use crate::redis::transport::await_any;
 use crate::runtime::uptime;
 
 /// The least and the most time after which a first answer is late. It grows with the time that the login has taken.
@@ -33,6 +35,33 @@ impl Connection {
             return Err(Error::new(Status::Disconnected, text));
         }
         Ok(Some(now))
+    }
+
+    /// Hands an unused connection over to an observer, with the time that its login has taken. It waits for the answers to the
+    /// last release for that time, which a new connection would need too, but not beyond `until`.
+    pub(in crate::connection) fn hand_over(
+        &self,
+        until: Instant,
+    ) -> Option<(IdleBlockingConnection, Duration)> {
+        let login_time = self.lock().login_time.filter(|_| self.takes_locks())?;
+        let until = until.min(Instant::now() + login_time + SUSPICIOUS);
+        loop {
+            self.catch_up(Duration::MAX);
+            let mut core = self.lock();
+            if let Some(stream) = core.session.take_stream() {
+                self.update(&mut core);
+                let idle =
+                    IdleBlockingConnection::of(self.address.clone(), stream, self.sockets.clone());
+                return Some((idle, login_time));
+            }
+            let left = until.saturating_duration_since(Instant::now());
+            if core.session.is_quiet() || left.is_zero() {
+                return None;
+            }
+            drop(core);
+            // The keep-alive thread may read the answers first.
+            await_any(&self.sockets, [false; 2], None, Some(left.min(Duration::from_millis(1))));
+        }
     }
 
     /// Called when an attempt gives up. If its reused connection is still silent, the next one passes over those as old.

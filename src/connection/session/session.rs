@@ -78,7 +78,17 @@ impl<T: Transport> Session<T> {
         answer_timeout: Duration,
         now: Instant,
     ) -> Self {
-        let mut stream = RespStream::new(transports, server, login, now);
+        let stream = RespStream::new(transports, server, login, now);
+        Self::of_stream(stream, server, list_cache, answer_timeout)
+    }
+
+    /// Does the same with a connection that may be established already.
+    pub(crate) fn of_stream(
+        mut stream: RespStream<T>,
+        server: &Arc<Server>,
+        list_cache: Arc<dyn SharedListCache>,
+        answer_timeout: Duration,
+    ) -> Self {
         stream.need_master();
         Self {
             server: server.clone(),
@@ -310,6 +320,19 @@ impl<T: Transport> Session<T> {
         if self.is_open() {
             self.end(self.unresponsive(), false);
         }
+    }
+
+    /// Ends the session, and returns its open connection. Does nothing unless the locks have left no trace on that.
+    pub(crate) fn take_stream(&mut self) -> Option<RespStream<T>> {
+        let is_clean = self.is_idle()
+            && self.is_logged_in()
+            && !self.is_shared()
+            && !self.stream.as_ref().ok()?.confirmation.is_reapable();
+        if !is_clean {
+            return None;
+        }
+        let why = self.unresponsive();
+        std::mem::replace(&mut self.stream, Err(why)).ok()
     }
 
     fn end(&mut self, why: Error, lingers: bool) {

@@ -37,6 +37,16 @@ pub(crate) struct IdleBlockingConnection {
 }
 
 impl IdleBlockingConnection {
+    /// Takes over a connection that has had all its answers.
+    pub(crate) fn of(address: Address, stream: RespStream<Stream>, sockets: Sockets) -> Self {
+        Self { address, stream, sockets }
+    }
+
+    /// Hands the connection over to a lock. `None` if it is not fit for that.
+    pub(crate) fn into_parts(mut self) -> Option<(RespStream<Stream>, Sockets)> {
+        self.stream.end_observing().then_some((self.stream, self.sockets))
+    }
+
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }
@@ -131,6 +141,11 @@ impl<'a> BlockingConnection<'a> {
     /// The socket. Another thread can end the connection with it.
     pub(crate) fn socket(&self) -> Arc<OwnSocket> {
         self.sockets.first()
+    }
+
+    /// Sets the clock by which answers confirm the connection, for a lock that takes it over.
+    pub(crate) fn note_uptime(&mut self, uptime: Duration) {
+        self.stream.timeline.catch_up(Instant::now(), uptime);
     }
 
     /// Sets the deadline for connecting.

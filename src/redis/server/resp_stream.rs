@@ -198,6 +198,16 @@ impl<T: Transport> RespStream<T> {
         self.role.only_observes = true;
     }
 
+    /// Prepares an observer's connection for a lock. Returns `false` unless the server owes only the confirmations that response
+    /// channels are dropped: a lock could take any other reply for its own.
+    pub(crate) fn end_observing(&mut self) -> bool {
+        self.role.only_observes = false;
+        self.asked.iter_mut().for_each(|batch| batch.label.owner = None);
+        self.is_logged_in()
+            && self.has_sent_all()
+            && self.expected.iter().all(|expect| matches!(expect, Expect::Dropped(_)))
+    }
+
     /// The database that the login selects.
     pub(crate) fn database(&self) -> i64 {
         self.database
