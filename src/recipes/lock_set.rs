@@ -15,6 +15,8 @@ pub const MAX_SET_NAMES: usize = 256;
 
 /// Up to so many names have a connection each, as single locks do: portalocker cannot reap a shared connection.
 const FEW_NAMES: usize = 4;
+/// How many locks a set asks for at once after a wait. It gives them up again if it has to wait for an earlier one.
+const AFTER_WAIT: usize = 4;
 /// The pause before a set that has let go of its locks begins again.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause before a set that does not wait asks again for a lock that a rival may be about to give up.
@@ -250,6 +252,6 @@ impl Batch {
     /// Gives up the locks from `end` on.
     fn cut(&mut self, parts: &mut dyn Parts, end: usize) {
         (end..self.range.end).rev().for_each(|part| parts.give_up(part));
-        (self.range.end, self.next_size) = (end, 1);
+        (self.range.end, self.next_size) = (end, AFTER_WAIT);
     }
 }

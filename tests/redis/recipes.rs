@@ -11,6 +11,7 @@ mod races;
 mod reconnect;
 mod resizing;
 mod taking;
+mod trips;
 mod watching;
 
 use std::pin::pin;
