@@ -4,6 +4,8 @@ use std::ffi::{CString, c_char, c_void};
 use std::sync::Arc;
 use std::sync::atomic::AtomicPtr;
 
+use once_cell::race::OnceBox;
+
 use super::boundary::{Context, check_place, guard, put, span, text, wait};
 use super::client::pl_client;
 use super::error::{c_string, pl_error};
@@ -29,7 +31,8 @@ pub struct pl_lock {
 /// A lock, with its name as a C string.
 pub struct LockHandle {
     pub(super) lock: Lock,
-    name: CString,
+    /// Made when it is first asked for, which few programs do.
+    name: OnceBox<CString>,
     /// The pointer of `pl_lock_set_data`.
     pub(super) data: AtomicPtr<c_void>,
 }
@@ -65,7 +68,7 @@ pub extern "C" fn pl_lock_new(
 
 /// Makes the handle of a lock object.
 pub(super) fn handle_of(lock: Lock) -> Result<*mut pl_lock> {
-    let handle = make(LockHandle { name: c_string(lock.name()), lock, data: AtomicPtr::default() });
+    let handle = make(LockHandle { lock, name: OnceBox::new(), data: AtomicPtr::default() });
     // Events have the handle as the tag of the lock.
     get::<pl_lock>(handle)?.lock.set_tag(handle as usize);
     Ok(handle)
@@ -376,7 +379,10 @@ pub extern "C" fn pl_lock_fencing_token(
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_name(lock: *const pl_lock) -> *const c_char {
     let none = c"".as_ptr();
-    shield(none, || with(lock, |handle| handle.name.as_ptr()).unwrap_or(none))
+    let name = |handle: &LockHandle| {
+        handle.name.get_or_init(|| c_string(handle.lock.name()).into()).as_ptr()
+    };
+    shield(none, || with(lock, |handle| name(handle)).unwrap_or(none))
 }
 
 /// Returns the holder id of the acquire that is running or that got the lock. It has 32 hex digits. Every

@@ -36,20 +36,13 @@ impl<'a> Name<'a> {
     }
 }
 
-/// An id as 32 lower-case hex digits.
+/// An id as 32 lower-case hex digits. The loop becomes a few vector instructions, but only if the bytes come from memory.
 pub(super) fn hex(id: u128) -> [u8; 32] {
-    /// The two digits of each byte.
-    const PAIRS: [[u8; 2]; 256] = {
-        let (digits, mut pairs, mut byte) = (b"0123456789abcdef", [[0; 2]; 256], 0);
-        while byte < 256 {
-            pairs[byte] = [digits[byte >> 4], digits[byte & 0xf]];
-            byte += 1;
-        }
-        pairs
-    };
-    let mut digits = [0; 32];
-    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(id.to_be_bytes()) {
-        *pair = PAIRS[usize::from(byte)];
+    let (bytes, mut digits) = (std::hint::black_box(id.to_be_bytes()), [0; 32]);
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {
+        let values = u16::from(byte >> 4) | (u16::from(byte & 0xf) << 8);
+        let letters = ((values + 0x0606) >> 4) & 0x0101;
+        *pair = (values + 0x3030 + letters * u16::from(b'a' - b'0' - 10)).to_le_bytes();
     }
     digits
 }

@@ -111,20 +111,32 @@ pub(crate) enum Match {
     TooFew,
 }
 
-pub(crate) fn compare(expected: &[u8], received: &[u8]) -> Match {
-    let (mut rest, mut from) = (received, 0);
-    for end in memchr::memchr_iter(ANY, expected).chain([expected.len()]) {
-        let part = &expected[from..end];
-        if std::mem::replace(&mut from, end + 1) > 0 {
-            rest = &rest[rest.iter().take(20).take_while(|byte| byte.is_ascii_digit()).count()..];
-        }
-        match rest.strip_prefix(part) {
-            Some(behind) => rest = behind,
-            None if part.starts_with(rest) => return Match::TooFew,
-            None => return Match::Other,
-        }
+pub(crate) fn compare(mut expected: &[u8], received: &[u8]) -> Match {
+    let mut rest = received;
+    loop {
+        let same = common_length(expected, rest);
+        rest = &rest[same..];
+        expected = match &expected[same..] {
+            [] => return Match::All(received.len() - rest.len()),
+            _ if rest.is_empty() => return Match::TooFew,
+            [ANY, after @ ..] => after,
+            _ => return Match::Other,
+        };
+        rest = &rest[rest.iter().take(20).take_while(|byte| byte.is_ascii_digit()).count()..];
     }
-    Match::All(received.len() - rest.len())
+}
+
+/// The number of bytes with which both texts begin.
+fn common_length(one: &[u8], other: &[u8]) -> usize {
+    let mut same = 0;
+    for (one, other) in one.as_chunks().0.iter().zip(other.as_chunks().0) {
+        let difference = u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other);
+        if difference != 0 {
+            return same + difference.trailing_zeros() as usize / 8;
+        }
+        same += size_of::<u128>();
+    }
+    same + one[same..].iter().zip(&other[same..]).take_while(|(one, other)| one == other).count()
 }
 
 #[test]
@@ -138,4 +150,9 @@ fn only_the_number_of_subscriptions_may_differ() {
     assert!((0..length).all(|cut| compare(&expected.text, &replies[..cut]) == Match::TooFew));
     let heard = [&replies[..length - 3], b"1\r\n"].concat();
     assert_eq!(compare(&expected.text, &heard), Match::Other);
+    for at in 0..length {
+        let mut garbled = *replies;
+        garbled[at] = b'?';
+        assert_eq!(compare(&expected.text, &garbled), Match::Other, "{at}");
+    }
 }

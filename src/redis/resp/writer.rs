@@ -51,7 +51,10 @@ pub(crate) fn command(out: &mut Vec<u8>, words: &[Word<'_>], names: &[Name<'_>])
 
 /// Writes a name as a bulk string.
 pub(crate) fn name(out: &mut Vec<u8>, name: Name<'_>) {
-    name.with_parts(|parts| joined(out, parts));
+    name.with_parts(
+        #[inline(always)]
+        |parts| joined(out, parts),
+    );
 }
 
 /// Writes a reply as the server has sent it. `None` if it contains a value of a rare kind.
@@ -85,7 +88,7 @@ pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
 #[inline(always)]
 fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
     header(out, b'$', parts.iter().map(|part| part.len()).sum());
-    for part in parts {
+    for part in parts.into_iter().filter(|part| !part.is_empty()) {
         out.extend_from_slice(part);
     }
     out.extend_from_slice(b"\r\n");
