@@ -107,12 +107,19 @@ impl Role {
 
     /// Returns the channel of [`under`](Self::under), without a check.
     pub fn channel_under(self, plain: &Names) -> String {
-        let (name, mut digits) = (plain.channel(), itoa::Buffer::new());
-        let Some((ending, number)) = self.ending() else { return name.to_owned() };
+        let mut channel = String::new();
+        self.write_channel(plain, &mut channel);
+        channel
+    }
+
+    /// Appends that channel to `out`.
+    pub fn write_channel(self, plain: &Names, out: &mut String) {
+        let name = plain.channel();
+        let Some((ending, number)) = self.ending() else { return out.push_str(name) };
+        out.extend([name, ending, itoa::Buffer::new().format(number)]);
         if plain.slot().is_some() && !name.contains(['{', '}']) {
-            return [name, ending, digits.format(number), "{", name, "}"].concat();
+            out.extend(["{", name, "}"]);
         }
-        [name, ending, digits.format(number)].concat()
     }
 
     /// Returns the key with the entries of an inner lock's writer. Its channel has a hash tag if it needs one.

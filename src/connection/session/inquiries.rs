@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use crate::base::error::{Error, Result};
-use crate::protocol::{Name, Names};
+use crate::protocol::Names;
 use crate::redis::resp::{
-    Answer, Commands, Holders, OfferNews, OfferStep, Owner, Reply, offer_channel,
+    Answer, ChannelList, Commands, Holders, OfferNews, OfferStep, Owner, Reply, offer_channel,
 };
 use crate::redis::server::{Lane, Priority, RespStream};
 use crate::redis::transport::Transport;
@@ -21,7 +21,7 @@ const SERIALS: u64 = 1 << 63;
 pub enum Question {
     /// Which of the channels have subscribers, and how many keys of each group exist. Any number of acquires can count
     /// before they have a slot or the gate, so such a count `is_of_crowd`.
-    Count { channels: Vec<String>, keys: Vec<Vec<String>>, is_of_crowd: bool },
+    Count { channels: ChannelList, keys: Vec<Vec<String>>, is_of_crowd: bool },
     /// What the entries of so many slots say of their holders, and whether the semaphore pauses.
     Holders(Vec<Names>),
     /// A step in the queue for offers.
@@ -158,8 +158,9 @@ impl Inquiries {
         let mut commands = Commands::of(&gate);
         let read: fn(Vec<bool>, Vec<Reply>) -> Response = match question {
             Question::Count { channels, keys, .. } => {
+                let channels = channels.names();
                 if !channels.is_empty() {
-                    commands.which(&Vec::from_iter(channels.iter().map(Name::from)));
+                    commands.which_of_unused(&channels);
                 }
                 for group in &keys {
                     commands.ask_existing(group);

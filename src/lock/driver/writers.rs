@@ -35,8 +35,7 @@ impl LockCore {
 
     /// Whether the server counts a writer on the lock channel or in the line. `None` without an answer.
     fn counts_writers(&self, connection: &Connection, timeout: Duration) -> Option<bool> {
-        let channels = [self.names.mode_channel(Mode::Exclusive), self.names.line()];
-        let channels = channels.map(|name| name.to_string()).into();
+        let channels = [self.names.mode_channel(Mode::Exclusive), self.names.line()].into();
         let (sender, answer) = Oneshot::with_sender();
         let inquirer: Arc<dyn Inquirer> = Arc::new(Count(Mutex::new(Some(sender))));
         connection.inquire(Inquiry {

@@ -48,7 +48,8 @@ impl Lobby {
                     let entries = config.options.has_periods()
                         || !self.tried.is_empty()
                         || config.repeats_refusal(limit, parts.now());
-                    let scope = Scope { slots: true, entries, sizes: self.has_counted_sizes };
+                    let scope =
+                        Scope { slots: true, entries, sizes: self.has_counted_sizes, queue: true };
                     self.step = Step::Counting(Counting::new(LOBBY, scope));
                 }
                 Step::Counting(counting) => {

@@ -86,7 +86,7 @@ impl Places {
                         config.options.has_periods() || config.repeats_refusal(limit, parts.now());
                     Step::Counting(Counting::new(
                         SIZE,
-                        Scope { slots: true, entries, sizes: false },
+                        Scope { slots: true, entries, sizes: false, queue: true },
                     ))
                 }
                 Step::Counting(counting) => {

@@ -292,7 +292,8 @@ impl Queue {
             return None;
         }
         self.offers.refrain(config, parts);
-        let scope = Scope { slots: true, entries: true, sizes: !config.options.resizable };
+        let scope =
+            Scope { slots: true, entries: true, sizes: !config.options.resizable, queue: true };
         Some(Step::Counting(Counting::new(self.gate(), scope)))
     }
 

@@ -7,19 +7,22 @@ use crate::base::error::{Error, Result, Status};
 use crate::connection::session::{Counts, Question, Response};
 use crate::lock::driver::{Limit, Mailbox, Parts};
 use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
+use crate::redis::resp::ChannelList;
 
 /// The time before a count that the server has refused is repeated.
 const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 
-/// What a count covers, beside the queue and the own number of permits.
+/// What a count covers. Its reply is cheapest to read if none of that is in use.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope {
-    /// The members of the slots.
+    /// The members of the slots, the own number of permits, and the queue.
     pub(super) slots: bool,
     /// Also the periods and reservations of the slots. If there are some, that takes a second round trip.
     pub(super) entries: bool,
     /// The numbers of permits that other clients have. They are most of the cost.
     pub(super) sizes: bool,
+    /// The queue, even without the slots.
+    pub(super) queue: bool,
 }
 
 /// What a count has found.
@@ -137,7 +140,7 @@ impl Counting {
 
     fn question(&self, config: &SemaphoreConfig) -> Question {
         let (plain, slots) = (&*config.plain, (0..config.shape.slots()).map(Role::Slot));
-        let (mut channels, mut keys) = (Vec::new(), Vec::new());
+        let (mut channels, mut keys) = (ChannelList::default(), Vec::new());
         let is_of_crowd = self.is_of_crowd;
         if let Some(count) = &self.partial {
             keys.extend(
@@ -146,16 +149,18 @@ impl Counting {
             return Question::Count { channels, keys, is_of_crowd };
         }
         if self.scope.sizes {
-            channels.extend(
-                (1..=MAX_PERMITS)
-                    .map(|size| Role::Size(Shape::Semaphore(size)).channel_under(plain)),
-            );
+            for size in other_sizes(config) {
+                channels.push(|text| Role::Size(Shape::Semaphore(size)).write_channel(plain, text));
+            }
         }
-        channels.push(plain.line().to_string());
-        channels
-            .extend([Role::Plain, Role::Size(config.shape)].map(|role| role.channel_under(plain)));
+        if self.scope.queue || self.scope.slots {
+            channels.push(|text| text.push_str(&plain.line().to_string()));
+            channels.push(|text| text.push_str(plain.channel()));
+        }
         if self.scope.slots {
-            channels.extend(slots.clone().map(|slot| slot.channel_under(plain)));
+            for role in [Role::Size(config.shape)].into_iter().chain(slots.clone()) {
+                channels.push(|text| role.write_channel(plain, text));
+            }
         }
         if self.scope.entries {
             keys.push(slots.map(|slot| slot.key_under(plain)).collect());
@@ -181,15 +186,17 @@ impl Counting {
             })
         };
         if self.scope.sizes {
-            for size in 1..=MAX_PERMITS {
-                if next()? && size != config.shape.slots() {
+            for size in other_sizes(config) {
+                if next()? {
                     count.other_size.get_or_insert(size);
                 }
             }
         }
-        let (line, plain) = (next()?, next()?);
-        (count.has_queue, count.has_own_size) = (line || plain, next()?);
+        let (line, plain) =
+            if self.scope.queue || self.scope.slots { (next()?, next()?) } else { (false, false) };
+        count.has_queue = line || plain;
         if self.scope.slots {
+            count.has_own_size = next()?;
             for slot in 0..config.permits() {
                 let is_used = next()? || plain && config.shape.holds_plain_with(slot as u32);
                 count.free.extend((!is_used).then_some(slot));
@@ -206,4 +213,8 @@ impl Counting {
         }
         Ok(Some(count))
     }
+}
+
+fn other_sizes(config: &SemaphoreConfig) -> impl Iterator<Item = u32> {
+    (1..=MAX_PERMITS).filter(|size| *size != config.shape.slots())
 }

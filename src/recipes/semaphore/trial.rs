@@ -26,13 +26,14 @@ impl SizeCheck {
         limit: Limit,
     ) -> Result<()> {
         if matches!(self, Self::Joining) && limit.acquire(parts, SIZE)? {
-            let sizes = Counting::new(SIZE, Scope { sizes: true, ..Scope::default() });
+            let sizes =
+                Counting::new(SIZE, Scope { sizes: true, queue: yields, ..Scope::default() });
             *self = if config.options.resizable { Self::Agreed } else { Self::Counting(sizes) };
         }
         if let Self::Counting(counting) = self
             && let Some(count) = counting.advance(config, parts, limit)?
         {
-            *self = if count.other_size.is_some() || yields && count.has_queue {
+            *self = if count.other_size.is_some() || count.has_queue {
                 Self::Disputed
             } else {
                 Self::Agreed

@@ -367,6 +367,12 @@ impl Commands {
         self.count_all(Expect::Followed, channels);
     }
 
+    /// Does the same for channels that usually have none.
+    pub(crate) fn which_of_unused(&mut self, channels: &[Name<'_>]) {
+        self.which(channels);
+        self.expected.unfollowed(channels);
+    }
+
     /// Leaves a response channel.
     pub(crate) fn drop_response(&mut self, response: Name<'_>) {
         self.unsubscribe(false, &[response]);

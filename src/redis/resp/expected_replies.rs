@@ -28,6 +28,8 @@ pub(crate) enum Outcome {
     Left,
     /// The server is still a master.
     SameRole,
+    /// None of so many channels has a subscriber.
+    Unfollowed(usize),
 }
 
 impl ExpectedReplies {
@@ -90,12 +92,23 @@ impl ExpectedReplies {
 
     /// The channels have these numbers of subscribers: the member is alone.
     pub(crate) fn counted(&mut self, counts: &[(Name<'_>, usize)], writers: u64) {
-        self.commands += 1;
         self.outcome = Some(Outcome::Alone { writers });
+        self.counts(counts.iter().copied());
+    }
+
+    /// None of the channels has a subscriber. This reply has no random id, but no message of the protocol could be taken
+    /// for it: none has a line break.
+    pub(super) fn unfollowed(&mut self, channels: &[Name<'_>]) {
+        self.outcome = Some(Outcome::Unfollowed(channels.len()));
+        self.counts(channels.iter().map(|channel| (*channel, 0)));
+    }
+
+    fn counts<'a>(&mut self, counts: impl ExactSizeIterator<Item = (Name<'a>, usize)>) {
+        self.commands += 1;
         header(&mut self.text, b'*', counts.len() * 2);
         for (channel, count) in counts {
-            name(&mut self.text, *channel);
-            header(&mut self.text, b':', *count);
+            name(&mut self.text, channel);
+            header(&mut self.text, b':', count);
         }
     }
 }

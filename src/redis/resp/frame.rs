@@ -96,6 +96,7 @@ impl Frame {
             Outcome::Free { writers } => Answer::Free { writers },
             Outcome::Left => Answer::Left,
             Outcome::SameRole => Answer::Nothing,
+            Outcome::Unfollowed(channels) => Answer::Followed(vec![false; channels]),
         })
     }
 

@@ -9,6 +9,7 @@ mod answer;
 mod call;
 #[cfg(feature = "simulation")]
 pub(crate) mod catalog;
+mod channel_list;
 mod commands;
 mod expected_replies;
 mod fencing;
@@ -33,6 +34,7 @@ pub(crate) use answer::{
     field, text_of,
 };
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
+pub(crate) use channel_list::ChannelList;
 pub(crate) use commands::{Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, WRITERS_PING};
 pub(crate) use expected_replies::{Match, Outcome, compare};
 pub(crate) use fencing::DRAW_BY_CLOCK;
