@@ -3,7 +3,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use portalock::{Client, ClientOptions, LockOptions, Wait};
+use portalock::{Client, ClientOptions, LockOptions, Mode, Wait};
 
 use super::{Bench, PING, quantile, side_by_side, time};
 use crate::faults::etcd;
@@ -12,10 +12,11 @@ use crate::process::{Server, Worker};
 use crate::proxy::distant_url;
 use crate::work::{RECONNECT, now, peer};
 
-/// How the clients use portalock, and the most round trips for a hand-over.
+/// How the clients use portalock, and the most round trips for the hand-over of a lock.
 #[derive(Clone, Copy)]
 struct Usage {
     name: &'static str,
+    kind: Kind,
     fencing: bool,
     reconnect: bool,
     new_objects: bool,
@@ -23,21 +24,35 @@ struct Usage {
     most: f64,
 }
 
+/// What the clients hand over.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Lock,
+    /// One of [`PERMITS`]. Another client keeps the others.
+    Permit,
+    Set,
+}
+
+const PERMITS: u32 = 8;
+
 const PLAIN: Usage = Usage {
     name: "portalock",
+    kind: Kind::Lock,
     fencing: false,
     reconnect: false,
     new_objects: false,
     shared: false,
     most: 1.4,
 };
-const USAGES: [Usage; 6] = [
+const USAGES: [Usage; 8] = [
     PLAIN,
     Usage { name: "with a new lock object for each acquire", new_objects: true, ..PLAIN },
     Usage { name: "on shared connections", shared: true, ..PLAIN },
     Usage { name: "portalock with fencing", fencing: true, most: 2.4, ..PLAIN },
     Usage { name: RECONNECT, reconnect: true, most: 2.4, ..PLAIN },
     Usage { name: "portalock with both", fencing: true, reconnect: true, most: 3.4, ..PLAIN },
+    Usage { name: "portalock, one permit of 8", kind: Kind::Permit, ..PLAIN },
+    Usage { name: "portalock, a set of 3 names", kind: Kind::Set, ..PLAIN },
 ];
 
 /// The time of each grant, and the client that got it.
@@ -55,12 +70,13 @@ impl Bench {
             let url = distant_url(&self.server, Duration::from_millis(*ms));
             let column = format!("{ms} ms, {clients} clients");
             let round_trip = round_trip(&url);
-            for usage in USAGES {
+            // A set has a connection for each name, which would be too many for the proxy.
+            for usage in USAGES.into_iter().filter(|it| it.kind == Kind::Lock || *clients < 256) {
                 // All clients are in the queue before the measurement begins.
                 let grants = closed_loop(&url, usage, *clients, clients / 2 + 16 + samples);
                 let trips = hand_over(&grants[grants.len() - samples..]) / round_trip;
                 self.report.cell(usage.name, &column, format!("{trips:.2}"));
-                if *ms == 10 {
+                if *ms == 10 && usage.kind == Kind::Lock {
                     let words =
                         format!("at most {} round trips at 10 ms ({})", usage.most, usage.name);
                     self.report.target(&words, trips <= usage.most);
@@ -111,13 +127,25 @@ fn hand_over(grants: &[(u64, usize)]) -> f64 {
 /// Each client has a thread, releases at once and acquires again. Returns the first `count` grants.
 fn closed_loop(url: &str, usage: Usage, clients: usize, count: usize) -> Grants {
     let (grants, inside) = (Mutex::new(Grants::new()), AtomicBool::new(false));
+    let keeper = Client::new(url, ClientOptions::new()).unwrap();
+    let keep = |_| {
+        let permit = keeper.semaphore("distance-permit", PERMITS, LockOptions::new()).unwrap();
+        permit.acquire(Wait::Forever).unwrap();
+        permit
+    };
+    let _kept = (usage.kind == Kind::Permit).then(|| Vec::from_iter((1..PERMITS).map(keep)));
     side_by_side(0..clients, |number| {
         let (mut of_client, mut of_lock) = (ClientOptions::new(), LockOptions::new());
         of_client.shared_connection(usage.shared);
         of_lock.fencing(usage.fencing);
         of_lock.reconnect(usage.reconnect);
         let client = Client::new(url, of_client).unwrap();
-        let new = || client.lock("distance", of_lock.clone()).unwrap();
+        let names = ["distance-a", "distance-b", "distance-c"].map(|name| (name, Mode::Exclusive));
+        let new = || match usage.kind {
+            Kind::Lock => client.lock("distance", of_lock.clone()).unwrap(),
+            Kind::Permit => client.semaphore("distance-permit", PERMITS, of_lock.clone()).unwrap(),
+            Kind::Set => client.lock_set(names, of_lock.clone()).unwrap(),
+        };
         let mut lock = new();
         while grants.lock().unwrap().len() < count {
             if usage.new_objects {
