@@ -69,15 +69,16 @@ impl Connector {
     /// Runs `talk` with the master of the slot, at the first address that works. Blocks.
     pub(crate) fn run<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Result<T> {
         via.cancellation().check()?;
+        let mut has_tried = false;
         // A client without locks does not listen to its sentinels, and a former master would answer that nobody holds the lock.
         if self.target.sentinels().is_none()
-            && let Some(outcome) = self.run_pooled(slot, via, talk)
+            && let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried)
         {
             return outcome;
         }
         let addresses = self.addresses(slot, via)?;
         // The look-up may have confirmed the address of a pooled connection.
-        if let Some(outcome) = self.run_pooled(slot, via, talk) {
+        if let Some(outcome) = self.run_pooled(slot, via, talk, &mut has_tried) {
             return outcome;
         }
         let is_background = matches!(via, Via::Background { .. });
@@ -130,15 +131,23 @@ impl Connector {
         self.idle.close_blocking(|_| true);
     }
 
-    /// Returns `None` if a new connection has to do the work.
-    fn run_pooled<T>(&self, slot: Option<u16>, via: Via, talk: Talk<T>) -> Option<Result<T>> {
+    /// Returns `None` if a new connection has to do the work. After one has failed, no connection of a lock is tried.
+    fn run_pooled<T>(
+        &self,
+        slot: Option<u16>,
+        via: Via,
+        talk: Talk<T>,
+        has_tried: &mut bool,
+    ) -> Option<Result<T>> {
         let Via::Pooled { until, cancellation } = via else { return None };
         // The network may have dropped the connection in silence. A new one then needs time too.
         let patience = (via.time_left() / 2).min(self.connect_timeout);
         let begun = Instant::now();
         let pooled = self.idle.take_blocking(slot);
-        let pooled = pooled.or_else(|| self.idle.take_over_from_lock(slot, begun + patience));
+        let of_lock = || self.idle.take_over_from_lock(slot, begun + patience);
+        let pooled = if *has_tried { pooled } else { pooled.or_else(of_lock) };
         let pooled = pooled.filter(|pooled| pooled.took < patience)?;
+        *has_tried = true;
         let address = pooled.blocking.address().clone();
         let server = self.target.at(&address);
         let mut blocking = pooled.blocking.resume(&server, until);

@@ -89,12 +89,12 @@ impl IdleConnections {
         slot: Option<u16>,
         until: Instant,
     ) -> Option<Box<PooledBlockingConnection>> {
-        let (login, connection) = (self.target.login().revision(), self.take_for_lock(slot)?);
-        let Some((blocking, took)) = connection.hand_over(until) else {
+        let connection = self.take_for_lock(slot)?;
+        let pooled = connection.hand_over(until);
+        if pooled.is_none() {
             connection.retire();
-            return None;
-        };
-        Some(Box::new(PooledBlockingConnection { blocking, login, since: uptime(), took }))
+        }
+        pooled.filter(|pooled| pooled.login == self.target.login().revision()).map(Box::new)
     }
 
     /// Takes the last used connection to the server of this slot. Closes those to former addresses of the server.

@@ -247,11 +247,10 @@ impl Pool {
         }
         let pooled = self.connector.idle.take_blocking(slot)?;
         let to = self.destination(pooled.blocking.address());
-        let (keep_alive, parts) = (KeepAlive::get().ok()?, pooled.blocking.into_parts()?);
+        let (keep_alive, login) = (KeepAlive::get().ok()?, pooled.login);
         let counters = self.counters().clone();
-        let connection =
-            Connection::adopt(&keep_alive, to, parts, pooled.took, &self.options, counters).ok()?;
-        self.watch(&connection, pooled.login).ok()?;
+        let connection = Connection::adopt(&keep_alive, to, *pooled, &self.options, counters)?;
+        self.watch(&connection, login).ok()?;
         Some(connection)
     }
 

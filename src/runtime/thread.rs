@@ -158,8 +158,13 @@ impl KeepAlive {
 
     /// Calls a task again after this time, and not for what is ready now. Only the keep-alive thread may ask for this.
     pub(crate) fn put_off(&self, key: usize, sockets: &Sockets, span: Duration) {
-        // This fails if the task has just removed its sockets.
-        let _ = self.disarm(key, sockets);
+        let tasks = lock(&self.tasks);
+        // The sockets of a task that has ended may belong to another one by now.
+        if tasks.contains_key(&key) {
+            // This fails if the task has just removed its sockets.
+            let _ = self.disarm(key, sockets);
+        }
+        drop(tasks);
         lock(&self.timers).put_off(key, span);
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portalock::Wait;
+use portalock::{LockOptions, Wait};
 
 use crate::support::cluster::Cluster;
 use crate::support::network::Network;
@@ -28,6 +28,20 @@ fn an_observer_with_a_pooled_connection_follows_a_move_and_a_failover() {
     cluster.nodes[4].run::<()>(&["CLUSTER", "FAILOVER"]);
     cluster.await_master(4, &[0, 1, 2, 3, 4, 5]);
     sees_holder();
+}
+
+#[test]
+fn a_lock_takes_over_the_connection_of_an_observer() {
+    needs!(ShardedPubsub);
+    let cluster = Cluster::start();
+    let (client, name) = (client(&cluster.url()), cluster.name_at(0, "job"));
+    let holder = lone_lock(&cluster.url(), &name);
+    holder.acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(client.holders(&name, LONG).unwrap().len(), 1);
+    let opened = client.stats().unwrap().connections;
+    holder.release_wait(LONG).unwrap();
+    client.lock(&name, LockOptions::new()).unwrap().acquire(Wait::For(LONG)).unwrap();
+    assert_eq!(client.stats().unwrap().connections, opened);
 }
 
 #[test]

@@ -22,9 +22,10 @@ use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
+use crate::connection::idle_connections::PooledBlockingConnection;
 use crate::connection::session::{AttemptId, Ended, Session, SharedListCache};
 use crate::protocol::SharedConnectionId;
-use crate::redis::server::{RespStream, Server, dial};
+use crate::redis::server::{Server, dial};
 use crate::redis::transport::{Address, Sockets, Stream};
 use crate::routing::SharedRouter;
 use crate::runtime::{AtomicUptime, KeepAlive, Timer, Wakeups, uptime};
@@ -71,6 +72,7 @@ struct Opening {
     sockets: Sockets,
     uptime: Duration,
     learned: u8,
+    login: u32,
     login_time: Option<Duration>,
 }
 
@@ -97,6 +99,8 @@ struct Core {
     /// suspend that caller, and the other locks would be lost.
     take_over_at: Option<Instant>,
     rest: Rest,
+    /// The revision of the login that it has sent last.
+    login: u32,
     /// How long it took to connect and to log in. `None` until that has succeeded.
     login_time: Option<Duration>,
     doubt: Option<Doubt>,
@@ -209,7 +213,7 @@ impl Connection {
         counters: Arc<Counters>,
     ) -> Result<Arc<Self>> {
         let (uptime, now) = (uptime(), Instant::now());
-        let learned = to.server.access.learned();
+        let (learned, login) = (to.server.access.learned(), to.server.access.login.revision());
         let transports = dial(&to.server, &to.address)?;
         let sockets = Sockets::of(&transports.0, transports.1.as_ref());
         let mut session = Session::new(
@@ -226,31 +230,31 @@ impl Connection {
             // Sets and semaphores share connections also for users who have no rule for that channel.
             session = session.shared(id, options.shared_connection, now);
         }
-        let opening = Opening { sockets, uptime, learned, login_time: None };
+        let opening = Opening { sockets, uptime, learned, login, login_time: None };
         Self::of_session(keep_alive, to, session, opening, options, counters)
     }
 
-    /// Takes over the unused connection of an observer. `round_trips` stands in for the time of its login.
+    /// Takes over the unused connection of an observer. The time of its last use stands in for that of its login.
     pub(super) fn adopt(
         keep_alive: &Arc<KeepAlive>,
         to: Destination,
-        (stream, sockets): (RespStream<Stream>, Sockets),
-        round_trips: Duration,
+        PooledBlockingConnection { blocking, login, took, .. }: PooledBlockingConnection,
         options: &ClientOptions,
         counters: Arc<Counters>,
-    ) -> Result<Arc<Self>> {
+    ) -> Option<Arc<Self>> {
+        let (stream, sockets) = blocking.into_parts()?;
         let session =
             Session::of_stream(stream, &to.server, to.list_cache.clone(), options.connect_timeout);
         let learned = to.server.access.learned();
-        let opening = Opening { sockets, uptime: uptime(), learned, login_time: Some(round_trips) };
-        Self::of_session(keep_alive, to, session, opening, options, counters)
+        let opening = Opening { sockets, uptime: uptime(), learned, login, login_time: Some(took) };
+        Self::of_session(keep_alive, to, session, opening, options, counters).ok()
     }
 
     fn of_session(
         keep_alive: &Arc<KeepAlive>,
         Destination { server, address, peer, .. }: Destination,
         session: Session<Stream>,
-        Opening { sockets, uptime, learned, login_time }: Opening,
+        Opening { sockets, uptime, learned, login, login_time }: Opening,
         options: &ClientOptions,
         counters: Arc<Counters>,
     ) -> Result<Arc<Self>> {
@@ -261,6 +265,7 @@ impl Connection {
             served_by: ServedBy::KeepAlive(None),
             take_over_at: None,
             rest: Rest::No,
+            login,
             login_time,
             doubt: None,
             learned,
@@ -325,6 +330,7 @@ impl Connection {
         let mut core = self.lock();
         let now = core.now();
         core.rest = Rest::No;
+        core.login = core.server.access.login.revision();
         let login = core.server.access.login.get();
         core.session.log_in_again(&login, now);
         if core.session.transports().count() > 1 {

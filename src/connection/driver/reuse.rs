@@ -6,6 +6,7 @@ use super::{Connection, Core, Doubt};
 use crate::base::error::{Error, Result, Status};
 use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
+use crate::connection::idle_connections::PooledBlockingConnection;
 use crate::connection::network_path::Finding;
 use crate::redis::server::IdleBlockingConnection;
 use crate::redis::transport::await_any;
@@ -37,22 +38,24 @@ impl Connection {
         Ok(Some(now))
     }
 
-    /// Hands an unused connection over to an observer, with the time that its login has taken. It waits for the answers to the
-    /// last release for that time, which a new connection would need too, but not beyond `until`.
+    /// Hands an unused connection over to an observer. It waits for the answers to the last release for as long as its login
+    /// has taken, which a new connection would need too, but not beyond `until`.
     pub(in crate::connection) fn hand_over(
         &self,
         until: Instant,
-    ) -> Option<(IdleBlockingConnection, Duration)> {
+    ) -> Option<PooledBlockingConnection> {
         let login_time = self.lock().login_time.filter(|_| self.takes_locks())?;
+        self.begin_reuse(&mut self.lock()).ok()?;
         let until = until.min(Instant::now() + login_time + SUSPICIOUS);
         loop {
             self.catch_up(Duration::MAX);
             let mut core = self.lock();
             if let Some(stream) = core.session.take_stream() {
                 self.update(&mut core);
-                let idle =
+                let blocking =
                     IdleBlockingConnection::of(self.address.clone(), stream, self.sockets.clone());
-                return Some((idle, login_time));
+                let (login, since) = (core.login, uptime());
+                return Some(PooledBlockingConnection { blocking, login, since, took: login_time });
             }
             let left = until.saturating_duration_since(Instant::now());
             if core.session.is_quiet() || left.is_zero() {

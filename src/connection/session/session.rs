@@ -324,10 +324,12 @@ impl<T: Transport> Session<T> {
 
     /// Ends the session, and returns its open connection. Does nothing unless the locks have left no trace on that.
     pub(crate) fn take_stream(&mut self) -> Option<RespStream<T>> {
+        let stream = self.stream.as_ref().ok()?;
         let is_clean = self.is_idle()
             && self.is_logged_in()
             && !self.is_shared()
-            && !self.stream.as_ref().ok()?.confirmation.is_reapable();
+            && !stream.confirmation.is_reapable()
+            && !stream.may_keep_name();
         if !is_clean {
             return None;
         }

@@ -13,6 +13,8 @@ pub(super) enum Naming {
     Unnamed,
     /// It has had a name, and may still have it.
     Named,
+    /// The same, and the user has lost a right, perhaps the one to remove the name.
+    Kept,
     /// The server has refused the name with these words. The key check behind the join shows whether the user may do more than observe.
     Refused(String),
 }
@@ -24,6 +26,9 @@ impl Naming {
         match (expect, error, &*self) {
             (Expect::Named, None, _) => *self = Self::Named,
             (Expect::Named, Some(error), _) => return self.refused(error),
+            (Expect::BestEffort, Some(error), Self::Named) if error.code() == "NOPERM" => {
+                *self = Self::Kept
+            }
             // The documented user for observers differs from one that locks by these two commands.
             (Expect::KeysChecked(_), Some(error), Self::Refused(why))
                 if error.code() == "NOPERM" =>
@@ -41,7 +46,7 @@ impl Naming {
         let why = refusal::shown(error);
         match (&*self, error.code()) {
             // Waiters would take the earlier member for silent, and end the connection of a holder.
-            (Self::Named, _) => {
+            (Self::Named | Self::Kept, _) => {
                 let text = format!("the server does not rename the connection: {why}");
                 return Err(Error::new(Status::Disconnected, text));
             }

@@ -205,7 +205,14 @@ impl<T: Transport> RespStream<T> {
         self.asked.iter_mut().for_each(|batch| batch.label.owner = None);
         self.is_logged_in()
             && self.has_sent_all()
-            && self.expected.iter().all(|expect| matches!(expect, Expect::Dropped(_)))
+            && self.expected.iter().all(|expect| {
+                matches!(expect, Expect::Dropped(_) | Expect::AfterLeave { confirm: false })
+            })
+    }
+
+    /// Whether the lists of the server could take the connection for a member that has left.
+    pub(crate) fn may_keep_name(&self) -> bool {
+        matches!(self.naming, Naming::Kept)
     }
 
     /// The database that the login selects.
