@@ -66,6 +66,19 @@ fn a_free_lock_takes_seven_commands_for_acquire_and_release() {
     assert_eq!(caused, expected);
 }
 
+/// It joins the lobby, a slot and the size lock, and counts the slots and the sizes once.
+#[test]
+fn a_free_permit_takes_three_joins_and_two_counts() {
+    needs!(Subcommands);
+    let server = Server::start();
+    let mut options = portalock::LockOptions::new();
+    options.session_timeout(LONG * 8).unwrap().unavailable_timeout(LONG).unwrap();
+    let permit = client(&server.url()).semaphore(NAME, 4, options).unwrap();
+    acquire_and_release(&permit);
+    let caused = caused(&server, || (0..10).for_each(|_| acquire_and_release(&permit)));
+    assert_eq!((caused["subscribe"], caused["pubsub|numsub"]), (30, 50), "{caused:?}");
+}
+
 /// A hand-over is one message. It needs no client list and no reaping.
 #[test]
 fn a_queue_needs_no_client_list_and_few_calls() {

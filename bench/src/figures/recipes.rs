@@ -72,7 +72,7 @@ impl Bench {
         let mut spans: Vec<_> = (0..self.pick(7, 3)).map(acquire).collect();
         let trips = quantile(&mut spans, 0.5) as u128 / delay.as_nanos();
         self.figure("round trips for the last free permit of 8", trips.to_string());
-        self.report.target("a free permit takes at most 3 round trips", trips <= 3);
+        self.report.target("a free permit takes at most 2 round trips", trips <= 2);
     }
 
     pub fn busy_permits(&mut self) {

@@ -190,6 +190,7 @@ impl ChannelState {
         if new.usage() == Usage::Returning {
             return self.readers.push(new.into_request());
         }
+        new.request.notify(RequestEvent::Joins);
         active.pass_on_deferral(&new, cx.now);
         let is_undecided = active.request.is_undecided(cx.now);
         active.request.notify(RequestEvent::Met);
@@ -220,9 +221,14 @@ impl ChannelState {
         self.waiting.iter().map(|next| &**next).take_while(|next| next.wants() == Mode::Shared)
     }
 
-    /// Tells the requests that wait for the last membership what has become known of their places, and of a pause.
+    /// Tells the requests that wait for the last membership what has become known of their places, of a pause, and of a join.
     pub(super) fn place_waiting(&mut self, now: Instant) {
-        let Some(last) = self.memberships.back() else { return };
+        let Some(last) = self.memberships.back_mut() else { return };
+        if take(&mut last.has_untold_join) {
+            for membership in self.waiting.iter().chain([&*last]) {
+                membership.request.notify(RequestEvent::Joins);
+            }
+        }
         if last.request.is_undecided(now) {
             return;
         }

@@ -48,6 +48,9 @@ pub enum RequestEvent {
     Scanning(bool),
     /// Another acquire has asked this one, or waits behind it. It may have been refused because of this one.
     Met,
+    /// The request gets a subscription by which it may hold: its own, or that of another request on the connection. An inquiry that
+    /// was sent before this event may have missed that subscription.
+    Joins,
     /// The server refuses a command that would help against silent members. The text has the missing ACL rule and the
     /// server's error.
     Hindered(Arc<str>),

@@ -43,6 +43,8 @@ pub(crate) struct LockCore {
     pub(super) own_time: Mutex<Option<Arc<Duration>>>,
     /// Whether another acquire has met this one, since a recipe last asked.
     pub(super) was_met: AtomicBool,
+    /// Whether it has got a new subscription, since a recipe last asked.
+    pub(super) has_joined: AtomicBool,
     /// Locked after the mutex of a connection.
     inner: Mutex<Inner>,
     changed: Condvar,
@@ -108,6 +110,7 @@ impl LockCore {
             started: Mutex::default(),
             own_time: Mutex::default(),
             was_met: AtomicBool::new(false),
+            has_joined: AtomicBool::new(false),
             inner: Mutex::new(inner),
             changed: Condvar::new(),
         });
@@ -340,11 +343,11 @@ impl LockCore {
 
 impl RequestObserver for LockCore {
     fn notify(&self, attempt: AttemptId, event: RequestEvent) {
-        if let RequestEvent::Met = event {
-            return self.was_met.store(true, Ordering::Release);
-        }
-        if let RequestEvent::Reaped(_) = event {
-            self.pool.counters().reaped(1);
+        match event {
+            RequestEvent::Met => return self.was_met.store(true, Ordering::Release),
+            RequestEvent::Joins => return self.has_joined.store(true, Ordering::Release),
+            RequestEvent::Reaped(_) => self.pool.counters().reaped(1),
+            _ => {}
         }
         self.pool.busy_locks.note(self.names.channel(), &event, uptime);
         if let RequestEvent::Granted { .. }

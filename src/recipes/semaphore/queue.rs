@@ -83,7 +83,7 @@ impl Queue {
             turn: None,
             reservations: config.options.reconnect.then(Reservations::default),
             offered_by: None,
-            size: SizeCheck::Joining,
+            size: SizeCheck::new(false),
             has_met_holders: false,
             checked_at: None,
         }
@@ -149,14 +149,14 @@ impl Queue {
             self.offers.poll(self.gate(), holds_gate || config.is_try(limit), config, parts);
         }
         if let Step::Gathering(_) | Step::Seated(_) = self.step {
-            self.size.advance(false, config, parts, limit)?;
+            self.size.advance(config, parts, limit)?;
         }
         Ok(match (&mut self.step, &self.size) {
             // The count at the gate decides who is wrong.
             (_, SizeCheck::Disputed) => {
                 parts.give_up_from(SIZE);
                 self.offers.show_blocked(false, config, parts);
-                self.size = SizeCheck::Joining;
+                self.size = SizeCheck::new(false);
                 Some(Step::Waiting)
             }
             (Step::Waiting, _) => match self.offers.offer() {
@@ -200,7 +200,7 @@ impl Queue {
                 slots.map(Step::Seated)
             }
             // The gate stays shut until the next one there can see the number of permits.
-            (Step::Seated(_), SizeCheck::Joining) | (Step::Done(_), _) => None,
+            (Step::Seated(_), SizeCheck::Open { is_held: false, .. }) | (Step::Done(_), _) => None,
             (Step::Seated(slots), size) => {
                 let done = matches!(size, SizeCheck::Agreed).then(|| Step::Done(slots.clone()));
                 self.leave(config, parts);

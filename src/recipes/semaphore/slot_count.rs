@@ -85,6 +85,11 @@ impl Counting {
         self.answer_by = None;
     }
 
+    /// Drops a count that is on its way or has come, so that it is sent again.
+    pub(super) fn repeat(&mut self) {
+        self.mailbox = None;
+    }
+
     /// Goes on. Fails if the server has had its time, and the limit of the acquire is over too.
     pub(super) fn advance(
         &mut self,
@@ -110,17 +115,7 @@ impl Counting {
             Some(_) => (self.mailbox, self.rests_until) = (None, Some(now + AFTER_REFUSAL)),
             None => {}
         }
-        if let Some(connection) = parts.connection(self.part)
-            && self.mailbox.as_ref().is_none_or(|asked| asked.connection != connection)
-            && self.rests_until.is_none_or(|time| parts.is_due(time))
-        {
-            let question = self.question(config);
-            self.mailbox.insert(Mailbox::new(parts, connection)).ask(
-                parts,
-                &config.plain,
-                question,
-            );
-        }
+        self.ask(config, parts);
         if self.answer_by.is_some_and(|time| time <= now)
             && self.mailbox.as_ref().is_some_and(Mailbox::moves_up)
         {
@@ -136,6 +131,21 @@ impl Counting {
             return Err(Error::new(Status::Unresponsive, "the server does not answer"));
         }
         Ok(None)
+    }
+
+    /// Sends the count, unless it is on the part's present connection already.
+    pub(super) fn ask(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) {
+        if let Some(connection) = parts.connection(self.part)
+            && self.mailbox.as_ref().is_none_or(|asked| asked.connection != connection)
+            && self.rests_until.is_none_or(|time| parts.is_due(time))
+        {
+            let question = self.question(config);
+            self.mailbox.insert(Mailbox::new(parts, connection)).ask(
+                parts,
+                &config.plain,
+                question,
+            );
+        }
     }
 
     fn question(&self, config: &SemaphoreConfig) -> Question {

@@ -7,37 +7,44 @@ use super::slot_count::{Counting, Scope};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// Reads the lock with the own number of permits, and then counts the other numbers. So of two clients that come at the same
-/// time with different numbers, at least one sees the other.
+/// Reads the lock with the own number of permits, and counts the other numbers in the same round trip. The server runs the count
+/// after the join. So of two clients that come at the same time with different numbers, at least one sees the other.
 pub(super) enum SizeCheck {
-    Joining,
-    Counting(Counting),
+    Open { counting: Counting, is_held: bool },
     Agreed,
     Disputed,
 }
 
 impl SizeCheck {
-    /// Goes on. If it `yields`, any client at the gate counts as one with another number.
+    /// If the check `yields`, any client at the gate counts as one with another number.
+    pub(super) fn new(yields: bool) -> Self {
+        let scope = Scope { sizes: true, queue: yields, ..Scope::default() };
+        Self::Open { counting: Counting::new(SIZE, scope), is_held: false }
+    }
+
     pub(super) fn advance(
         &mut self,
-        yields: bool,
         config: &SemaphoreConfig,
         parts: &mut dyn Parts,
         limit: Limit,
     ) -> Result<()> {
-        if matches!(self, Self::Joining) && limit.acquire(parts, SIZE)? {
-            let sizes =
-                Counting::new(SIZE, Scope { sizes: true, queue: yields, ..Scope::default() });
-            *self = if config.options.resizable { Self::Agreed } else { Self::Counting(sizes) };
+        let Self::Open { counting, is_held } = self else { return Ok(()) };
+        *is_held = *is_held || limit.acquire(parts, SIZE)?;
+        if config.options.resizable {
+            if *is_held {
+                *self = Self::Agreed;
+            }
+            return Ok(());
         }
-        if let Self::Counting(counting) = self
-            && let Some(count) = counting.advance(config, parts, limit)?
-        {
-            *self = if count.other_size.is_some() || count.has_queue {
-                Self::Disputed
-            } else {
-                Self::Agreed
-            };
+        // While the part was off its lock channel, a client with another number may have come and seen nobody.
+        if parts.take_joined(SIZE) {
+            counting.repeat();
+        }
+        if !*is_held {
+            counting.ask(config, parts);
+        } else if let Some(count) = counting.advance(config, parts, limit)? {
+            let is_disputed = count.other_size.is_some() || count.has_queue;
+            *self = if is_disputed { Self::Disputed } else { Self::Agreed };
         }
         Ok(())
     }
@@ -56,16 +63,15 @@ pub(super) enum Outcome {
 pub(super) struct Trial {
     pub(super) slot: usize,
     size: SizeCheck,
-    /// Whether no other client had its number of permits. Up to version 0.4.0, the holder of the gate counts the numbers only
-    /// before it reads its own. So it may have seen none.
-    is_first: bool,
     /// When the slot's members have to have answered.
     answer_by: Option<Instant>,
 }
 
 impl Trial {
+    /// A trial `is_first` if no other client had its number of permits, and then yields to the gate. Up to version 0.4.0, the
+    /// holder of the gate counts the numbers only before it reads its own. So it may have seen none.
     pub(super) fn new(slot: usize, is_first: bool) -> Self {
-        Self { slot, size: SizeCheck::Joining, is_first, answer_by: None }
+        Self { slot, size: SizeCheck::new(is_first), answer_by: None }
     }
 
     /// Goes on. If it ends without the slot, it has given up its parts.
@@ -95,7 +101,7 @@ impl Trial {
         if !is_held && parts.progress(SLOTS + self.slot).is_blocked() {
             return Ok(Some(Outcome::Taken));
         }
-        self.size.advance(self.is_first, config, parts, limit)?;
+        self.size.advance(config, parts, limit)?;
         Ok(match self.size {
             SizeCheck::Disputed => Some(Outcome::OtherSize),
             SizeCheck::Agreed if is_held => Some(Outcome::Held),
@@ -104,7 +110,7 @@ impl Trial {
                 let answer_by = *self.answer_by.get_or_insert(parts.now() + config.patience());
                 parts.is_due(answer_by).then_some(Outcome::Taken)
             }
-            SizeCheck::Joining | SizeCheck::Counting(_) => None,
+            SizeCheck::Open { .. } => None,
         })
     }
 }

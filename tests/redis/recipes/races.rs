@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::channel;
 use std::thread::{self, sleep};
 
 use portalock::{LockOptions, Mode, Status, Wait};
@@ -152,4 +153,51 @@ fn another_number_of_permits_is_noticed_between_the_lobby_and_the_gate() {
         second.join().unwrap().unwrap();
         assert_eq!(status(first.join().unwrap()), Status::Invalid);
     });
+}
+
+/// A foreign member makes the readers of the size lock back off, after they have counted the sizes. The client with another number
+/// comes while they are away, and sees nobody. The second lock object never joins itself: it follows the first one.
+#[test]
+fn another_number_of_permits_is_noticed_after_a_rejoin() {
+    const SIZE: &str = "gpu-permits-4";
+    let server = Server::with(&[]);
+    let mut connection = server.connection();
+    let mut foreign = connection.as_pubsub();
+    foreign.subscribe(SIZE).unwrap();
+    let network = Network::to(&server.tcp_url(), &[server.port()]);
+    let [has_counted, has_left, may_rejoin] = <[Arc<AtomicBool>; 3]>::default();
+    let flags = (has_counted.clone(), has_left.clone(), may_rejoin.clone());
+    network.on_data(move |_, data| {
+        let (has_counted, has_left, may_rejoin) = &flags;
+        let has = |command| data.contains(&format!("\n{command}\r\n$13\r\n{SIZE}\r\n"));
+        if has("SUBSCRIBE") && has_left.load(Ordering::SeqCst) {
+            wait_until(LONG, || may_rejoin.load(Ordering::SeqCst));
+        }
+        has_left.fetch_or(has("UNSUBSCRIBE"), Ordering::SeqCst);
+        has_counted.fetch_or(data.contains("gpu-permits-256\r\n:0"), Ordering::SeqCst);
+    });
+    let (own, (ends, ended)) = (client(&network.url), channel());
+    let options = patient().unavailable_timeout(LONG).unwrap().clone();
+    let permits = [(); 2].map(|()| own.semaphore("gpu", 4, options.clone()).unwrap());
+    for permit in &permits {
+        let ends = ends.clone();
+        let done = move |end: &portalock::Result<()>| _ = ends.send(end.clone());
+        permit.start_acquire(None, Wait::Forever, Some(Box::new(done))).unwrap();
+        assert!(wait_until(LONG, || has_counted.swap(false, Ordering::SeqCst)));
+    }
+    foreign.set_read_timeout(Some(ms(50))).unwrap();
+    assert!(wait_until(LONG, || {
+        if let Ok(ping) = foreign.get_message() {
+            let ping: serde_json::Value = serde_json::from_slice(ping.get_payload_bytes()).unwrap();
+            server.run::<u64>(&["PUBLISH", ping["response_channel"].as_str().unwrap(), "1"]);
+        }
+        has_left.load(Ordering::SeqCst)
+    }));
+    foreign.unsubscribe(SIZE).unwrap();
+    assert!(wait_until(LONG, || server.members(SIZE) == 0));
+    let _other = held(client(&server.url()).semaphore("gpu", 5, patient()));
+    may_rejoin.store(true, Ordering::SeqCst);
+    for _ in &permits {
+        assert_eq!(status(ended.recv_timeout(LONG).unwrap()), Status::Invalid);
+    }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
-use portalock::{LockOptions, Mode};
+use portalock::{LockOptions, Mode, Wait};
 
 use super::{held, waiting};
 use crate::support::network::{Direction, Network};
@@ -64,4 +64,22 @@ fn a_set_that_has_waited_takes_its_other_names_in_one_round_trip() {
     assert!(wait_until(LONG, || has_let_go.load(SeqCst) && server.members("c") == 0));
     let joins = ["\nSUBSCRIBE\r\n$1\r\nb\r\n", "\nSUBSCRIBE\r\n$1\r\nc\r\n"];
     ends_with_one_trip(&network, &joins, || holder.release().unwrap(), || set.is_held());
+}
+
+/// The round trip before it finds the slot.
+#[test]
+fn a_permit_joins_its_slot_and_counts_the_sizes_in_one_round_trip() {
+    needs!(Resp3);
+    let server = Server::with(&[]);
+    let _other = held(client(&server.url()).semaphore("gpu", 2, patient()));
+    for fencing in [false, true] {
+        let network = Network::to(&server.tcp_url(), &[server.port()]);
+        let options = patient().fencing(fencing).clone();
+        let permit = held(client(&network.url).semaphore("gpu", 2, options));
+        permit.release_wait(LONG).unwrap();
+        let start = || permit.start_acquire(None, Wait::Forever, Some(Box::new(|_| ()))).unwrap();
+        let texts = ["\nSUBSCRIBE\r\n$12\r\ngpu-permit-1\r\n", "\r\ngpu-permits-256\r\n"];
+        ends_with_one_trip(&network, &texts, start, || permit.is_held());
+        permit.release_wait(LONG).unwrap();
+    }
 }

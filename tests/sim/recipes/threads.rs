@@ -23,6 +23,7 @@ pub struct Part {
     pub machine: Machine<usize>,
     pub status: HoldStatus,
     pub was_met: bool,
+    pub has_joined: bool,
     mode: Mode,
     acquire: Option<Job>,
 }
@@ -206,6 +207,7 @@ impl Composite<'_> {
             machine,
             status: HoldStatus::default(),
             was_met: false,
+            has_joined: false,
             mode: mode_of(&options),
             acquire: None,
         });
@@ -291,6 +293,10 @@ impl Parts for Composite<'_> {
 
     fn take_met(&mut self, part: usize) -> bool {
         self.built(part).is_some_and(|part| std::mem::take(&mut self.world.parts[part].was_met))
+    }
+
+    fn take_joined(&mut self, part: usize) -> bool {
+        self.built(part).is_some_and(|part| std::mem::take(&mut self.world.parts[part].has_joined))
     }
 
     fn loss(&self) -> Option<Loss> {

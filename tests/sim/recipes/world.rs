@@ -279,6 +279,8 @@ impl World {
             });
             if let RequestEvent::Met = event {
                 self.parts[part].was_met = true;
+            } else if let RequestEvent::Joins = event {
+                self.parts[part].has_joined = true;
             } else if self.change(part, |machine, now| machine.notify(attempt, event, now)) {
                 self.threads[thread].wake();
             }

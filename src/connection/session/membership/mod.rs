@@ -61,6 +61,8 @@ pub(crate) struct Membership {
     usage: Usage,
     /// Whether it has relied on an earlier answer about the server's role. Its grant then needs a recent one.
     needs_role: bool,
+    /// Whether it has sent a join of which the requests of its lock do not know yet.
+    pub(super) has_untold_join: bool,
     /// Whether it is subscribed to the events channel.
     follows_events: bool,
     /// Whether it is subscribed to the channel of the waiting readers.
@@ -107,6 +109,7 @@ impl Membership {
             fault: None,
             usage,
             needs_role: false,
+            has_untold_join: false,
             follows_events: false,
             is_waiting_reader: false,
             earlier_mode: None,

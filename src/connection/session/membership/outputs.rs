@@ -232,6 +232,7 @@ impl Membership {
         // wait. A writer with a seat is about to ping.
         self.follows_events = seated || self.contender.shared_id().is_some();
         self.has_seat = seated;
+        self.has_untold_join = true;
         self.is_waiting_reader = false;
         let names = &self.owner.names;
         // Other members take a connection with this name for a member that is on the lock channel, or about to join

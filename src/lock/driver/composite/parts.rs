@@ -141,6 +141,10 @@ impl Parts for BuiltParts {
         self.core(part).is_some_and(|core| core.was_met.swap(false, Ordering::AcqRel))
     }
 
+    fn take_joined(&mut self, part: usize) -> bool {
+        self.core(part).is_some_and(|core| core.has_joined.swap(false, Ordering::AcqRel))
+    }
+
     fn loss(&self) -> Option<Loss> {
         self.built.values().find_map(Part::loss)
     }

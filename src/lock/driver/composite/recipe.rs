@@ -94,6 +94,8 @@ pub trait Parts {
     fn progress(&self, part: usize) -> PartProgress;
     /// Returns whether another acquire has met this part since the last call, and so may have been refused.
     fn take_met(&mut self, part: usize) -> bool;
+    /// Returns whether this part has joined its lock since the last call, for the first time or again.
+    fn take_joined(&mut self, part: usize) -> bool;
     /// Returns the loss of any part.
     fn loss(&self) -> Option<Loss>;
 
