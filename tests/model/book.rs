@@ -479,8 +479,9 @@ impl<'a> Book<'a> {
             Output::AskAlive => line(Kind::AskAlive, false),
             Output::Call(Call { seats, count, cause, come }) => {
                 let (head, until) = come.passed.map_or((0, 0), |it| (it.head.0, it.until.0));
+                // No case has enough members to take more seats than a message can name.
                 let call = Message::new(Kind::Call, (cause == Cause::GaveUp).into())
-                    .count(seats as u8)
+                    .count(seats.min(15) as u8)
                     .stale(count > 1);
                 Effect::Command(call.beside(head as u8).third(until as u8))
             }
