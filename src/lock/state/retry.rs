@@ -269,8 +269,9 @@ impl RetryPolicy {
             return Error::new(Status::Unresponsive, text);
         }
         // Members count as holders only after they have had their time to answer. Before that, the lock may be free.
-        let has_heard = self.once || self.attempt_elapsed(now) >= settings.timing.unavailable;
-        let status = if self.non_blocking && has_heard { Status::Locked } else { Status::Timeout };
+        let is_over = !self.once && self.is_overdue(true, now);
+        let is_early = is_over && self.attempt_elapsed(now) < settings.timing.unavailable;
+        let status = if self.non_blocking && !is_early { Status::Locked } else { Status::Timeout };
         let who = match ahead {
             Err(why) => why,
             Ok(0) => format!("{holder} holds it, and no other waiter is ahead"),
