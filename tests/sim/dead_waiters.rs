@@ -1,6 +1,7 @@
 //! For how long a lock stays with the waiters of a dead host, and what it costs to find out.
 
 use portalock::Wait;
+use portalock::protocol::Mutant;
 
 use crate::agenda::{MS, Moment, SECOND};
 use crate::dice::Dice;
@@ -75,6 +76,27 @@ fn a_lock_does_not_stay_with_any_number_of_dead_waiters() {
         println!("{dead} dead waiters: {} ms at worst", worst / MS);
         assert!(worst > 4 * SECOND, "the dead were in nobody's way");
     }
+}
+
+/// The holder and all waiters with a seat crash together, so that nobody calls the line.
+#[test]
+fn the_line_notices_that_no_seat_is_taken() {
+    let worst = |mutant| {
+        let idle = |seed| {
+            let mut dice = Dice::with_seed(seed);
+            let death = QUEUED + dice.below(7 * SECOND);
+            let planned = vec![(death, Fault::Crash, 600 * SECOND)];
+            let setup =
+                Setup { planned, mutant, ..queue(&mut dice, &[0, 0, 0, 0, 0, 1], death + SECOND) };
+            let outcome = World::new(setup, dice).run();
+            assert!(outcome.violation.is_none() || mutant.is_some(), "{:?}", outcome.violation);
+            outcome.longest_idle
+        };
+        (0..40).map(idle).max().unwrap()
+    };
+    let [sound, faulty] = [None, Some(Mutant::NeverLook)].map(worst);
+    println!("{} ms at worst, and {} ms without looks", sound / MS, faulty / MS);
+    assert!(sound <= 2 * SECOND && faulty > 2 * SECOND);
 }
 
 #[test]

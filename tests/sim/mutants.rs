@@ -6,6 +6,8 @@
 //! * `TakeSecondEcho` needs a ping that is published twice.
 //! * `NeverPassOver` needs a waiter that has stopped in the line.
 //! * `TakeOldCount` and `TakeEarlyPongs` show in one seed of some thousands.
+//!
+//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene for it.
 
 use portalock::protocol::Mutant;
 
@@ -36,7 +38,6 @@ fn the_simulator_finds_known_faults() {
         (ExpectMembers, 5_198),
         (TakeOldPongs, 131),
         (ReadersBarge, 11),
-        (NeverLook, 6_459),
         (NeverCheckLiveness, 1_852),
         (NoDeadline, 7),
         (ConfirmAtArrival, 1_064),
