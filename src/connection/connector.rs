@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::idle_connections::{IdleConnections, PooledBlockingConnection};
+use super::idle_connections::IdleConnections;
+use super::pooled_blocking::PooledBlockingConnection;
 use crate::base::cancellation::{Cancellation, UNCANCELLABLE};
 use crate::base::error::{Error, Result, Status};
 use crate::base::stats::Counters;

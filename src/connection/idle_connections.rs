@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use super::churn::Churn;
 use super::driver::Connection;
+use super::pooled_blocking::PooledBlockingConnection;
 use crate::base::error::Result;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
-use crate::redis::server::IdleBlockingConnection;
 use crate::redis::transport::Address;
 use crate::routing::Target;
 use crate::runtime::{KeepAlive, Task, Timer, uptime};
@@ -28,16 +28,6 @@ pub(super) struct IdleConnections {
 enum Idle {
     OfLock(Arc<Connection>),
     OfObserver(Box<PooledBlockingConnection>),
-}
-
-pub(super) struct PooledBlockingConnection {
-    pub(super) blocking: IdleBlockingConnection,
-    /// The revision of the login that it has used.
-    pub(super) login: u32,
-    /// The uptime at the end of its latest question.
-    pub(super) since: Duration,
-    /// How long that question has taken.
-    pub(super) took: Duration,
 }
 
 impl Idle {

@@ -16,6 +16,7 @@ mod master_monitor;
 mod network_path;
 mod orphans;
 mod pool;
+mod pooled_blocking;
 pub(crate) mod session;
 mod shared_connections;
 mod witness;

@@ -14,16 +14,11 @@ int clock_gettime(clockid_t clock, struct timespec *time)
 }
 
 /* Returns how many connections the client has made so far. */
-static uint64_t lock_and_ask(const pl_client *client, pl_lock *lock)
+static uint64_t connections_of(const pl_client *client)
 {
-    pl_holders *holders = NULL;
     pl_stats *stats = NULL;
-    ANSWERS(PL_OK, pl_lock_acquire(lock, LONG_MS, &error));
-    ANSWERS(PL_OK, pl_lock_release_wait(lock, LONG_MS, &error));
-    ANSWERS(PL_OK, pl_probe_holders(client, "other", LONG_MS, &holders, &error));
     ANSWERS(PL_OK, pl_client_stats(client, &stats, &error));
     uint64_t connections = pl_stats_value(stats, PL_STAT_CONNECTIONS);
-    pl_holders_free(holders);
     pl_stats_free(stats);
     return connections;
 }
@@ -34,9 +29,20 @@ int main(int argc, char **argv)
     alarm(90);
     pl_client *client = strcmp(argv[1], "own") == 0 ? check_client(argv[2]) : shared_client(argv[2]);
     pl_lock *lock = check_lock(client, "job");
-    uint64_t first = lock_and_ask(client, lock);
-    frozen_s = 60;
-    CHECK(first >= 2 && lock_and_ask(client, lock) == 2 * first);
+    /* An unused connection serves a lock (L) or a question (Q), so each follows each. */
+    for (const char *step = "LLQQL"; *step != '\0'; step++) {
+        uint64_t before = connections_of(client);
+        if (*step == 'L') {
+            ANSWERS(PL_OK, pl_lock_acquire(lock, LONG_MS, &error));
+            ANSWERS(PL_OK, pl_lock_release_wait(lock, LONG_MS, &error));
+        } else {
+            pl_holders *holders = NULL;
+            ANSWERS(PL_OK, pl_probe_holders(client, "other", LONG_MS, &holders, &error));
+            pl_holders_free(holders);
+        }
+        CHECK(connections_of(client) > before);
+        frozen_s += 60;
+    }
     pl_lock_free(lock);
     pl_client_free(client);
     return 0;

@@ -22,7 +22,7 @@ use crate::base::loss::LossReason;
 use crate::base::mutex::lock;
 use crate::base::options::ClientOptions;
 use crate::base::stats::Counters;
-use crate::connection::idle_connections::PooledBlockingConnection;
+use crate::connection::pooled_blocking::PooledBlockingConnection;
 use crate::connection::session::{AttemptId, Ended, Session, SharedListCache};
 use crate::protocol::SharedConnectionId;
 use crate::redis::server::{Server, dial};
