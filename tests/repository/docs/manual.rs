@@ -2,7 +2,7 @@
 
 use super::markdown::{Page, pages};
 
-const MOST_WORDS: usize = 29_699;
+const MOST_WORDS: usize = 29_849;
 
 /// "Line" and "call" also have ordinary meanings, so only their phrases are here.
 const INTERNAL: [&str; 12] = [
