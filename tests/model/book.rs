@@ -84,6 +84,8 @@ impl Stimulus {
 pub enum Effect {
     Join {
         seated: bool,
+        /// A waiter from the line leaves the count to its ping.
+        counts: bool,
     },
     /// A command of the line, or of the hold.
     Command(Message),
@@ -467,7 +469,9 @@ impl<'a> Book<'a> {
             {
                 return None;
             }
-            Output::Join { seated, .. } => Effect::Join { seated: seated && has_seats },
+            Output::Join { seated, .. } => {
+                Effect::Join { seated: seated && has_seats, counts: phase != Phase::Waiting }
+            }
             Output::TakeSeat => line(Kind::TakeSeat, false),
             Output::DropSeat { confirm } => line(Kind::DropSeat, confirm),
             Output::DrawTicket => line(Kind::Draw, false),

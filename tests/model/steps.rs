@@ -450,12 +450,14 @@ impl<'a> Rules<'a> {
 
     fn carry_out(&self, world: &mut World, who: u8, effect: Effect) -> Result<(), Violation> {
         match effect {
-            Effect::Join { seated } => {
+            Effect::Join { seated, counts } => {
                 // The contender comes back. Messages that are on their way belong to the time
                 // before.
                 self.age(world, who);
                 self.write_to(world, who, Kind::Subscribe, u8::from(seated));
-                self.write(world, who, &[Kind::CountJoin]);
+                if counts {
+                    self.write(world, who, &[Kind::CountJoin]);
+                }
             }
             Effect::Count => self.write(world, who, &[Kind::Count]),
             Effect::CountWriters => self.write(world, who, &[Kind::CountWriters]),

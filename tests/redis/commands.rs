@@ -131,6 +131,28 @@ fn a_queue_needs_no_client_list_and_few_calls() {
     assert!(caused["publish"] <= pings + pings * 4 + 5 + of_line, "{caused:?}");
 }
 
+#[test]
+fn a_waiter_from_the_line_joins_without_a_count() {
+    needs!(Resp3);
+    let server = Server::start();
+    let monitored = crate::hand_over::monitor(&server);
+    let locks = [(); 6].map(|()| seldom_checked_lock(&client(&server.url()), NAME));
+    locks[0].acquire(Wait::Default).unwrap();
+    std::thread::scope(|scope| {
+        for (number, lock) in locks.iter().enumerate().skip(1) {
+            scope.spawn(|| drop(lock.hold(Wait::For(LONG)).unwrap()));
+            server.await_waiters(NAME, number as u64);
+        }
+        locks[0].release().unwrap();
+    });
+    server.run::<String>(&["ECHO", "the end"]);
+    let executed = Vec::from_iter(monitored.take_while(|line| !line.contains("the end")));
+    let times = |text: &str| executed.iter().filter(|line| line.contains(text)).count();
+    // The last two join twice: before they go into the line, and when they are called.
+    assert_eq!(times(&format!(r#""SUBSCRIBE" "{NAME}" "#)), locks.len() + 2);
+    assert_eq!(times(&format!(r#""NUMSUB" "{NAME}" "{NAME}-{:032x}""#, 2)), locks.len());
+}
+
 /// The result of [`caused_in`] for five seconds, while a holder and these waiters are at rest.
 fn caused_at_rest(waiters: usize) -> (BTreeMap<String, u64>, u64) {
     let server = Server::start();

@@ -144,6 +144,20 @@ fn short_requests_pass_a_dead_holder_at_any_rate() {
     }
 }
 
+#[test]
+fn the_judge_finds_calls_that_reach_only_waiters_without_time() {
+    let violation = |mutant| {
+        let mut actors = vec![member(0, 0, 0, 2 * DEATH)];
+        actors.extend(requests(Patience::Cancel(SECOND), 150, 0, HELD, 20 * MS));
+        dead_member(1, actors, DEATH, |setup| {
+            setup.latency = (2 * MS, 2 * MS);
+            setup.mutant = mutant;
+        })
+    };
+    assert_eq!(violation(None), None);
+    assert!(violation(Some(Mutant::WasteSeats)).is_some());
+}
+
 /// The dead holder has another user, so only one long acquire can pass it.
 fn patient_among(
     seed: u64,
@@ -255,15 +269,10 @@ fn bursts_are_served_again_after_one_has_timed_out() {
 }
 
 /// Returns the percentage of the possible grants that an overloaded lock makes, once its queue is full.
-fn served_under_overload(
-    patience: Patience,
-    rate: u64,
-    distance: Moment,
-    mutant: Option<Mutant>,
-) -> u64 {
+fn served_under_overload(patience: Patience, rate: u64, distance: Moment) -> u64 {
     const WORK: Moment = 10 * MS;
     let mut world = world(1, requests(patience, rate, 0, 0, WORK), 6 * SECOND, |setup| {
-        (setup.latency, setup.mutant) = ((distance * 9 / 10, distance), mutant);
+        setup.latency = (distance * 9 / 10, distance);
     });
     world.start();
     let [before, after] = [3, 6].map(|seconds| {
@@ -283,9 +292,7 @@ fn an_overloaded_lock_keeps_serving() {
         (Patience::Timeout(300 * MS), 250, MS),
         (Patience::Timeout(700 * MS), 250, 10 * MS),
     ] {
-        let served = served_under_overload(patience, rate, distance, None);
+        let served = served_under_overload(patience, rate, distance);
         assert!(served >= 25, "{patience:?}, {rate} a second: {served} %");
     }
-    let mutant = Some(Mutant::WasteSeats);
-    assert!(served_under_overload(Patience::Cancel(SECOND), 50, 10 * MS, mutant) < 10);
 }

@@ -81,7 +81,7 @@ impl Contender {
         }
     }
 
-    /// Takes a seat, joins the lock channel, and calls the next waiter.
+    /// Takes a seat, joins the lock channel, calls the next waiter, and pings. It is seldom alone, so it does not count first.
     pub(super) fn come(&mut self, now: Time, come: Come) {
         // It takes its place behind the waiters with lower tickets, even if the clocks differ. Members
         // that were on the lock channel before its id was drawn stay ahead, too.
@@ -91,6 +91,7 @@ impl Contender {
         }
         self.join();
         self.line.has_joined(now, self.id, &mut self.outputs);
+        self.wait(now);
     }
 
     /// Returns the time of a timer of the line.

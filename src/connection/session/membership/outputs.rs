@@ -57,7 +57,8 @@ impl Membership {
                     let after = hold::Input::after(&output);
                     // A ping that comes after a refused leave has its look after the entry, too. Without a pong its sender
                     // would reap the connection.
-                    let is_silent = !self.is_leave_refused
+                    let is_silent = matches!(output, Output::Pong { .. } | Output::Leave)
+                        && !self.is_leave_refused
                         && self.request.hold.is_silent(cx.stream.timeline.time(cx.now));
                     self.perform(output, trigger, is_silent, cx.now, &mut commands);
                     if let Some(input) = after {
@@ -77,7 +78,7 @@ impl Membership {
     /// With RESP2, a round trip passes between leaving the line for a seat and the own call. Another member's call could bring
     /// in the next waiter meanwhile, and with a slower clock that one would have the lower id. So it hears of this id first.
     fn tell_successor(&self, commands: &mut Commands) {
-        if let (Phase::Joining, Some(own)) = (self.phase(), self.contender.ticket())
+        if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
             && !self.mutation().is(Mutant::SuccessorUntold)
         {
             commands.tell_successor(&self.owner.names, own, self.contender.id());
@@ -242,14 +243,12 @@ impl Membership {
         }
         let channels = self.channels();
         match self.contender.wants() {
+            // A waiter from the line pings at once, and its ping counts the members.
+            _ if self.phase() == Phase::Waiting => commands.subscribe(&channels),
             Mode::Exclusive => {
                 commands.join(&channels, names.mode_channel(Mode::Shared), names.line())
             }
             Mode::Shared => commands.join_readers(&channels),
-        }
-        // A writer with a seat is seldom alone. Its ping makes up for what is left out here, or else its grant.
-        if seated {
-            self.put_off_role(commands);
         }
     }
 

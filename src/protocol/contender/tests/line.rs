@@ -68,7 +68,7 @@ fn a_writer_comes_back_if_the_server_refuses_a_ticket_or_a_call() {
     bench.on(joined(5, 0));
     bench.on(Input::Drawn(None));
     assert_eq!(bench.on(Input::Unsubscribed)[..2], [Output::Unqueued, JOINS]);
-    assert!(matches!(bench.on(joined(9, 9))[..], [Output::Ask { .. }]), "it goes only once");
+    assert_eq!(bench.contender.phase(), Phase::Waiting);
     assert_eq!(in_line(None).on(Input::Called(None))[..3], [LEAVES, Output::Unqueued, JOINS]);
 }
 
@@ -79,7 +79,6 @@ fn a_called_waiter_goes_behind_a_far_lower_ticket_whose_id_the_call_has_not_name
     {
         let mut bench = in_line(None);
         bench.on(Input::Come(Come::UNCALLED));
-        bench.on(joined(2, 0));
         bench.run_ping(1, 1);
         let standing = waiting(Mode::Exclusive);
         let record = Record { id: MemberId::Hex(HIGH), shared_id: None, ticket, standing };
@@ -93,7 +92,6 @@ fn a_call_names_no_newcomer_that_has_answered_on_its_way_into_the_line() {
     for (ticket, after) in [(None, ME), (Some(Ticket(79)), HIGH)] {
         let mut bench = in_line(None);
         bench.on(Input::Come(Come::UNCALLED));
-        bench.on(joined(2, 0));
         bench.run_ping(1, 1);
         let standing = waiting(Mode::Exclusive);
         let record = Record { id: MemberId::Hex(HIGH), shared_id: None, ticket, standing };
@@ -114,9 +112,10 @@ fn a_called_waiter_follows_the_caller_and_calls_the_next_one() {
     assert!(id > after && id.0 as u64 == ME.0 as u64, "{id}");
     let come = Come { after: id, passed };
     let call = |cause| Output::Call(Call { seats: 4, count: 1, cause, come });
-    assert_eq!(outputs, [LEAVES, Output::Unqueued, JOINS, call(Cause::Joined)]);
+    assert_eq!(outputs[..4], [LEAVES, Output::Unqueued, JOINS, call(Cause::Joined)]);
+    assert!(matches!(outputs[4..], [Output::Ask { number: 1, subscribe: false, .. }]));
     assert_eq!(bench.on(Input::Come(Come::UNCALLED)), []);
-    assert_eq!(bench.on(joined(1, 5)), [Output::Granted]);
+    bench.run_ping(1, 0);
     assert_eq!(bench.on(Input::Stop(Stop::Release)), [Output::Leave, call(Cause::Other)]);
 }
 
