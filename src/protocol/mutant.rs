@@ -160,6 +160,10 @@ pub enum Mutant {
     RelyOnAnyScan,
     /// Calls only one waiter for a seat that it gives up before it has heard all members.
     WasteSeats,
+    /// Never visits the lock channel from the line.
+    NeverVisit,
+    /// Leaves with its acquire, although the next acquires of its shared connection have too little time for a scan.
+    LeaveScanUnfinished,
     /// Leaves the scan to readers that hold the lock.
     RelyOnHolders,
     /// Fetches a full list at the first late answer, however much time the acquire has.

@@ -19,8 +19,14 @@ pub(super) enum Probe {
     },
 }
 
+impl Default for Probe {
+    fn default() -> Self {
+        Self::Resolved { at: Time::ZERO }
+    }
+}
+
 /// A ping that is not resolved yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Open {
     /// The time of the ping, or of the latest answer.
     pub(super) at: Time,
@@ -42,16 +48,7 @@ pub(super) struct Open {
 
 impl Open {
     pub(super) fn new(at: Time, patience: Time, audience: Audience) -> Self {
-        Self {
-            at,
-            patience,
-            audience,
-            echoed: false,
-            expected: None,
-            members: 0,
-            answered: Vec::new(),
-            left: Vec::new(),
-        }
+        Self { at, patience, audience, ..Self::default() }
     }
 
     /// Tells whether the server has executed the ping. Until then no member owes an answer.

@@ -32,7 +32,7 @@ pub const DEAD: Actor = 2;
 
 /// The last two timers may fire at any time. One ends a sleep, the other one is a failure, as each
 /// timeout is.
-pub const TIMERS: [Timer; 9] = [
+pub const TIMERS: [Timer; 10] = [
     Timer::AskAgain,
     Timer::ReapScan,
     Timer::Count,
@@ -40,11 +40,12 @@ pub const TIMERS: [Timer; 9] = [
     Timer::Look,
     Timer::LivenessCheck,
     Timer::Call,
+    Timer::Visit,
     Timer::Rejoin,
     Timer::OutOfTime,
 ];
-pub const REJOIN: usize = 7;
-pub const OUT_OF_TIME: usize = 8;
+pub const REJOIN: usize = 8;
+pub const OUT_OF_TIME: usize = 9;
 
 const TIMING: Timing = Timing {
     count_every: Time::from_millis(20),
@@ -128,7 +129,7 @@ pub struct Reaction {
 pub struct Facts {
     pub phase: Phase,
     /// Whether each of [`TIMERS`] is set.
-    pub armed: [bool; 9],
+    pub armed: [bool; TIMERS.len()],
     /// See [`hold::armed`].
     pub hold_armed: [bool; 2],
     /// Whether it has a hold that has not reported a grant.
@@ -148,7 +149,7 @@ impl<'a> Book<'a> {
     pub fn new(case: &'a Case) -> Self {
         let nobody = Facts {
             phase: Phase::Gone,
-            armed: [false; 9],
+            armed: [false; TIMERS.len()],
             hold_armed: [false; 2],
             is_unreported: false,
         };
@@ -366,7 +367,7 @@ impl<'a> Book<'a> {
                 let [head, first, last] = [who.into(), m, t.into()].map(Ticket);
                 let called = (m > 0).then_some(Called { head, first, last });
                 Input::Called(Some(Front {
-                    length: Some(2),
+                    length: Some(if self.case.long_line { 5 } else { 2 }),
                     seated: message.n.into(),
                     members: 1,
                     called,

@@ -80,6 +80,8 @@ pub struct Case {
     pub expects_line: bool,
     /// Whether each acquire has too little time to pass over silent waiters one by one.
     pub hasty: bool,
+    /// Whether the server reports a line so long that waiters visit the lock channel.
+    pub long_line: bool,
     /// Whether each acquire looks first whether it is the turn of foreign members.
     pub expects_turn: bool,
     /// The foreign member, if there is one.
@@ -135,6 +137,7 @@ impl Case {
             channel_waiters: 5,
             expects_line: false,
             hasty: false,
+            long_line: false,
             expects_turn: false,
             foreign_member: None,
             audited: false,
@@ -259,6 +262,10 @@ impl Case {
 
     pub fn hasty(self) -> Self {
         Self { hasty: true, ..self.named("short timeouts") }
+    }
+
+    pub fn long_line(self) -> Self {
+        Self { long_line: true, ..self.named("a long line") }
     }
 
     /// Tells whether an acquire can go into the line.

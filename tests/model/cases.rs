@@ -252,6 +252,14 @@ fn without_failures_the_line_needs_no_timer() {
     holds(Case::new(&["W", "W", "W"]).on_channel(1).timerless(), 20_000);
 }
 
+#[test]
+fn visitors_from_the_line_are_safe_and_served() {
+    let case = |members: &[&str]| Case::new(members).on_channel(0).one_pipeline().long_line();
+    holds(case(&["W", "W", "W"]).premature(1), 20_000);
+    holds(case(&["W", "W", "W"]).crashes(1).reaped(), 20_000);
+    holds(case(&["W", "W", "W"]).premature(1).timeouts(1), 20_000);
+}
+
 /// Two of the four members go into the line.
 #[test]
 fn two_members_in_the_line_are_safe_and_served() {

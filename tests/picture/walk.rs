@@ -66,7 +66,7 @@ fn random_line_input(dice: &mut Dice) -> Input {
         _ => {
             let first = ticket(dice);
             let called = dice.one_in(2).then_some(Called { head: first, first, last: first });
-            let front = Front { length: Some(2), seated: 3, members: 3, called };
+            let front = Front { length: Some(dice.pick(&[2, 13])), seated: 3, members: 3, called };
             Input::Called((!dice.one_in(4)).then_some(front))
         }
     }
@@ -79,7 +79,7 @@ fn random_input(own: &Contender, dice: &mut Dice, now: &mut Time) -> Input {
         Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => 2,
         _ => 8,
     };
-    let timer = dice.pick(&[Timer::LivenessCheck, Timer::Call]);
+    let timer = dice.pick(&[Timer::LivenessCheck, Timer::Call, Timer::Visit]);
     if let Some(at) = own.due(timer).filter(|_| dice.below(3) == 0) {
         *now = at.max(*now);
         return Input::Timer(timer);

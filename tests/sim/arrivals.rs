@@ -138,24 +138,62 @@ fn short_requests_pass_a_dead_holder_at_any_rate() {
             seed += 1;
             let mut actors = vec![member(0, 0, 0, 2 * DEATH)];
             actors.extend(requests(patience, rate, reads, HELD, 20 * MS));
-            let violation = dead_member(seed, actors, DEATH, |_| ());
+            let violation = dead_member(seed, actors.clone(), DEATH, |_| ())
+                .or_else(|| dead_member(seed, actors, DEATH, |it| it.shares = vec![true; HOSTS]));
             assert_eq!(violation, None, "{patience:?}, {rate} a second, reads {reads}/8");
         }
     }
 }
 
+/// Tells whether the holder of host 0 is reaped in time. These loads leave nobody the time for a grant, also without a fault.
+fn is_reaped_among(
+    (patience, rate, distance): (Patience, u64, Moment),
+    is_shared: bool,
+    mutant: Option<Mutant>,
+) -> bool {
+    let mut actors = vec![member(0, 0, 0, 2 * DEATH)];
+    actors.extend(requests(patience, rate, 0, HELD, 20 * MS));
+    // The manual's times are for a server nearby. A scan takes up to sixteen round trips, and this allows three of them.
+    let by = DEATH + PASSED_WITHIN + 3 * 16 * 2 * distance;
+    let mut world = world(rate, actors, by, |setup| {
+        setup.planned = vec![(DEATH, Fault::Vanish, 600 * SECOND)];
+        setup.latency = (distance * 9 / 10, distance);
+        setup.shares = vec![is_shared; HOSTS];
+        setup.mutant = mutant;
+    });
+    world.start();
+    world.run_until(by, |world| world.stats.kills > 0);
+    assert_eq!(world.judge.violation, None);
+    world.stats.kills > 0
+}
+
+/// More requests arrive than round trips pass, so each reaches the front of its queue just before it gives up.
+const FLOODS: [(Patience, u64, Moment); 7] = [
+    (Patience::Cancel(SECOND), 150, 10 * MS),
+    (Patience::Cancel(SECOND), 61, 10 * MS),
+    (Patience::Timeout(SECOND), 100, 10 * MS),
+    (Patience::Timeout(5 * SECOND), 60, 10 * MS),
+    (Patience::Cancel(300 * MS), 1_000, MS),
+    (Patience::Cancel(7 * SECOND), 10, 100 * MS),
+    (Patience::Timeout(7 * SECOND), 21, 100 * MS),
+];
+
 #[test]
-fn the_judge_finds_calls_that_reach_only_waiters_without_time() {
-    let violation = |mutant| {
-        let mut actors = vec![member(0, 0, 0, 2 * DEATH)];
-        actors.extend(requests(Patience::Cancel(SECOND), 150, 0, HELD, 20 * MS));
-        dead_member(1, actors, DEATH, |setup| {
-            setup.latency = (2 * MS, 2 * MS);
-            setup.mutant = mutant;
-        })
-    };
-    assert_eq!(violation(None), None);
-    assert!(violation(Some(Mutant::WasteSeats)).is_some());
+fn a_flood_of_short_writers_reaps_a_dead_holder_at_any_distance() {
+    for flood in FLOODS {
+        for is_shared in [false, true] {
+            assert!(is_reaped_among(flood, is_shared, None), "{flood:?}, shared: {is_shared}");
+        }
+    }
+}
+
+#[test]
+fn the_judge_finds_scans_that_are_left_to_waiters_without_time() {
+    assert!(!is_reaped_among(FLOODS[0], false, Some(Mutant::NeverVisit)));
+    assert!(!is_reaped_among(FLOODS[0], true, Some(Mutant::LeaveScanUnfinished)));
+    let short_line = (Patience::Cancel(600 * MS), 25, 10 * MS);
+    assert!(is_reaped_among(short_line, false, None));
+    assert!(!is_reaped_among(short_line, false, Some(Mutant::WasteSeats)));
 }
 
 /// The dead holder has another user, so only one long acquire can pass it.

@@ -300,6 +300,12 @@ impl ChannelState {
             let stopped = self.state_of_waiting(at, cx.now);
             self.waiting[at].withdraw_commands(cx.stream);
             ended.extend(self.waiting.remove(at).map(|next| next.into_request()));
+            if !self.next_wants_same_mode()
+                && let Some(abandoned) = self.active().filter(|it| it.is_abandoned())
+            {
+                abandoned.handle(Input::Stop(stop), cx);
+                self.admit_next(cx);
+            }
             self.admit_readers(cx);
             return stopped;
         }
@@ -312,6 +318,7 @@ impl ChannelState {
         let request = &self.memberships[at].request;
         let stopped = match self.memberships[at].phase() {
             Phase::Leaving | Phase::Gone => return Stopped::Ended,
+            _ if self.memberships[at].is_abandoned() => return Stopped::Ended,
             _ if request.has_untold_place() => Stopped::Joining,
             Phase::Joining | Phase::DrawingTicket if self.memberships[at].joins_first() => {
                 Stopped::Joining
@@ -326,6 +333,9 @@ impl ChannelState {
             }
             Phase::EnteringLine | Phase::DrawingTicket | Phase::InLine => Stopped::Waiting,
         };
+        // A join that has timed out shows a slow server, and no silent member.
+        let is_scan_wanted =
+            self.next_wants_same_mode() && (stop == Stop::Cancel || stopped == Stopped::Waiting);
         let successor = self.take_successor();
         let membership = &mut self.memberships[at];
         match successor {
@@ -336,6 +346,8 @@ impl ChannelState {
             None if membership.withdraw(cx.stream) => {
                 ended.extend(self.memberships.remove(at).map(|unsent| unsent.into_request()));
             }
+            // Under overload each request comes first just before it gives up, so none has the time to reap a silent member.
+            None if is_scan_wanted && membership.abandon(cx) => {}
             None => membership.handle(Input::Stop(stop), cx),
         }
         if asks {
@@ -345,6 +357,12 @@ impl ChannelState {
         self.admit_next(cx);
         self.admit_readers(cx);
         stopped
+    }
+
+    /// Whether a request waits for the last membership, and would wait for the same members.
+    fn next_wants_same_mode(&self) -> bool {
+        let both = self.waiting.front().zip(self.memberships.back());
+        both.is_some_and(|(next, last)| next.wants() == last.wants())
     }
 
     /// The state of a request that waits for its turn to join. An undecided reader has that of the membership that it follows.

@@ -69,10 +69,10 @@ impl Contender {
 
     /// Returns the time of the next ping if only members that have left are silent. Their `left` is no
     /// answer, because a member that was not counted sends one, too. Their answers are mostly just
-    /// behind the others.
+    /// behind the others. A visitor wants no quick grant, and each new ping would put off its reap scan.
     pub(super) fn due_hurry(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
         let moment = (self.round_trip / 2).min(self.timing.ask_again / 4);
-        (waiting.hurries < HURRIES && open.awaits_only_leavers())
+        (waiting.hurries < HURRIES && open.awaits_only_leavers() && !self.line.is_visiting())
             .then(|| open.at.saturating_add(moment))
     }
 
@@ -108,7 +108,7 @@ impl Contender {
 
     /// Starts to wait on the lock channel, and pings the other members.
     pub(super) fn wait(&mut self, now: Time) {
-        if self.wants == Mode::Exclusive && !self.line.is_seated() {
+        if self.wants == Mode::Exclusive && !self.line.is_seated() && !self.line.is_visiting() {
             self.line.sit_down();
             self.line.note_member(self.id);
             self.outputs.push_back(Output::TakeSeat);

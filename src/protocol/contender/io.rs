@@ -288,6 +288,8 @@ pub enum Timer {
     /// Ask the members on the lock channel for a sign of life. If there was none, call one more
     /// waiter.
     LivenessCheck,
+    /// Visit the lock channel, because no holder has answered.
+    Visit,
     /// Leave the line, because too little time is left for the contender's turn.
     OutOfTime,
     /// Pass over the called waiter if it has not come.
@@ -296,7 +298,7 @@ pub enum Timer {
 
 impl Timer {
     /// All timers. If two have the same time, the first one in this list comes first.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::ReapScan,
         Self::AskAgain,
         Self::Count,
@@ -304,6 +306,7 @@ impl Timer {
         Self::Rejoin,
         Self::Look,
         Self::LivenessCheck,
+        Self::Visit,
         Self::OutOfTime,
         Self::Call,
     ];

@@ -34,6 +34,8 @@ const LEAST_GUESS: u32 = 40;
 const WIDEST: u32 = 256;
 /// Under overload the lock channel gets up to so many times its seats.
 pub(super) const WIDENING: u32 = 8;
+/// So many waiters of a long line are ready for a visit, on average.
+const VISITORS: u32 = 4;
 /// A call searches at least so many tickets below the caller's own.
 const REACH: u64 = 4 << 16;
 
@@ -73,6 +75,8 @@ enum Place {
     Standing(Box<Standing>),
     /// Its time is too short for the line. It still follows a call that was under way when it left.
     OutOfTime { ahead: usize },
+    /// It looks for silent members on the lock channel, without a seat.
+    Visiting,
     /// It has a seat: it waits on the lock channel, holds, or backs off.
     Seated,
 }
@@ -98,6 +102,8 @@ struct Standing {
     /// The members of the lock channel, by that reply.
     members: u32,
     question: Question,
+    /// It visits the lock channel unless a holder answers its first question.
+    may_visit: bool,
 }
 
 /// The question to the members on the lock channel for a sign of life.
@@ -152,6 +158,10 @@ impl Line {
         matches!(self.place, Place::Seated)
     }
 
+    pub(super) fn is_visiting(&self) -> bool {
+        matches!(self.place, Place::Visiting)
+    }
+
     /// Tells whether no waiter in the line can be before `ticket`, which was drawn on the same
     /// connection.
     pub(super) fn is_next(&self, ticket: Option<Ticket>) -> bool {
@@ -178,6 +188,7 @@ impl Line {
             seated: (0, 0),
             members: 0,
             question: Question::Unasked,
+            may_visit: !self.is_visiting(),
         };
         self.place = Place::Standing(Box::new(standing));
         out.push_back(Output::EnterLine);
@@ -209,6 +220,12 @@ impl Line {
         self.call.come.after
     }
 
+    /// Leaves the line for a visit to the lock channel.
+    pub(super) fn visit(&mut self, out: &mut Outputs) {
+        out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
+        (self.place, self.awaited) = (Place::Visiting, None);
+    }
+
     /// Calls the next waiter, or tells it whom it follows.
     pub(super) fn has_joined(&mut self, now: Time, id: HolderId, out: &mut Outputs) {
         self.note_member(id);
@@ -233,11 +250,8 @@ impl Line {
     pub(super) fn exit(&mut self, now: Time, was_wasted: bool, out: &mut Outputs) {
         let may_be_called = matches!(self.place, Place::OutOfTime { .. }) && self.unanswered > 0;
         if self.is_seated() && self.ticket.is_some() && was_wasted {
-            self.send(
-                now,
-                Call { count: 2, ..self.one_for(self.seats.saturating_mul(WIDENING)) },
-                out,
-            );
+            let call = self.one_for(self.seats.saturating_mul(WIDENING));
+            self.send(now, Call { count: 2, ..call }, out);
         } else if self.is_seated() || self.is_standing() || may_be_called {
             self.call(now, if self.is_seated() { Cause::Other } else { Cause::GaveUp }, out);
         }
@@ -295,8 +309,14 @@ impl Line {
             return Some(Come::UNCALLED);
         }
         let has_moved = self.watch(now, front.called, out);
-        let asks_at_once = self.first_question() <= PATIENCE;
+        let crowding = self.crowding();
         let Place::Standing(standing) = &mut self.place else { return None };
+        if standing.told.is_none() {
+            // A short line could move past a visitor's place while it is away.
+            standing.may_visit &= self.length > self.seats.saturating_mul(4)
+                && standing.waiter.jitter < (VISITORS << 16) / self.length;
+        }
+        let asks_at_once = standing.first_question(crowding) <= PATIENCE;
         standing.seated = (front.seated, front.seated.min(front.members.saturating_sub(1)));
         standing.members = front.members;
         if let (true, Question::Closed { is_answered, .. }) = (has_moved, &mut standing.question) {
@@ -359,8 +379,9 @@ impl Line {
     }
 
     /// Handles a sign of life from the lock channel.
-    pub(super) fn on_alive(&mut self, now: Time, out: &mut Outputs) {
+    pub(super) fn on_alive(&mut self, now: Time, is_holder: bool, out: &mut Outputs) {
         if let Place::Standing(standing) = &mut self.place {
+            standing.may_visit &= !is_holder;
             standing.question = Question::Closed { at: now, is_answered: true };
             self.tell(out);
         }
@@ -454,13 +475,15 @@ impl Line {
         if self.unanswered > 0 && timer != Timer::OutOfTime {
             return None;
         }
+        let least_patience = PATIENCE.max(self.slowest.saturating_mul(4));
         // A long line can be a rush, in which processes are slow.
-        let patience =
-            self.crowding().clamp(PATIENCE, PATIENCE * 5).max(self.slowest.saturating_mul(4));
+        let patience = self.crowding().min(PATIENCE * 5).max(least_patience);
         if timer == Timer::Call {
             return Some(self.awaited?.since?.saturating_add(patience));
         }
-        let Standing { waiter, since, told, question, .. } = *self.standing()?;
+        let standing = self.standing()?;
+        let Standing { waiter, since, told, question, .. } = *standing;
+        let first_question = PATIENCE / 4 + standing.first_question(self.crowding());
         // The times are spread from `unavailable` on, so that one waiter asks soon even if all have come together.
         let spread = waiter.unavailable.saturating_mul(self.length.max(1).saturating_mul(3) - 1);
         let longest = ASK_EVERY + waiter.share_of(ASK_EVERY / 2);
@@ -468,7 +491,10 @@ impl Line {
         let (from, wait) = match (timer, question) {
             (Timer::Look, _) => (self.called_at, self.look_gap(waiter, since, told.is_some())),
             (Timer::LivenessCheck, Question::Unasked) if !waiter.is_hasty() => {
-                (since, (PATIENCE / 4).saturating_add(self.first_question()).min(seldom))
+                (since, first_question.min(seldom))
+            }
+            (Timer::Visit, _) if standing.may_visit && told.is_some() => {
+                (since + first_question, least_patience)
             }
             (Timer::LivenessCheck, Question::Open { since }) => (since, patience),
             (Timer::LivenessCheck, Question::Closed { at, .. }) => (at, seldom),
@@ -485,7 +511,8 @@ impl Line {
 
     /// Returns the time between two looks. It grows with the time in the line.
     fn look_gap(&self, waiter: Waiter, since: Time, is_told: bool) -> Time {
-        let most = (LOOK_EVERY + waiter.share_of(LOOK_EVERY / 2)) * (1 + u32::from(self.is_long()));
+        let factor = if self.length > SHORT { 2 } else { 1 };
+        let most = (LOOK_EVERY + waiter.share_of(LOOK_EVERY / 2)) * factor;
         let least = match is_told {
             true => LOOK_EACH.saturating_mul(self.length.saturating_add(1)).min(most),
             false => self.slowest.saturating_mul(2).max(LOOK_EACH / 10).min(most),
@@ -499,19 +526,10 @@ impl Line {
         (PATIENCE / (SHORT * SHORT)).saturating_mul(self.crowd.saturating_mul(self.crowd))
     }
 
-    /// Returns how long a newcomer puts off its first question.
-    fn first_question(&self) -> Time {
-        self.standing().map_or(Time::ZERO, |standing| standing.waiter.share_of(self.crowding()))
-    }
-
     /// Tells whether the latest question had no answer, and the line has not moved since.
     fn is_among_silent(&self) -> bool {
         self.standing()
             .is_some_and(|it| matches!(it.question, Question::Closed { is_answered: false, .. }))
-    }
-
-    fn is_long(&self) -> bool {
-        self.length > SHORT
     }
 
     fn standing(&self) -> Option<&Standing> {
@@ -519,6 +537,13 @@ impl Line {
             Place::Standing(standing) => Some(standing),
             _ => None,
         }
+    }
+}
+
+impl Standing {
+    /// Returns how long a newcomer puts off its first question.
+    fn first_question(&self, crowding: Time) -> Time {
+        if self.may_visit { Time::ZERO } else { self.waiter.share_of(crowding) }
     }
 }
 
@@ -543,10 +568,10 @@ impl Hash for Line {
         let Call { seats, count, come, .. } = self.call;
         (seats, count, come.passed, self.unanswered).hash(hasher);
         self.awaited.map(|it| (it.called, it.count, it.since.is_some())).hash(hasher);
-        if let Some(Standing { told, seated, question, .. }) = self.standing() {
+        if let Some(Standing { told, seated, question, may_visit, .. }) = self.standing() {
             let is_open = matches!(question, Question::Open { .. });
-            (told.is_some(), seated.0.max(self.seats - 1), is_open, self.is_among_silent())
-                .hash(hasher);
+            let seated = seated.0.max(self.seats - 1);
+            (told.is_some(), seated, is_open, may_visit, self.is_among_silent()).hash(hasher);
         }
     }
 }

@@ -30,7 +30,7 @@ impl Contender {
     pub(super) fn finds_a_line(&self, writers: u64, line: u64) -> bool {
         let is_crowded = writers > u64::from(self.timing.seats());
         let has_waiters = line > 0 && !self.is_mutant(Mutant::JumpLine);
-        let is_new = self.number == 0 && !self.line.is_overdue();
+        let is_new = self.number == 0 && !self.line.is_overdue() && !self.is_abandoned;
         is_new && self.wants == Mode::Exclusive && (is_crowded || has_waiters)
     }
 
@@ -94,11 +94,20 @@ impl Contender {
         self.wait(now);
     }
 
+    /// Looks for silent members without a seat. Under overload the waiters reach the seats just before they give up, so only a
+    /// newcomer has the time for that. A visitor goes back into the line when all members have answered.
+    pub(super) fn visit(&mut self, now: Time) {
+        self.line.visit(&mut self.outputs);
+        self.join();
+        self.wait(now);
+    }
+
     /// Returns the time of a timer of the line.
     pub(super) fn due_in_line(&self, timer: Timer) -> Option<Time> {
         let fault = match timer {
             Timer::Look => Mutant::NeverLook,
             Timer::LivenessCheck => Mutant::NeverCheckLiveness,
+            Timer::Visit => Mutant::NeverVisit,
             Timer::Call => Mutant::NeverPassOver,
             _ => return self.line.due(timer),
         };

@@ -62,7 +62,10 @@ impl Contender {
             Input::Called(_) if self.phase() == Phase::Gone => {}
             Input::Follows(id) => self.line.note_member(id),
             Input::Counter(counter) => self.on_counter(now, counter),
-            Input::Alive => self.line.on_alive(now, &mut self.outputs),
+            Input::Alive => self.line.on_alive(now, false, &mut self.outputs),
+            Input::HolderAnswered if self.phase() == Phase::InLine => {
+                self.line.on_alive(now, true, &mut self.outputs);
+            }
             Input::HolderAnswered => self.on_holder_answered(),
             Input::Called(front) => {
                 let come = self.line.on_reply(now, front, &mut self.outputs);
@@ -127,7 +130,7 @@ impl Contender {
         }
         match self.finds_a_line(writers, line) {
             true => self.go_to_line(heard_ping),
-            false if is_alone => self.grant(now),
+            false if is_alone && !self.line.is_visiting() && !self.is_abandoned => self.grant(now),
             false => self.wait(now),
         }
     }
@@ -264,6 +267,12 @@ impl Contender {
         if !self.has_heard_all(now) {
             return;
         }
+        if self.is_abandoned {
+            return self.leave(now);
+        }
+        if self.line.is_visiting() {
+            return self.go_to_line(true);
+        }
         let blocked = self.blocked();
         if blocked == Blocked::No {
             let is_stale = self.waiting().is_some_and(|waiting| waiting.needs_new_ping);
@@ -334,7 +343,8 @@ impl Contender {
         self.forget_call_if(Mutant::ForgetToCall);
     }
 
-    fn has_seat(&self) -> bool {
+    /// Tells whether the contender has one of the seats on the lock channel.
+    pub fn has_seat(&self) -> bool {
         self.line.is_seated()
     }
 

@@ -13,7 +13,7 @@ use crate::protocol::message::Record;
 const KEPT_WITHOUT_ECHO: u32 = 16;
 
 /// One reap scan. It may take several pings.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReapScan {
     /// The pings whose answers count until the end of the scan.
     kept: Range<u32>,
@@ -61,9 +61,10 @@ impl Coverage {
 }
 
 /// The steps at the end of a reap scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Trial {
     /// The members still have time to answer.
+    #[default]
     Waiting,
     /// The time is over. The contender has asked the server for a count. The reply shows that the
     /// server delivers messages.
@@ -75,19 +76,8 @@ pub(super) enum Trial {
 impl ReapScan {
     /// Begins a scan with ping `first`, because this many answers are missing.
     pub(super) fn new(first: u32, missing: Option<u64>) -> Self {
-        Self {
-            kept: first..first,
-            timed: first,
-            since: None,
-            listed: None,
-            heard: Vec::new(),
-            shared_ids: Vec::new(),
-            overdue: Vec::new(),
-            relisted_at: Time::ZERO,
-            trial: Trial::Waiting,
-            restarts: 0,
-            coverage: Some(Coverage { missing_before: missing, ..Coverage::default() }),
-        }
+        let coverage = Some(Coverage { missing_before: missing, ..Coverage::default() });
+        Self { kept: first..first, timed: first, coverage, ..Self::default() }
     }
 
     /// Records ping `number`, and returns the pings whose response channels have to stay. These are

@@ -23,6 +23,8 @@ use crate::protocol::probe::{Open, Probe};
 
 /// A second list that has taken longer than this, and than `unavailable`, is out of date.
 const STALE_LIST: Time = Time::from_secs(1);
+/// Without this limit, a stream of slow newcomers would begin the time of a dead member again and again.
+const MOST_SCANS_IN_A_ROW: u8 = 3;
 
 impl Contender {
     /// Returns the time at which the reap scan begins, or at which silent members are ended.
@@ -115,12 +117,12 @@ impl Contender {
     }
 
     /// Begins a new scan. A member that was found may have come after the ping from which the running scan counts.
-    /// A scan that has begun to judge other members finishes that first. So does the third in a row, because a stream of
-    /// slow newcomers would begin the time of a dead member again and again.
+    /// A scan that has begun to judge other members finishes that first.
     pub(super) fn on_found(&mut self, now: Time) {
         let Some(scan) = self.reap_scan() else { return };
-        let restarts = (scan.restarts + 1).min(3);
-        if scan.coverage.is_some() && restarts < 3 || scan.silent().next().is_none() {
+        let restarts = (scan.restarts + 1).min(MOST_SCANS_IN_A_ROW);
+        let may_restart = scan.coverage.is_some() && restarts < MOST_SCANS_IN_A_ROW;
+        if may_restart || scan.silent().next().is_none() {
             self.begin_scan(now);
             self.reap_scan_mut().into_iter().for_each(|scan| scan.restarts = restarts);
         }

@@ -43,7 +43,8 @@ impl Contender {
         let hurries = ahead / WIDENING < self.timing.seats()
             && self.expected_time(waiting) < delay
             && !self.is_mutant(Mutant::ScanOnlyInTurn);
-        if hurries { Time::ZERO } else { waiting.asked_since.saturating_add(delay) }
+        let turn = waiting.asked_since.saturating_add(delay);
+        if hurries || self.line.is_visiting() { Time::ZERO } else { turn }
     }
 
     fn is_later_reader(&self, waiting: &Waiting) -> bool {

@@ -52,7 +52,7 @@ pub(super) enum Stage {
 }
 
 /// The data of a waiter on the lock channel.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Waiting {
     pub(super) probe: Probe,
     /// The time of its first ping.
@@ -95,26 +95,7 @@ pub(super) struct Waiting {
 impl Waiting {
     /// The contender has just sent its first ping.
     pub(super) fn new(now: Time, probe: Probe, lot: u32) -> Self {
-        Self {
-            probe,
-            since: now,
-            asked_since: now,
-            late_since: None,
-            scan_heard_at: None,
-            other_readers: 0,
-            readers_ahead: None,
-            lot,
-            repeats: 0,
-            has_met_all: false,
-            reap_scan: None,
-            next_notes: Time::ZERO,
-            foreign_readers: None,
-            hurries: 0,
-            needs_new_ping: false,
-            counted_at: Time::ZERO,
-            queue_changed_at: Time::ZERO,
-            checked_at: Time::ZERO,
-        }
+        Self { probe, since: now, asked_since: now, lot, ..Self::default() }
     }
 
     /// All members have answered.

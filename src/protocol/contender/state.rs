@@ -32,6 +32,8 @@ pub struct Contender {
     /// Whether the server has been asked for the number of subscribers and has not replied yet.
     pub(super) counting: bool,
     pub(super) line: Line,
+    /// Its acquire has ended. See [`abandon`](Self::abandon).
+    pub(crate) is_abandoned: bool,
     /// The highest id of the waiters that were there first. `None` once all members have answered.
     pub(super) latest_earlier: Option<HolderId>,
     /// The highest of these ids that is above the own one, although its waiter has a far lower ticket.
@@ -78,6 +80,7 @@ impl Contender {
             miscounted: false,
             counting: false,
             line: Line::new(timing.seats()),
+            is_abandoned: false,
             latest_earlier: Some(HolderId(0)),
             latest_passed: None,
             round_trip: Time::ZERO,
@@ -184,6 +187,15 @@ impl Contender {
             && !self.roster.blocks_successor(&id, other.wants)
     }
 
+    /// Lets a member stay after its acquire, without a grant, until all others have answered or are reaped. Returns whether it stays.
+    pub fn abandon(&mut self) -> bool {
+        let is_on_channel = matches!(self.phase(), Phase::Joining | Phase::Waiting);
+        if is_on_channel && !self.is_resolved() && !self.is_mutant(Mutant::LeaveScanUnfinished) {
+            (self.is_abandoned, self.gives_up_at) = (true, None);
+        }
+        self.is_abandoned
+    }
+
     /// Tells whether members of other clients may be before a waiter that waits for this contender
     /// to leave.
     pub fn has_rivals(&self) -> bool {
@@ -280,7 +292,8 @@ impl Contender {
 /// alike. Data without a meaning in the present stage is left out, too.
 impl Hash for Contender {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (self.id, self.wants, &self.stage, &self.outputs, &self.line).hash(hasher);
+        (self.id, self.wants, &self.stage, &self.outputs, &self.line, self.is_abandoned)
+            .hash(hasher);
         match &self.stage {
             Stage::Joining { .. } => (&self.roster, &self.late).hash(hasher),
             Stage::Waiting(waiting) => {

@@ -122,6 +122,7 @@ impl Contender {
             Timer::Recheck => self.recheck(now),
             Timer::Rejoin if self.holder_query().is_some() => self.join_unrefused(now),
             Timer::Rejoin => self.come_back(now),
+            Timer::Visit => self.visit(now),
             Timer::Look | Timer::LivenessCheck | Timer::OutOfTime | Timer::Call => {
                 let come = self.line.on_timer(now, timer, &mut self.outputs);
                 come.into_iter().for_each(|come| self.come(now, come));

@@ -57,6 +57,18 @@ impl Membership {
         is_withdrawn
     }
 
+    /// Ends its request, but keeps looking for silent members. Returns `false`, and does nothing, if no answer is missing.
+    pub(in crate::connection::session) fn abandon<T: Transport>(
+        &mut self,
+        cx: &mut Context<T>,
+    ) -> bool {
+        let stays = !self.request.hold.may_have_entry() && self.contender.abandon();
+        if stays {
+            self.tell(None, hold::Input::Leaves, cx);
+        }
+        stays
+    }
+
     /// Passes an input to the contender and carries out its outputs.
     pub(in crate::connection::session) fn handle<T: Transport>(
         &mut self,
@@ -280,7 +292,8 @@ impl Membership {
             }
             let come = wire::read_come(payload).map(Input::Come);
             let come = come.or_else(|| wire::read_wait(payload).map(Input::Follows));
-            return come.or_else(|| is_alive(payload).then_some(Input::Alive));
+            let sign = || if is_of_holder(payload) { Input::HolderAnswered } else { Input::Alive };
+            return come.or_else(|| is_alive(payload).then(sign));
         }
         let number = self.contender.number_of(token)?;
         if let (Phase::Held, Some(number)) = (self.contender.phase(), wire::read_health(payload)) {

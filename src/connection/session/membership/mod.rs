@@ -207,6 +207,11 @@ impl Membership {
         self.writer_signs.at(now)
     }
 
+    /// Whether it stays on the lock channel although its request has ended.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.contender.is_abandoned
+    }
+
     /// Whether it has come through the line.
     pub(super) fn has_ticket(&self) -> bool {
         self.contender.ticket().is_some()

@@ -79,6 +79,7 @@ impl Membership {
     /// in the next waiter meanwhile, and with a slower clock that one would have the lower id. So it hears of this id first.
     fn tell_successor(&self, commands: &mut Commands) {
         if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
+            && self.contender.has_seat()
             && !self.mutation().is(Mutant::SuccessorUntold)
         {
             commands.tell_successor(&self.owner.names, own, self.contender.id());

@@ -207,7 +207,7 @@ fn of_a_burst_of_waiters_one_asks_soon_and_all_together_seldom() {
             Some(Front { length: Some(WAITERS), seated: 4, members: 4, called: None }),
             out,
         );
-        line.on_alive(ms(0), out);
+        line.on_alive(ms(0), true, out);
         line.due(Timer::LivenessCheck).unwrap().as_secs_f64()
     };
     assert!(gap(1) < 5.0, "{} s", gap(1));
