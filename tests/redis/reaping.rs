@@ -164,3 +164,52 @@ fn overlapping_short_acquires_get_past_a_dead_host() {
         assert!(passed.get().is_some_and(|at| *at < end));
     });
 }
+
+/// Each acquire is the first of its client for only 20 ms, which is less than a reap scan takes.
+#[test]
+fn a_stream_of_cancelled_acquires_on_a_shared_connection_gets_past_a_stopped_holder() {
+    let server = Server::start();
+    side_by_side(&[false, true], |reconnect, name| {
+        let mut holder = Worker::spawn(&server.url(), name);
+        holder.expect("x", "got x");
+        holder.stop();
+        let client = crate::sharing_client(&server.url());
+        let mut options = portalock::LockOptions::new();
+        options.reconnect(reconnect);
+        let (end, passed) = (Instant::now() + 3 * LONG, std::sync::OnceLock::new());
+        let mut waiting = std::collections::VecDeque::new();
+        std::thread::scope(|scope| {
+            while passed.get().is_none() && Instant::now() < end {
+                let lock = std::sync::Arc::new(client.lock(name, options.clone()).unwrap());
+                let (own, passed) = (lock.clone(), &passed);
+                scope.spawn(move || own.acquire(Wait::For(LONG)).map(|_| passed.set(())));
+                waiting.push_back(lock);
+                if waiting.len() > 20 {
+                    waiting.pop_front().unwrap().cancel();
+                }
+                std::thread::sleep(ms(20));
+            }
+            waiting.drain(..).for_each(|lock| lock.cancel());
+        });
+        assert!(passed.get().is_some());
+    });
+}
+
+#[test]
+fn an_acquire_behind_an_ended_one_of_its_client_learns_why_nobody_reaps() {
+    needs!(Subcommands);
+    let server = Server::start();
+    server.run_acl(&["ACL", "SETUSER", "meek", "on", ">pw", "~*", "&*", "+@all", "-client|kill"]);
+    let mut holder = Worker::spawn_with(&server.url(), "cause", &["unavailable_ms=1000"]);
+    holder.expect("x", "got x");
+    holder.stop();
+    let client = crate::sharing_client(&format!("redis://meek:pw@127.0.0.1:{}", server.port()));
+    let [first, next] = [(); 2].map(|()| crate::lock(&client, "cause"));
+    std::thread::scope(|scope| {
+        scope.spawn(|| first.acquire(wait(1_000)).unwrap_err());
+        assert!(wait_until(LONG, || server.members("cause") == 2));
+        let error = crate::failure(next.acquire(wait(9_000))).to_string();
+        assert!(error.contains("client|kill"), "{error}");
+    });
+    assert!(wait_until(LONG, || server.members("cause") == 1));
+}

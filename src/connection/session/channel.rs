@@ -197,7 +197,7 @@ impl ChannelState {
         if active.has_rivals() && new.needs_ticket() {
             new.draw_early(cx);
         }
-        let ahead = usize::from(active.phase() != Phase::Held) + self.waiting.len();
+        let ahead = usize::from(active.is_waiter()) + self.waiting.len();
         self.waiting.push_back(new);
         if self.follows_undecided() && self.first_readers().count() == self.waiting.len() {
             self.has_undecided = true;
@@ -224,6 +224,11 @@ impl ChannelState {
     /// Tells the requests that wait for the last membership what has become known of their places, of a pause, and of a join.
     pub(super) fn place_waiting(&mut self, now: Instant) {
         let Some(last) = self.memberships.back_mut() else { return };
+        for event in take(&mut last.events_for_next) {
+            if let Some(next) = self.waiting.front() {
+                next.request.notify(event);
+            }
+        }
         if take(&mut last.has_untold_join) {
             for membership in self.waiting.iter().chain([&*last]) {
                 membership.request.notify(RequestEvent::Joins);
@@ -249,7 +254,7 @@ impl ChannelState {
             return;
         }
         self.has_undecided = false;
-        let first = usize::from(self.active().is_some_and(|active| active.phase() != Phase::Held));
+        let first = usize::from(self.active().is_some_and(|active| active.is_waiter()));
         for (ahead, reader) in (first..).zip(self.first_readers()) {
             if let Some(last) = self.memberships.back() {
                 last.pass_on_deferral(reader, now);
@@ -304,7 +309,13 @@ impl ChannelState {
                 && let Some(abandoned) = self.active().filter(|it| it.is_abandoned())
             {
                 abandoned.handle(Input::Stop(stop), cx);
+                self.remove_gone(ended);
                 self.admit_next(cx);
+            }
+            if at == 0
+                && let Some(active) = self.active()
+            {
+                active.repeat_silence();
             }
             self.admit_readers(cx);
             return stopped;
@@ -545,6 +556,8 @@ impl ChannelState {
                 request.notify(RequestEvent::Verified(sent));
             }
         }
+        // An abandoned member leaves with the last answer.
+        self.admit_next(cx);
         // A member of another process that came first may have given up.
         self.admit_readers(cx);
     }

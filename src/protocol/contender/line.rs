@@ -220,10 +220,11 @@ impl Line {
         self.call.come.after
     }
 
-    /// Leaves the line for a visit to the lock channel.
-    pub(super) fn visit(&mut self, out: &mut Outputs) {
+    /// Leaves the line for a visit to the lock channel. A call that was meant for it goes to the next waiter.
+    pub(super) fn visit(&mut self, now: Time, out: &mut Outputs) {
         out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
-        (self.place, self.awaited) = (Place::Visiting, None);
+        self.exit(now, false, out);
+        self.place = Place::Visiting;
     }
 
     /// Calls the next waiter, or tells it whom it follows.

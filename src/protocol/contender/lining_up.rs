@@ -97,7 +97,7 @@ impl Contender {
     /// Looks for silent members without a seat. Under overload the waiters reach the seats just before they give up, so only a
     /// newcomer has the time for that. A visitor goes back into the line when all members have answered.
     pub(super) fn visit(&mut self, now: Time) {
-        self.line.visit(&mut self.outputs);
+        self.line.visit(now, &mut self.outputs);
         self.join();
         self.wait(now);
     }

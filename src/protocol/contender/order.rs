@@ -28,10 +28,8 @@ impl Contender {
         // may change places: to leave for that would let a newcomer pass.
         let between =
             record.ticket.zip(self.ticket()).map_or(0, |(its, own)| own.0.saturating_sub(its.0));
-        if between > u64::from(self.timing.seats())
-            && *id > self.id
-            && self.latest_earlier.is_some()
-        {
+        let is_far_ahead = between > u64::from(self.timing.seats());
+        if is_far_ahead && *id > self.id && self.latest_earlier.is_some() {
             self.latest_passed = self.latest_passed.max(Some(*id));
         }
     }

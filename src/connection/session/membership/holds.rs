@@ -221,7 +221,7 @@ impl Membership {
             _ if !self.needs_times() => return,
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) => MemberId::Hex(*id),
             Input::Pong { record, .. } => record.id.clone(),
-            Input::Alive => wire::read_pong(payload, 0).record.id,
+            Input::Alive | Input::HolderAnswered => wire::read_pong(payload, 0).record.id,
             _ => return,
         };
         if let MemberId::Hex(id) = sender

@@ -62,11 +62,33 @@ impl Membership {
         &mut self,
         cx: &mut Context<T>,
     ) -> bool {
-        let stays = !self.request.hold.may_have_entry() && self.contender.abandon();
-        if stays {
-            self.tell(None, hold::Input::Leaves, cx);
+        if !self.contender.abandon() {
+            return false;
         }
-        stays
+        self.tell(None, hold::Input::Leaves, cx);
+        // The lock object must not wait for the end of the scan to learn that its entry is gone.
+        if self.request.hold.may_have_entry() {
+            self.ask_alive(cx);
+            self.unreserved_at = Some(cx.stream.timeline.time(cx.now));
+        }
+        self.repeat_silence();
+        true
+    }
+
+    /// Lets a request that has just become the next one know whether members are silent.
+    pub(in crate::connection::session) fn repeat_silence(&mut self) {
+        if self.is_abandoned() && self.contender.suspects_silence() {
+            self.events_for_next.extend([RequestEvent::Unanswered, RequestEvent::Scanning(true)]);
+        }
+    }
+
+    /// Reports why the lock is not granted. After its own request has ended, that concerns the next one.
+    fn report_cause(&mut self, event: RequestEvent) {
+        if self.is_abandoned() {
+            self.events_for_next.push(event);
+        } else {
+            self.request.notify(event);
+        }
     }
 
     /// Passes an input to the contender and carries out its outputs.
@@ -102,7 +124,7 @@ impl Membership {
         let suspected = self.contender.suspects_silence();
         self.contender.handle(self.time(now), input);
         if self.contender.suspects_silence() != suspected {
-            self.request.notify(RequestEvent::Scanning(!suspected));
+            self.report_cause(RequestEvent::Scanning(!suspected));
         }
         if self.contender.is_scanning() != was_scanning {
             self.reset_search();
@@ -118,7 +140,7 @@ impl Membership {
     }
 
     /// Tells the request whom it meets, and what it is waiting for. The input itself can end the wait.
-    fn report_wait(&self, input: &Input) {
+    fn report_wait(&mut self, input: &Input) {
         let event = match input {
             Input::Ping(Ping { asker: Asker::Member { id, .. }, .. }) if *id == self.id() => return,
             Input::Ping(ping) if ping.asker != Asker::Observer => RequestEvent::Met,
@@ -128,7 +150,7 @@ impl Membership {
             Input::Event(Event::Left(_)) => RequestEvent::Freed,
             _ => return,
         };
-        self.request.notify(event);
+        self.report_cause(event);
     }
 
     /// Ends the request and leaves the channels, because the server does not serve the lock any more.
@@ -235,6 +257,9 @@ impl Membership {
             Answer::Alive => {
                 self.contender.liveness_check_sent(Some(self.time(cx.now)));
                 self.tell(None, hold::Input::Alive, cx);
+                if self.unreserved_at.take_if(|at| *at <= cx.stream.answered_from()).is_some() {
+                    self.request.notify(RequestEvent::Departed);
+                }
                 return None;
             }
             Answer::Met(announced) => {
@@ -249,9 +274,9 @@ impl Membership {
     }
 
     /// Reports that the server refuses a command. `rule` is the ACL rule that would allow it.
-    pub(super) fn report_refusal(&self, rule: &str, words: &str) {
+    pub(super) fn report_refusal(&mut self, rule: &str, words: &str) {
         let what = format!("what the rule {rule} allows: {words}");
-        self.request.notify(RequestEvent::Hindered(what.into()));
+        self.report_cause(RequestEvent::Hindered(what.into()));
     }
 
     /// Reads a message. Messages of other programs are ignored.

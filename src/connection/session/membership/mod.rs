@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::scan_state::Reaping;
-use super::events::AttemptId;
+use super::events::{AttemptId, RequestEvent};
 use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
@@ -85,6 +85,10 @@ pub(crate) struct Membership {
     verified: Option<Instant>,
     /// `None` until there were silent members. So a membership that meets none is small.
     reaping: Option<Box<Reaping>>,
+    /// If it is abandoned: what the request that waits for it has yet to be told.
+    pub(super) events_for_next: Vec<RequestEvent>,
+    /// If it is abandoned: when it sent the removal of its entry, until the server has confirmed that.
+    unreserved_at: Option<Time>,
 }
 
 impl Membership {
@@ -121,6 +125,8 @@ impl Membership {
             verifying: VecDeque::new(),
             verified: None,
             reaping: None,
+            events_for_next: Vec::new(),
+            unreserved_at: None,
         }
     }
 
@@ -210,6 +216,11 @@ impl Membership {
     /// Whether it stays on the lock channel although its request has ended.
     pub(super) fn is_abandoned(&self) -> bool {
         self.contender.is_abandoned
+    }
+
+    /// Whether it counts as a waiter that comes before the other requests of its connection.
+    pub(super) fn is_waiter(&self) -> bool {
+        self.phase() != Phase::Held && !self.is_abandoned()
     }
 
     /// Whether it has come through the line.
