@@ -48,6 +48,16 @@ fn every_help_page_has_all_sections() {
 }
 
 #[test]
+fn the_short_help_of_run_shows_the_everyday_options_first() {
+    let page = help(&Server::start(), &["run", "-h"]);
+    let first = options(page.split_once("More about the lock:").unwrap().0);
+    for option in ["--nonblock", "--wait", "--once-per", "--shared", "--reconnect", "--command"] {
+        assert!(first.contains(option), "{option}: {page}");
+    }
+    assert!(!first.contains("--fence-expiry") && !first.contains("--url"), "{page}");
+}
+
+#[test]
 fn without_arguments_the_help_is_shown() {
     let server = Server::start();
     let ended = portalock(&server).run();

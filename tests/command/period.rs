@@ -97,6 +97,22 @@ fn without_lingering_the_run_ends_with_its_job_and_keeps_all_its_locks() {
 }
 
 #[test]
+fn once_per_runs_the_job_on_one_host_and_the_others_succeed_in_silence() {
+    let server = settled();
+    let start = |words: &str| run(portalock(&server), &format!("--once-per {words}"), "echo ran");
+    let hosts = [(); 3].map(|()| start("1h -w 0.2 nightly")).map(Running::wait);
+    assert!(hosts.iter().all(|ended| ended.code() == 0), "{hosts:?}");
+    assert_eq!(hosts.map(|ended| ended.out).concat(), "ran\n");
+    // The wait that the option chooses ends long before the period, so the job does not run again.
+    let late = start("5s nightly").wait();
+    assert_eq!((late.code(), late.out.as_str(), late.err.as_str()), (0, "", ""));
+    assert_eq!(start("1h -n -E 9 nightly").wait().code(), 9);
+    for wrong in ["0 other", "-1 other", "1h -s other"] {
+        assert_eq!(start(wrong).wait().code(), 64, "{wrong}");
+    }
+}
+
+#[test]
 fn an_eviction_ends_a_period_with_or_without_its_process() {
     let server = settled();
     let evict = |name: &str| {

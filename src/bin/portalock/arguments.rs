@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum, ValueHint};
+use clap::builder::ArgPredicate;
+use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum, ValueHint};
 
 use crate::pages;
 
@@ -138,132 +139,142 @@ pub enum Command {
     Doctor(Doctor),
 }
 
-/// The arguments of `portalock run`.
+/// The arguments of `portalock run`. The help keeps the order of the fields, so the everyday options come first.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("period").multiple(true))]
 pub struct Run {
-    /// Hold the lock exclusively; this is the default
-    #[arg(short = 'x', visible_short_alias = 'e', long, overrides_with = "shared")]
-    #[arg(help_heading = "Lock")]
-    pub exclusive: bool,
-    /// Hold the lock together with others that use -s
-    #[arg(short, long, overrides_with = "exclusive", help_heading = "Lock")]
-    pub shared: bool,
-    /// Hold one of N permits of a semaphore, 1 to 256; PORTALOCK_SLOT says which
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256))]
-    #[arg(conflicts_with_all = ["shared", "with", "with_shared"])]
-    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
-    pub permits: Option<u32>,
-    /// With --permits: hold K of them, all or none; PORTALOCK_SLOTS says which
-    ///
-    /// The run waits its turn for the permits. While it is first in the queue, it may already hold some of them.
-    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=256))]
-    #[arg(requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
-    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
-    pub take: Option<u32>,
-    /// With --permits: accept holders with a different N, and take only slots below this run's N
-    ///
-    /// The holders never exceed the greatest N in use. Without this option, a different N is an error.
-    #[arg(long, requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
-    #[arg(help_heading = "Lock")]
-    pub resizable: bool,
-    /// Hold this lock too, exclusively: all locks or none, without a deadlock; can be repeated
-    #[arg(long, value_name = "NAME", help_heading = "Lock")]
-    pub with: Vec<String>,
-    /// Like --with, but shared with other readers
-    #[arg(long, value_name = "NAME", help_heading = "Lock")]
-    pub with_shared: Vec<String>,
-    /// Keep the lock for at least this long after the grant, even if the command exits earlier
-    ///
-    /// With -n, a short job that several hosts start at about the same time runs once. The server keeps the lock even
-    /// if portalock is killed. portalock exits when the period is over.
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
-    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
-    pub hold_at_least: Option<Duration>,
-    /// With --hold-at-least: exit with the command, and let the server keep the lock for the rest of the period
-    #[arg(long, requires = "hold_at_least", help_heading = "Lock")]
-    pub no_linger: bool,
-    /// Count the lock as lost this long after the grant, so that a command that hangs does not keep it; 0 is no limit
-    ///
-    /// --on-lost, --grace and --campaign apply as after any loss. A longer --hold-at-least still keeps the lock.
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
-    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
-    pub hold_at_most: Option<Duration>,
-    /// After a loss, wait for the lock again and restart the command; stop when the command exits on its own
-    #[arg(long, conflicts_with = "shared", help_heading = "Lock")]
-    pub campaign: bool,
     /// Do not wait, whatever -w says. If another client holds the lock, exit with the conflict exit code
-    #[arg(short, long, visible_alias = "nb", help_heading = "Lock")]
+    #[arg(short, long, visible_alias = "nb")]
     pub nonblock: bool,
     /// Wait at most this long, then exit with the conflict exit code; 0 is the same as -n
     ///
     /// Without -w and -n the wait has no limit, but it ends if the server cannot be reached at the start. With -w,
     /// portalock tries to reach the server during this time.
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS")]
-    #[arg(value_parser = seconds, help_heading = "Lock")]
-    pub wait: Option<Duration>,
+    #[arg(value_parser = seconds)]
+    wait: Option<Duration>,
     /// The exit status if -n or -w ends the wait, 0 to 255
-    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1, help_heading = "Lock")]
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
+    #[arg(default_value_if("once_per", ArgPredicate::IsPresent, "0"))]
     pub conflict_exit_code: u8,
+    /// Run the job on one host, and at most once in this time; for cron
+    ///
+    /// This is short for --hold-at-least SECONDS --no-linger -E 0, and -w with a tenth of that period, at most 2
+    /// minutes. Each of these can still be set. Choose a period that is shorter than the time between two runs.
+    #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, group = "period")]
+    #[arg(allow_negative_numbers = true, conflicts_with = "shared")]
+    once_per: Option<Duration>,
+    /// Hold the lock together with others that use -s
+    #[arg(short, long, overrides_with = "exclusive")]
+    pub shared: bool,
+    /// Hold one of N permits of a semaphore, 1 to 256; PORTALOCK_SLOT says which
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(conflicts_with_all = ["shared", "with", "with_shared"])]
+    #[arg(allow_negative_numbers = true)]
+    pub permits: Option<u32>,
+    /// Count the lock as lost this long after the grant, so that a command that hangs does not keep it; 0 is no limit
+    ///
+    /// --on-lost, --grace and --campaign apply as after any loss. A longer --hold-at-least still keeps the lock.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(allow_negative_numbers = true)]
+    pub hold_at_most: Option<Duration>,
+    /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
+    ///
+    /// In return, the next command waits for the session timeout and the grace if this host dies, and after a server's
+    /// start or a failover. portalock reports that pause. Give all clients of the lock this option, and the
+    /// same times.
+    #[arg(long)]
+    pub reconnect: bool,
+    /// Get a fencing token, a number that increases with each exclusive grant, for PORTALOCK_FENCING_TOKEN
+    #[arg(long)]
+    pub fence_env: bool,
+    /// Run this with the shell: $SHELL -c, or /bin/sh -c
+    #[arg(short = 'c', long = "command", value_name = "COMMAND", conflicts_with = "program")]
+    #[arg(value_hint = ValueHint::CommandString)]
+    pub shell_command: Option<OsString>,
+    /// Say when the wait begins and ends, and why it failed
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// Hold the lock exclusively; this is the default
+    #[arg(short = 'x', visible_short_alias = 'e', long, overrides_with = "shared")]
+    #[arg(help_heading = "More about the lock")]
+    pub exclusive: bool,
+    /// With --permits: hold K of them, all or none; PORTALOCK_SLOTS says which
+    ///
+    /// The run waits its turn for the permits. While it is first in the queue, it may already hold some of them.
+    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
+    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
+    pub take: Option<u32>,
+    /// With --permits: accept holders with a different N, and take only slots below this run's N
+    ///
+    /// The holders never exceed the greatest N in use. Without this option, a different N is an error.
+    #[arg(long, requires = "permits", conflicts_with_all = ["shared", "with", "with_shared"])]
+    #[arg(help_heading = "More about the lock")]
+    pub resizable: bool,
+    /// Hold this lock too, exclusively: all locks or none, without a deadlock; can be repeated
+    #[arg(long, value_name = "NAME", help_heading = "More about the lock")]
+    pub with: Vec<String>,
+    /// Like --with, but shared with other readers
+    #[arg(long, value_name = "NAME", help_heading = "More about the lock")]
+    pub with_shared: Vec<String>,
+    /// Keep the lock for at least this long after the grant, even if the command exits earlier
+    ///
+    /// With -n, a short job that several hosts start at about the same time runs once. The server keeps the lock even
+    /// if portalock is killed. portalock exits when the period is over.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, group = "period")]
+    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
+    hold_at_least: Option<Duration>,
+    /// With --hold-at-least: exit with the command, and let the server keep the lock for the rest of the period
+    #[arg(long, requires = "period", help_heading = "More about the lock")]
+    #[arg(default_value_if("once_per", ArgPredicate::IsPresent, "true"))]
+    pub no_linger: bool,
+    /// After a loss, wait for the lock again and restart the command; stop when the command exits on its own
+    #[arg(long, conflicts_with = "shared", help_heading = "More about the lock")]
+    pub campaign: bool,
     /// How long the lock counts as held while the server does not answer, from 0.1 seconds to a year
     ///
     /// After this time the lock is lost. Other clients wait for this time plus --grace before they take the
     /// lock from a silent holder. The default is 10 seconds, and with --reconnect at least the time of a failover, or
     /// what fits into the URL's max_pause.
     #[arg(long, value_name = "SECONDS", value_parser = session_seconds)]
-    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
+    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     pub session_timeout: Option<Duration>,
-    /// Keep the lock through a reset, a restart or a failover, if a master answers within the session timeout
-    ///
-    /// In return, the next command waits for the session timeout and the grace if this host dies, and after a server's
-    /// start or a failover. portalock reports that pause. Give all clients of the lock this option, and the
-    /// same times.
-    #[arg(long, help_heading = "Lock")]
-    pub reconnect: bool,
     /// A label shown to clients that ask who holds the lock, up to 256 bytes
-    #[arg(long, value_name = "TEXT", help_heading = "Lock")]
+    #[arg(long, value_name = "TEXT", help_heading = "More about the lock")]
     pub label: Option<String>,
-    /// Get a fencing token, a number that increases with each exclusive grant, for PORTALOCK_FENCING_TOKEN
-    #[arg(long, help_heading = "Lock")]
-    pub fence_env: bool,
     /// Like --fence-env, with a token that is at least the server's time in microseconds
     ///
     /// Tokens then increase even if the server loses its counter.
-    #[arg(long, help_heading = "Lock")]
+    #[arg(long, help_heading = "More about the lock")]
     pub fence_clock: bool,
     /// Let the fencing counter expire this long after the latest token; all clients of the lock need --fence-clock
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "fence_clock")]
-    #[arg(allow_negative_numbers = true, help_heading = "Lock")]
+    #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     pub fence_expiry: Option<Duration>,
-    /// Run this with the shell: $SHELL -c, or /bin/sh -c
-    #[arg(short = 'c', long = "command", value_name = "COMMAND", conflicts_with = "program")]
-    #[arg(value_hint = ValueHint::CommandString, help_heading = "Command")]
-    pub shell_command: Option<OsString>,
     /// What happens to the command if the lock is lost
     #[arg(long, value_enum, value_name = "WHAT", default_value_t = OnLost::Kill)]
-    #[arg(help_heading = "Command")]
+    #[arg(help_heading = "More about the command")]
     pub on_lost: OnLost,
     /// How long the command has to exit before it is killed, with --on-lost=kill
     ///
     /// After the session timeout, SIGKILL comes up to a second earlier, so that the command has ended before the next
     /// one starts. The default is 10 seconds, or with --reconnect what fits into the URL's max_pause.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
-    #[arg(allow_negative_numbers = true, help_heading = "Command")]
+    #[arg(allow_negative_numbers = true, help_heading = "More about the command")]
     pub grace: Option<Duration>,
     /// Forward signals only to the command, and not to the processes that it has started
     ///
     /// This is for a command that stops its own workers. Processes that outlast it still get SIGTERM, and a loss still
     /// ends all of them.
-    #[arg(long, help_heading = "Command")]
+    #[arg(long, help_heading = "More about the command")]
     pub signal_command_only: bool,
     /// Leave the password in the command's PORTALOCK_URL; it is removed otherwise
-    #[arg(long, help_heading = "Command")]
+    #[arg(long, help_heading = "More about the command")]
     pub keep_url: bool,
     /// Has no effect: the command never gets the lock's connection
-    #[arg(short = 'o', long, help_heading = "Command")]
+    #[arg(short = 'o', long, help_heading = "More about the command")]
     pub close: bool,
-    /// Say when the wait begins and ends, and why it failed
-    #[arg(short, long)]
-    pub verbose: bool,
     #[arg(short = 'u', long, hide = true)]
     unlock: bool,
     #[arg(short = 'F', long, hide = true)]
@@ -276,10 +287,23 @@ pub struct Run {
     pub program: Vec<OsString>,
 }
 
+/// The longest wait that `--once-per` chooses. It outlasts a restart or a failover of the server.
+const ONCE_PER_WAIT: Duration = Duration::from_secs(120);
+
 impl Run {
     /// The longest wait; `None` for no limit.
     pub fn limit(&self) -> Option<Duration> {
-        if self.nonblock { Some(Duration::ZERO) } else { self.wait }
+        if self.nonblock {
+            return Some(Duration::ZERO);
+        }
+        // A host that starts late and still waits at the end of the period would run the job again.
+        let within_period = (self.period().unwrap_or_default() / 10).min(ONCE_PER_WAIT);
+        self.wait.or(self.once_per.map(|_| within_period))
+    }
+
+    /// How long the lock stays taken after its grant; `None` for no period.
+    pub fn period(&self) -> Option<Duration> {
+        self.hold_at_least.or(self.once_per).filter(|span| !span.is_zero())
     }
 
     /// The names of all locks of the run, each once.
@@ -412,7 +436,7 @@ pub struct Doctor {
     #[arg(value_name = "URL", value_hint = ValueHint::Url)]
     #[arg(conflicts_with_all = ["url", "url_file"])]
     pub server: Option<String>,
-    /// Also check whether the user may use the channels and keys of this lock
+    /// Also check this lock: whether its clients answer, and whether the user may use its channels and keys
     #[arg(short, long, value_name = "NAME")]
     pub lock: Option<String>,
     /// Also check what the options reconnect and fencing_clock need, and how long the next acquire would wait
@@ -462,6 +486,33 @@ fn time_from(text: &str, least: f64, in_words: &str) -> Result<Duration, String>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The wait and the period in seconds, the conflict exit code, and whether the run exits with its job.
+    fn cron_settings(options: &str) -> (Option<u64>, Option<u64>, u8, bool) {
+        let line = format!("portalock run {options} x true");
+        let Command::Run(run) = Arguments::try_parse_from(line.split(' ')).unwrap().command else {
+            unreachable!()
+        };
+        let [limit, period] = [run.limit(), run.period()].map(|span| Some(span?.as_secs()));
+        (limit, period, run.conflict_exit_code, run.no_linger)
+    }
+
+    #[test]
+    fn once_per_stands_for_four_options_that_can_each_be_set() {
+        for (short, long) in [
+            ("20h", "-w 2m -E 0 --hold-at-least 20h"),
+            ("50s", "-w 5 -E 0 --hold-at-least 50"),
+            ("20h -w 1h", "-w 1h -E 0 --hold-at-least 20h"),
+            ("20h -n", "-n -E 0 --hold-at-least 20h"),
+            ("20h -E 1", "-w 2m --hold-at-least 20h"),
+            ("20h --hold-at-least 1m", "-w 6 -E 0 --hold-at-least 1m"),
+            ("20h --no-linger", "-w 2m -E 0 --hold-at-least 20h"),
+        ] {
+            let wanted = cron_settings(&format!("{long} --no-linger"));
+            assert_eq!(cron_settings(&format!("--once-per {short}")), wanted, "{short}");
+        }
+        assert_eq!(cron_settings("--hold-at-least 1m"), (None, Some(60), 1, false));
+    }
 
     #[test]
     fn a_time_with_units_equals_its_seconds() {

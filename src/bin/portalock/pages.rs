@@ -112,6 +112,10 @@ pub const RUN: Page = Page {
             "run the report, unless it already runs on some host",
         ),
         (
+            "portalock run --once-per 20h backup -- ./backup.sh",
+            "from cron on every host: make one backup a night",
+        ),
+        (
             "portalock run -w 2.5 -E 75 db -c 'pg_dump shop >shop.sql'",
             "wait at most 2.5 s for the lock, then exit with status 75",
         ),

@@ -163,7 +163,7 @@ impl StatusLine<'_> {
             Some(Err(error)) if self.arguments.is_plain() => parts.push(trouble(error)),
             _ => {}
         }
-        parts.push(match self.arguments.wait {
+        parts.push(match self.arguments.limit() {
             Some(limit) => format!("{} left", whole(limit.saturating_sub(waited))),
             None => format!("since {}", whole(waited)),
         });

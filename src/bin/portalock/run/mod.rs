@@ -129,8 +129,7 @@ fn run_once(
         say(&format!("{} acquired after {}", quote(&arguments.name), span(begun.elapsed())));
     }
     voice::settle();
-    let span = arguments.hold_at_least.filter(|span| !span.is_zero());
-    let period = span.map(|span| Period::begin(span, lock, inbox));
+    let period = arguments.period().map(|span| Period::begin(span, lock, inbox));
     if let Some(code) = is_over(lock, limit, inbox) {
         let loss = release_unused(lock, inbox, arguments);
         if code == exit::LOST {
@@ -241,7 +240,7 @@ fn options(client: &Client, arguments: &Run) -> Result<LockOptions, Failure> {
     };
     options.grace(deadline::announced(deadline::grace(client, arguments)))?;
     options.hold_at_most(time_limit::of_hold(arguments))?;
-    if arguments.hold_at_least.is_some_and(|span| !span.is_zero()) {
+    if arguments.period().is_some() {
         options.expect_periods();
     }
     if let Some(label) = &arguments.label {

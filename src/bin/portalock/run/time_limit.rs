@@ -13,7 +13,7 @@ const AFTER_PERIOD: Duration = Duration::from_secs(1);
 /// The `hold_at_most` of the lock. Zero is no limit.
 pub fn of_hold(arguments: &Run) -> Duration {
     let limit = arguments.hold_at_most.unwrap_or_default();
-    let period = arguments.hold_at_least.unwrap_or_default();
+    let period = arguments.period().unwrap_or_default();
     if limit.is_zero() || period.is_zero() {
         return limit;
     }

@@ -81,7 +81,7 @@ impl Manager {
         self.socket.iter().for_each(|socket| socket.send(&message(&status("holds", arguments))));
         #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
-            let has_period = arguments.hold_at_least.is_some_and(|span| !span.is_zero());
+            let has_period = arguments.period().is_some();
             relay.start(arguments.campaign || has_period);
         }
     }
