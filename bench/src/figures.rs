@@ -1,4 +1,4 @@
-//! The sections of docs/performance.md, and what their measurements share.
+//! The sections of docs/performance.md and docs/internals/measurements.md, and what their measurements share.
 use std::thread::sleep;
 use std::time::Duration;
 

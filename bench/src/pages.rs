@@ -17,8 +17,11 @@ pub fn updated(
         return Vec::new();
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let [mut readme, mut page] = ["README.md", "docs/performance.md"]
-        .map(|name| (root.join(name), std::fs::read_to_string(root.join(name)).unwrap()));
+    let read = |name: &str| (root.join(name), std::fs::read_to_string(root.join(name)).unwrap());
+    let mut readme = read("README.md");
+    let mut pages = ["docs/performance.md", "docs/internals/measurements.md"].map(read).into_iter();
+    let page = pages.find(|(_, text)| text.contains(&format!("<!--bench {section}-->")));
+    let mut page = page.unwrap_or_else(|| panic!("no page has a place for {section}"));
     for (name, value) in &report.headlines {
         assert!(fill(&mut readme.1, name, value), "README.md has no place for {name}");
     }
@@ -36,8 +39,7 @@ pub fn updated(
         text = format!("![The medians of the next table, as a chart]({path})\n\n{text}");
         files.push((root.join("docs").join(path), chart.clone()));
     }
-    let found = fill(&mut page.1, section, &format!("\n\n{text}"));
-    assert!(found, "docs/performance.md has no place for {section}");
+    fill(&mut page.1, section, &format!("\n\n{text}"));
     files.extend([readme, page]);
     files
 }

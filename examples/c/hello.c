@@ -8,7 +8,7 @@ int main(void)
     pl_error *error = NULL;
 
     if (pl_client_new("redis://127.0.0.1:6379", NULL, &client, &error) == PL_OK &&
-        pl_lock_new(client, "nightly-report", NULL, &lock, &error) == PL_OK &&
+        pl_lock_new(client, "hello", NULL, &lock, &error) == PL_OK &&
         pl_lock_acquire(lock, PL_DEFAULT, &error) == PL_OK) {
         puts("I am the only one here.");
         pl_lock_release(lock, &error);

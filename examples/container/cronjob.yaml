@@ -19,8 +19,8 @@ spec:
           containers:
             - name: report
               image: service # the image of the Dockerfile, in your registry
-              # -w outlasts a short outage of the server. The period has to exceed it plus the time between two starts.
-              command: ["portalock", "run", "-w", "120", "-E", "0", "--hold-at-least", "3600", "--no-linger", "nightly-report", "--"]
+              # A run waits up to 2 minutes, to outlast a short outage. The period has to exceed that plus the time between two starts.
+              command: ["portalock", "run", "--once-per", "1h", "nightly-report", "--"]
               args: ["echo", "writing the report"]
               env:
                 - name: PORTALOCK_URL

@@ -23,12 +23,19 @@ fn lock_with_unavailable_timeout(url: &str, unavailable: u64) -> Lock {
     client(url).lock("jobs", options).unwrap()
 }
 
+/// Reads a cell such as `0.75 s`.
+fn milliseconds(cell: &str) -> Option<u64> {
+    let number = cell.strip_suffix(" s")?;
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    format!("{whole}{fraction:0<3}").parse().ok()
+}
+
 #[test]
 fn the_example_settings_are_valid_and_add_up() {
     let mut rows = 0;
     for line in PAGE.lines().filter(|line| line.starts_with("| ")) {
         let cells = line.trim_matches(['|', ' ']).split(" | ").skip(1);
-        let Ok(numbers) = cells.map(str::parse::<u64>).collect::<Result<Vec<_>, _>>() else {
+        let Some(numbers) = cells.map(milliseconds).collect::<Option<Vec<_>>>() else {
             continue;
         };
         let [session, grace, survives, passed] = numbers[..] else {
@@ -38,7 +45,7 @@ fn the_example_settings_are_valid_and_add_up() {
         let terms = HoldTimeouts::session(ms(session), ms(grace));
         assert_eq!(ms(survives), ms(session) - terms.check_every().unwrap(), "{line}");
         let silence = terms.reap_after() + drift_in(terms.reap_after());
-        assert_eq!(u128::from(passed), silence.as_millis() + 50, "{line}");
+        assert_eq!(u128::from(passed), (silence.as_millis() + 50).next_multiple_of(100), "{line}");
         rows += 1;
     }
     assert_eq!(rows, 4);

@@ -4,7 +4,7 @@ use super::markdown::{Page, pages};
 
 const MOST_WORDS: usize = 29_849;
 
-/// "Line" and "call" also have ordinary meanings, so only their phrases are here.
+/// "Line" and "call" also have ordinary meanings, so only their phrases are here. "Release notes" is allowed.
 const INTERNAL: [&str; 12] = [
     "seat",
     "ticket",
@@ -44,6 +44,7 @@ fn the_pages_for_users_have_no_internal_words_and_name_no_tests() {
         let prose = page.prose().to_lowercase();
         let words = prose.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
         let prose = format!(" {} ", words.collect::<Vec<_>>().join(" "));
+        let prose = prose.replace("release notes", "");
         for word in INTERNAL {
             let found = ["", "s"].iter().any(|end| prose.contains(&format!(" {word}{end} ")));
             assert!(!found, "{}: \"{word}\" belongs in docs/internals", page.name);
