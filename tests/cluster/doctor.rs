@@ -15,7 +15,7 @@ fn problems(url: &str, name: Option<&str>) -> Vec<Finding> {
     found
 }
 
-/// As [`problems`], but waits until there are this many. After a start or a change, nodes need a second to report how
+/// As [`problems`], but waits until there are this many. After a change, nodes need a second to report how
 /// much of its master's data a replica has.
 fn await_problems(count: usize, url: &str, name: Option<&str>) -> Vec<Finding> {
     let mut found = Vec::new();

@@ -103,7 +103,7 @@ impl Cluster {
                 let follows = replication.contains("role:master")
                     || replication.contains("master_link_status:up");
                 let masters = field(node, "cluster_size").as_deref() == Some("3");
-                follows && masters && self.sees_all(node) && is_up(node)
+                follows && masters && self.sees_all(node) && lists_replicas(node) && is_up(node)
             })
         };
         assert!(wait_until(LONG, healthy), "the cluster does not become healthy");
@@ -255,6 +255,14 @@ fn has_slot(node: &Server, master: &str, slot: u16) -> bool {
         Some(first.parse().ok()?..=last.parse().ok()?)
     });
     ranges.any(|range| range.contains(&slot))
+}
+
+/// Tells whether the node names a replica for all slots to clients. It leaves a replica out until it has heard that the replica
+/// has received data, which can be seconds after the replica has connected.
+fn lists_replicas(node: &Server) -> bool {
+    let ranges: Vec<Vec<redis::Value>> = node.run(&["CLUSTER", "SLOTS"]);
+    // A range begins with its first slot, its last slot and its master.
+    ranges.iter().all(|range| range.len() > 3)
 }
 
 /// Tells whether the node sees a healthy cluster.
