@@ -6,7 +6,7 @@ use portalock::{Client, LockOptions, Status};
 use crate::support::Server;
 use crate::support::cluster::Cluster;
 use crate::support::locks::{client, lock, sharing_client, watch};
-use crate::support::process::LONG;
+use crate::support::process::{LONG, alone};
 use crate::support::wait_until;
 use crate::{logged, status, wait};
 
@@ -66,19 +66,22 @@ fn a_server_that_calls_itself_redis_is_found_too() {
 #[test]
 fn many_first_acquires_succeed_after_one_warning() {
     needs!(GarbledEchoes);
-    logged::begin();
-    let server = Server::with(&THREADS);
-    for make in [client, sharing_client] {
-        let (client, before) = (make(&server.url()), logged::levels_of(SETTING).len());
-        let locks = Vec::from_iter((0..50).map(|n| lock(&client, &format!("job {n}"))));
-        std::thread::scope(|scope| {
-            for lock in &locks {
-                scope
-                    .spawn(|| lock.acquire(wait(30_000)).and_then(|()| lock.verify(LONG)).unwrap());
-            }
-        });
-        assert_eq!(logged::levels_of(SETTING)[before..], [Level::Warn]);
-    }
+    alone(|| {
+        logged::begin();
+        let server = Server::with(&THREADS);
+        for make in [client, sharing_client] {
+            let (client, before) = (make(&server.url()), logged::levels_of(SETTING).len());
+            let locks = Vec::from_iter((0..50).map(|n| lock(&client, &format!("job {n}"))));
+            std::thread::scope(|scope| {
+                for lock in &locks {
+                    scope.spawn(|| {
+                        lock.acquire(wait(30_000)).and_then(|()| lock.verify(LONG)).unwrap()
+                    });
+                }
+            });
+            assert_eq!(logged::levels_of(SETTING)[before..], [Level::Warn]);
+        }
+    });
 }
 
 #[test]

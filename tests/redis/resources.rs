@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use portalock::{Client, ClientOptions, Lock};
 
+use crate::support::process::alone;
 use crate::support::worker::Worker;
 use crate::support::{Server, field, wait_until};
 use crate::{LONG, client, lock, soon, wait};
@@ -26,25 +27,27 @@ fn threads(named: &str) -> usize {
 
 #[test]
 fn one_thread_keeps_a_hundred_locks() {
-    let server = Server::start();
-    let client = client(&server.url());
-    let locks: Vec<Lock> = (0..100).map(|n| lock(&client, &format!("job-{n}"))).collect();
-    for lock in &locks {
-        lock.acquire(wait(5_000)).unwrap();
-    }
-    assert!(locks.iter().all(Lock::is_held));
-    assert_eq!(threads("portalock-keep"), 1);
-    assert!(threads("portalock-") <= 2, "too many threads");
-    let each = server.connections_per_member();
-    assert_eq!(connections(&server).len(), 100 * each);
-    for lock in &locks {
-        lock.release().unwrap();
-    }
-    // The connections of eight members stay in the pool.
-    assert!(wait_until(soon(), || connections(&server).len() == 8 * each));
-    drop(locks);
-    drop(client);
-    assert!(wait_until(soon(), || connections(&server).is_empty()));
+    alone(|| {
+        let server = Server::start();
+        let client = client(&server.url());
+        let locks: Vec<Lock> = (0..100).map(|n| lock(&client, &format!("job-{n}"))).collect();
+        for lock in &locks {
+            lock.acquire(wait(5_000)).unwrap();
+        }
+        assert!(locks.iter().all(Lock::is_held));
+        assert_eq!(threads("portalock-keep"), 1);
+        assert!(threads("portalock-") <= 2, "too many threads");
+        let each = server.connections_per_member();
+        assert_eq!(connections(&server).len(), 100 * each);
+        for lock in &locks {
+            lock.release().unwrap();
+        }
+        // The connections of eight members stay in the pool.
+        assert!(wait_until(soon(), || connections(&server).len() == 8 * each));
+        drop(locks);
+        drop(client);
+        assert!(wait_until(soon(), || connections(&server).is_empty()));
+    });
 }
 
 #[test]
@@ -143,26 +146,28 @@ fn the_pool_keeps_at_most_pool_size_connections() {
 
 #[test]
 fn a_thousand_acquires_leave_no_descriptor_open() {
-    let server = Server::start();
-    let descriptors = || std::fs::read_dir("/proc/self/fd").unwrap().count();
-    let round = || {
-        let client = client(&server.url());
-        let (a, b) = (lock(&client, "jobs"), lock(&client, "jobs"));
-        for _ in 0..5 {
-            a.acquire(wait(5_000)).unwrap();
-            assert!(b.try_acquire().is_err());
-            a.release().unwrap();
-        }
-    };
-    round();
-    wait_until(soon(), || connections(&server).is_empty());
-    let before = descriptors();
-    for _ in 0..200 {
+    alone(|| {
+        let server = Server::start();
+        let descriptors = || std::fs::read_dir("/proc/self/fd").unwrap().count();
+        let round = || {
+            let client = client(&server.url());
+            let (a, b) = (lock(&client, "jobs"), lock(&client, "jobs"));
+            for _ in 0..5 {
+                a.acquire(wait(5_000)).unwrap();
+                assert!(b.try_acquire().is_err());
+                a.release().unwrap();
+            }
+        };
         round();
-    }
-    // Other tests may run in the same process. A leak would be hundreds.
-    assert!(wait_until(soon(), || descriptors() < before + 50), "{} {before}", descriptors());
-    assert!(wait_until(soon(), || connections(&server).is_empty()));
+        wait_until(soon(), || connections(&server).is_empty());
+        let before = descriptors();
+        for _ in 0..200 {
+            round();
+        }
+        // A leak would be hundreds.
+        assert!(wait_until(soon(), || descriptors() < before + 50), "{} {before}", descriptors());
+        assert!(wait_until(soon(), || connections(&server).is_empty()));
+    });
 }
 
 /// A first acquire, a later one, and one that has to look up the host get the same status and

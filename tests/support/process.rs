@@ -50,6 +50,21 @@ pub fn succeed(what: &str, command: &mut Command, limit: Duration) -> String {
     said
 }
 
+/// Runs the body of a test in a process of its own. Plain cargo runs all tests in one process, so a test needs this if it
+/// counts threads, descriptors or log lines, or stalls a thread that all clients share. Call it on the test's own thread.
+pub fn alone(body: impl FnOnce()) {
+    const IS_ALONE: &str = "PORTALOCK_ALONE";
+    if std::env::var_os(IS_ALONE).is_some() {
+        return body();
+    }
+    let thread = std::thread::current();
+    let test = thread.name().expect("only the thread of a test has its name");
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", test, "--nocapture"]).env(IS_ALONE, "1");
+    let said = succeed(test, &mut command, 20 * LONG);
+    assert!(said.contains(" 1 passed;"), "{test} has not run: {said}");
+}
+
 /// A directory for the output. In memory, because a busy disk would delay the programs.
 fn in_memory() -> TempDir {
     TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap()

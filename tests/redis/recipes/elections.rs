@@ -6,6 +6,7 @@ use std::sync::{Arc, Barrier, OnceLock};
 use portalock::{Election, LockOptions, Term, Wait};
 
 use super::{held, reset};
+use crate::support::process::alone;
 use crate::support::recipes::{candidate, options};
 use crate::support::{Server, wait_until};
 use crate::{LONG, client};
@@ -35,22 +36,24 @@ fn callbacks_that_resign_each_other_return() {
 
 #[test]
 fn the_end_of_a_term_does_not_wait_for_the_callback_of_another_lock() {
-    let server = Server::with(&[]);
-    let own = client(&server.url());
-    let other = held(own.lock("other", options("other")));
-    let ((entered, entries), (_go_on, blocked)) = (channel(), channel::<()>());
-    other.on_lost(Some(Box::new(move |_| {
-        entered.send(()).unwrap();
-        let _ = blocked.recv();
-    })));
-    own.evict("other", LONG).unwrap();
-    entries.recv_timeout(LONG).unwrap();
+    alone(|| {
+        let server = Server::with(&[]);
+        let own = client(&server.url());
+        let other = held(own.lock("other", options("other")));
+        let ((entered, entries), (_go_on, blocked)) = (channel(), channel::<()>());
+        other.on_lost(Some(Box::new(move |_| {
+            entered.send(()).unwrap();
+            let _ = blocked.recv();
+        })));
+        own.evict("other", LONG).unwrap();
+        entries.recv_timeout(LONG).unwrap();
 
-    let (_election, terms) = candidate(&own, "boss", "only");
-    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
-    own.evict("boss", LONG).unwrap();
-    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Lost(_))));
-    assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+        let (_election, terms) = candidate(&own, "boss", "only");
+        assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+        own.evict("boss", LONG).unwrap();
+        assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Lost(_))));
+        assert!(matches!(terms.recv_timeout(LONG), Ok(Term::Began { .. })));
+    });
 }
 
 #[test]
@@ -71,27 +74,29 @@ fn a_former_leader_waits_for_a_password_that_comes_late() {
 
 #[test]
 fn a_lock_and_an_election_whose_callbacks_end_each_other_return() {
-    let server = Server::with(&[]);
-    let (own, (returned, returns)) = (client(&server.url()), channel());
-    let (lock, together) =
-        (Arc::new(held(own.lock("other", options("other")))), Arc::new(Barrier::new(2)));
-    let (closed, met, told) = (lock.clone(), together.clone(), returned.clone());
-    let tell = move |term: &Term| {
-        if let Term::Lost(_) = term {
-            met.wait();
-            closed.close();
-        }
-        let _ = told.send(());
-    };
-    let election = own.campaign("boss", LockOptions::new(), Wait::Forever, tell).unwrap();
-    returns.recv_timeout(LONG).unwrap();
-    lock.on_lost(Some(Box::new(move |_| {
-        together.wait();
-        election.resign();
-        let _ = returned.send(());
-    })));
-    reset(&server);
-    (0..2).for_each(|_| returns.recv_timeout(LONG).unwrap());
+    alone(|| {
+        let server = Server::with(&[]);
+        let (own, (returned, returns)) = (client(&server.url()), channel());
+        let (lock, together) =
+            (Arc::new(held(own.lock("other", options("other")))), Arc::new(Barrier::new(2)));
+        let (closed, met, told) = (lock.clone(), together.clone(), returned.clone());
+        let tell = move |term: &Term| {
+            if let Term::Lost(_) = term {
+                met.wait();
+                closed.close();
+            }
+            let _ = told.send(());
+        };
+        let election = own.campaign("boss", LockOptions::new(), Wait::Forever, tell).unwrap();
+        returns.recv_timeout(LONG).unwrap();
+        lock.on_lost(Some(Box::new(move |_| {
+            together.wait();
+            election.resign();
+            let _ = returned.send(());
+        })));
+        reset(&server);
+        (0..2).for_each(|_| returns.recv_timeout(LONG).unwrap());
+    });
 }
 
 /// The resignations come at different times around the grant.
