@@ -92,7 +92,7 @@ static void stopped_server(const pl_client *client)
 
 static void silent_resolver(void)
 {
-    pl_client *client = check_client("redis://localhost");
+    pl_client *client = check_client("redis://silent.test");
     while (lookups == 0)
         cancel_running(client, probe);
     resolver_is_silent = false;

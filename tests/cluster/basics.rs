@@ -7,6 +7,7 @@ use portalock::{LossReason, Mode, Status};
 
 use crate::support::cluster::{Cluster, slot_of};
 use crate::support::locks::{come_in_order, lone_locks};
+use crate::support::nowhere::closed_port;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
 use crate::{LONG, client, fenced_lock, lock, lone_lock, wait, watch};
@@ -170,7 +171,7 @@ fn a_server_without_a_cluster_is_refused() {
     assert!(error.message().contains("not a cluster node"), "{error}");
     let error = client(&url).examine(None, LONG).unwrap_err();
     assert_eq!(error.status(), Status::Unsupported, "{error}");
-    let away = lone_lock("redis-cluster://127.0.0.1:1", "jobs");
+    let away = lone_lock(&format!("redis-cluster://127.0.0.1:{}", closed_port()), "jobs");
     let error = away.acquire(wait(Duration::from_millis(300))).unwrap_err();
     assert_eq!(error.status(), Status::Unreachable, "{error}");
 }

@@ -8,8 +8,10 @@
 
 use std::io::BufReader;
 use std::path::Path;
+use std::process::Output;
 use std::time::Duration;
 
+use crate::support::nowhere::closed_port;
 use crate::support::program::{Program, await_line, library};
 use crate::support::timing::at_most;
 use crate::support::{Server, signal, wait_until};
@@ -87,17 +89,31 @@ fn the_library_can_be_loaded_and_unloaded() {
     program.run(&server, &[&server.url(), library().to_str().unwrap()]);
 }
 
+/// Runs a copy of the smallest example with this port. At the example's own port a server of the user may run.
+fn run_smallest_example(port: u16) -> Output {
+    let source = include_str!("../../examples/c/hello.c");
+    let (before, after) = source.split_once("127.0.0.1:6379").unwrap();
+    let dir = tempfile::TempDir::new().unwrap();
+    let copy = dir.path().join("hello.c");
+    std::fs::write(&copy, format!("{before}127.0.0.1:{port}{after}")).unwrap();
+    Program::compile(&path(&copy), &["-lportalock"]).command().output().unwrap()
+}
+
+#[test]
+fn the_smallest_example_gets_its_lock() {
+    let server = Server::start();
+    let outcome = run_smallest_example(server.port());
+    assert!(outcome.status.success(), "{outcome:?}");
+    assert_eq!(String::from_utf8_lossy(&outcome.stdout), "I am the only one here.\n");
+}
+
 #[test]
 fn the_smallest_example_prints_its_error() {
-    let program = Program::compile("examples/c/hello.c", &["-lportalock"]);
-    let outcome = program.command().output().unwrap();
-    let said = String::from_utf8_lossy(&outcome.stdout) + String::from_utf8_lossy(&outcome.stderr);
-    match outcome.status.code() {
-        // The example's default server exists on this machine.
-        Some(0) => assert!(said.contains("I am the only one here."), "{said}"),
-        Some(1) => assert!(said.contains("127.0.0.1:6379"), "{said}"),
-        other => panic!("{other:?}: {said}"),
-    }
+    let port = closed_port();
+    let outcome = run_smallest_example(port);
+    assert_eq!(outcome.status.code(), Some(1), "{outcome:?}");
+    let said = String::from_utf8_lossy(&outcome.stderr);
+    assert!(said.contains(&format!("127.0.0.1:{port}")), "{said}");
 }
 
 #[test]

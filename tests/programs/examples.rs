@@ -3,18 +3,18 @@
 //!
 //! `PORTALOCK_SERVER` names another server program. tests/programs/c_api.rs lists the variables for compiling.
 
-use std::io::{BufReader, Write};
+use std::io::BufReader;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::Once;
 use std::time::Duration;
 
 use portalock::{Client, ClientOptions, LockOptions, Wait};
 
+use crate::support::network::{BOTH_WAYS, Network};
 use crate::support::program::{Program, await_line, remove_test_variables, root};
 use crate::support::timing::at_most;
-use crate::support::{Server, die_with_parent, relay, signal, wait_until};
+use crate::support::{Server, die_with_parent, signal, wait_until};
 
 /// A compiled example.
 enum Example {
@@ -139,26 +139,11 @@ fn leaders_in_all_languages_report_a_loss_and_lead_again() {
 /// Starts a leader with these arguments, and silences its network. It has to stop before a waiter gets the lock.
 pub fn assert_a_cut_off_leader_stops_first(start: impl FnOnce(&[&str]) -> Child) {
     let server = Server::start();
-    let silent = Arc::new(AtomicBool::new(false));
-    let port = relay::listen("127.0.0.1", server.port(), {
-        let silent = silent.clone();
-        move |near, far| {
-            for (from, to) in [(&near, &far), (&far, &near)] {
-                let silent = silent.clone();
-                relay::forward(from, to, move |data, to| {
-                    // The end of a connection does not get through either.
-                    while silent.load(Ordering::SeqCst) {
-                        std::thread::park();
-                    }
-                    to.write_all(data)
-                });
-            }
-        }
-    });
-    let mut leader = start(&[&format!("redis://127.0.0.1:{port}"), "throne", "1", "60000"]);
+    let network = Network::to(&format!("redis://127.0.0.1:{}", server.port()), &[server.port()]);
+    let mut leader = start(&[&network.url, "throne", "1", "60000"]);
     let mut lines = output_of(&mut leader);
     await_line(&mut lines, "leads");
-    silent.store(true, Ordering::SeqCst);
+    network.silence(BOTH_WAYS);
     let client = Client::new(&server.tcp_url(), ClientOptions::new()).unwrap();
     let next = client.lock("throne", LockOptions::new()).unwrap();
     next.acquire(Wait::For(Duration::from_secs(30))).unwrap();

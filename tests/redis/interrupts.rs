@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Lock, LockOptions, Mode, Status, Wait};
 
+use crate::support::nowhere::UNKNOWN_HOST;
 use crate::support::timing::at_most;
 use crate::support::{Server, field, wait_until};
 use crate::unusable::{serve, swallow, unanswered_port};
@@ -36,7 +37,7 @@ fn useless_urls() -> Vec<(&'static str, String)> {
         ("a server that closes at once", serve(drop)),
         ("a missing socket", "unix:///nowhere/redis.sock".into()),
         ("an address that leads nowhere", unanswered_port()),
-        ("a host that does not exist", "redis://no.invalid".into()),
+        ("a host that does not exist", format!("redis://{UNKNOWN_HOST}")),
     ]
 }
 

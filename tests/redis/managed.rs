@@ -81,8 +81,9 @@ impl IdleLimit {
                 });
             }
             std::thread::spawn(move || {
-                while last.lock().unwrap().elapsed() < idle_limit {
-                    std::thread::sleep(ms(10));
+                let left = || idle_limit.checked_sub(last.lock().unwrap().elapsed());
+                while let Some(left) = left() {
+                    std::thread::sleep(left);
                 }
                 let _ = near.shutdown(Shutdown::Both);
                 let _ = far.shutdown(Shutdown::Both);

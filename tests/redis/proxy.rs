@@ -2,9 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use crate::support::dice::Dice;
@@ -26,47 +25,64 @@ pub struct Delay {
 /// Forwards bytes in both directions, until a fault stops them.
 pub struct Proxy {
     port: u16,
-    faults: Arc<Faults>,
+    path: Arc<Path>,
+}
+
+#[derive(Default)]
+struct Path {
+    faults: Mutex<Faults>,
+    changed: Condvar,
 }
 
 /// The present faults of the path.
 #[derive(Default)]
 struct Faults {
-    mode: AtomicU8,
+    mode: u8,
     /// How many connections there have been, and how many of them are cut off for good.
-    connections: AtomicUsize,
-    silenced: AtomicUsize,
+    connections: usize,
+    silenced: usize,
     /// The test has ended.
-    over: AtomicBool,
+    over: bool,
 }
 
 /// One direction of one connection.
 #[derive(Clone)]
 struct Direction {
-    faults: Arc<Faults>,
+    path: Arc<Path>,
     number: usize,
     swallowed_in: &'static [u8],
     delay: Delay,
 }
 
-impl Direction {
-    fn swallows(&self) -> bool {
-        let mode = self.faults.mode.load(Ordering::SeqCst);
-        let silenced = self.faults.silenced.load(Ordering::SeqCst);
-        self.number < silenced || self.swallowed_in.contains(&mode)
+impl Path {
+    /// Waits until `lasts` is false, or the test has ended.
+    fn wait_while(&self, lasts: impl Fn(&Faults) -> bool) -> MutexGuard<'_, Faults> {
+        let faults = self.faults.lock().unwrap();
+        self.changed.wait_while(faults, |faults| lasts(faults) && !faults.over).unwrap()
     }
 
-    fn await_end_of_hold(&self) {
-        while self.faults.mode.load(Ordering::SeqCst) == HOLD {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+    fn change<T>(&self, change: impl FnOnce(&mut Faults) -> T) -> T {
+        let result = change(&mut self.faults.lock().unwrap());
+        self.changed.notify_all();
+        result
+    }
+}
+
+impl Direction {
+    fn is_blocked(&self, faults: &Faults) -> bool {
+        faults.mode == HOLD
+            || self.number < faults.silenced
+            || self.swallowed_in.contains(&faults.mode)
+    }
+
+    /// Waits for the end of a hold, and tells whether a piece then arrives.
+    fn lets_pass(&self) -> bool {
+        !self.is_blocked(&self.path.wait_while(|faults| faults.mode == HOLD))
     }
 
     /// A silent path does not pass on the end of a connection either.
-    fn await_end_of_silence(&self) {
-        while self.swallows() && !self.faults.over.load(Ordering::SeqCst) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+    fn await_end_of_faults(&self) {
+        drop(self.path.wait_while(|faults| self.is_blocked(faults)));
     }
 }
 
@@ -84,17 +100,20 @@ impl Proxy {
     }
 
     pub fn listening(address: &str, behind: u16, delay: Delay) -> Self {
-        let faults = Arc::<Faults>::default();
-        let own = faults.clone();
+        let path = Arc::<Path>::default();
+        let own = path.clone();
         let mut dice = Dice::new();
         let port = listen(address, behind, move |near, far| {
             let back = (far.try_clone().unwrap(), near.try_clone().unwrap());
-            let number = own.connections.fetch_add(1, Ordering::SeqCst);
-            let way = |swallowed_in| Direction { faults: own.clone(), number, swallowed_in, delay };
+            let number = own.change(|faults| {
+                faults.connections += 1;
+                faults.connections - 1
+            });
+            let way = |swallowed_in| Direction { path: own.clone(), number, swallowed_in, delay };
             delay_pieces(near, far, way(&[SILENT, DEAF]), dice.child(1));
             delay_pieces(back.0, back.1, way(&[SILENT, MUTE]), dice.child(2));
         });
-        Self { port, faults }
+        Self { port, path }
     }
 
     pub fn url(&self) -> String {
@@ -103,45 +122,44 @@ impl Proxy {
 
     /// How many connections there have been.
     pub fn connections(&self) -> usize {
-        self.faults.connections.load(Ordering::SeqCst)
+        self.path.faults.lock().unwrap().connections
     }
 
     /// Drops all data in both directions.
     pub fn fall_silent(&self) {
-        self.faults.mode.store(SILENT, Ordering::SeqCst);
+        self.path.change(|faults| faults.mode = SILENT);
     }
 
     /// Holds back all data and the end of connections, in both directions, until [`resume`].
     ///
     /// [`resume`]: Self::resume
     pub fn hold(&self) {
-        self.faults.mode.store(HOLD, Ordering::SeqCst);
+        self.path.change(|faults| faults.mode = HOLD);
     }
 
     pub fn resume(&self) {
-        self.faults.mode.store(PASS, Ordering::SeqCst);
+        self.path.change(|faults| faults.mode = PASS);
     }
 
     /// Drops all data from the server.
     pub fn swallow_answers(&self) {
-        self.faults.mode.store(MUTE, Ordering::SeqCst);
+        self.path.change(|faults| faults.mode = MUTE);
     }
 
     /// Drops all data of the connections that exist now, for good. New connections work.
     pub fn silence_open_connections(&self) {
-        let count = self.faults.connections.load(Ordering::SeqCst);
-        self.faults.silenced.store(count, Ordering::SeqCst);
+        self.path.change(|faults| faults.silenced = faults.connections);
     }
 
     /// Drops all data to the server.
     pub fn swallow_requests(&self) {
-        self.faults.mode.store(DEAF, Ordering::SeqCst);
+        self.path.change(|faults| faults.mode = DEAF);
     }
 }
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.faults.over.store(true, Ordering::SeqCst);
+        self.path.change(|faults| faults.over = true);
     }
 }
 
@@ -161,13 +179,11 @@ fn delay_pieces(mut from: TcpStream, mut to: TcpStream, way: Direction, mut dice
     std::thread::spawn(move || {
         for (due, bytes) in pieces {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            way.await_end_of_hold();
-            if !way.swallows() && to.write_all(&bytes).is_err() {
+            if way.lets_pass() && to.write_all(&bytes).is_err() {
                 return;
             }
         }
-        way.await_end_of_hold();
-        way.await_end_of_silence();
+        way.await_end_of_faults();
         std::thread::sleep(delay.most);
         let _ = to.shutdown(std::net::Shutdown::Both);
     });

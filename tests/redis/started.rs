@@ -8,6 +8,7 @@ use portalock::{
     Mode, Status, Wait,
 };
 
+use crate::support::nowhere::UNKNOWN_HOST;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -89,7 +90,8 @@ fn started_acquires_end_with_the_status_of_waiting_ones() {
 
 #[test]
 fn a_cancel_ends_a_started_acquire_without_a_server() {
-    for url in [&*serve(swallow), &unanswered_port(), "redis://no.invalid", "unix:///nowhere"] {
+    let unknown = format!("redis://{UNKNOWN_HOST}");
+    for url in [&*serve(swallow), &unanswered_port(), &unknown, "unix:///nowhere"] {
         for pause in [0, 5, 100] {
             let lock = lone_lock(url, "jobs");
             let outcome = start(&lock, Mode::Exclusive, Wait::Forever);

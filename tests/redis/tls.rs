@@ -10,6 +10,7 @@ use std::time::Instant;
 use portalock::{Client, ClientOptions, Status};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 
+use crate::support::relay::accept;
 use crate::support::timing::at_most;
 use crate::support::tls::{Authority, Secure};
 use crate::support::wait_until;
@@ -219,13 +220,9 @@ fn a_mismatch_of_tls_and_plain_text_is_named() {
         assert_eq!(error.status(), Status::Unresponsive, "{error}");
         assert!(error.to_string().contains("does not speak TLS"), "{error}");
     }
-    let chatty = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("rediss://{}", chatty.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in chatty.incoming() {
-            let _ = stream.unwrap().write_all(b"220 mail.example ESMTP\r\n");
-        }
-    });
+    let chatty =
+        accept("127.0.0.1", |mut stream| _ = stream.write_all(b"220 mail.example ESMTP\r\n"));
+    let url = format!("rediss://127.0.0.1:{chatty}");
     let mut options = ClientOptions::new();
     options.tls_ca_file(authority.ca());
     let text = refusal(&Client::new(&url, options).unwrap());

@@ -2,13 +2,15 @@
 //! no message repeats a password.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 use portalock::{Client, ClientOptions, Error, LockOptions, Status};
 
+use crate::support::Server;
+use crate::support::nowhere::{UNKNOWN_HOST, closed_port};
+use crate::support::relay::{accept, end_with_thread};
 use crate::support::timing::at_most;
-use crate::support::{Server, free_port};
 use crate::{failure, ms, wait};
 
 const PASSWORD: &str = "hunter2";
@@ -40,15 +42,11 @@ fn assert_unusable(url: &str, expected: Status) {
     assert!(!lock.is_held());
 }
 
-/// A server in a thread that calls `talk` with each connection. It ends with the test's process.
+/// A server in a thread that calls `talk` with each connection. It ends with the calling thread.
 pub fn serve(talk: impl Fn(TcpStream) + Send + Clone + 'static) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let talk = talk.clone();
-            std::thread::spawn(move || talk(stream));
-        }
+    let port = accept("127.0.0.1", move |stream| {
+        let talk = talk.clone();
+        std::thread::spawn(move || talk(stream));
     });
     format!("redis://:{PASSWORD}@127.0.0.1:{port}")
 }
@@ -81,15 +79,14 @@ fn a_socket_without_a_listener_refuses() {
 
 #[test]
 fn a_port_without_a_listener_refuses() {
-    assert_unusable(&format!("redis://:{PASSWORD}@127.0.0.1:{}", free_port()), Status::Refused);
-    assert_unusable(&format!("redis://:{PASSWORD}@localhost:{}", free_port()), Status::Refused);
+    assert_unusable(&format!("redis://:{PASSWORD}@127.0.0.1:{}", closed_port()), Status::Refused);
+    assert_unusable(&format!("redis://:{PASSWORD}@localhost:{}", closed_port()), Status::Refused);
 }
 
 #[test]
 fn an_unknown_host_is_unreachable() {
-    // `.invalid` never exists (RFC 6761), but without a resolver it takes time to learn that.
     let client =
-        Client::new(&format!("redis://:{PASSWORD}@no.invalid"), ClientOptions::new()).unwrap();
+        Client::new(&format!("redis://:{PASSWORD}@{UNKNOWN_HOST}"), ClientOptions::new()).unwrap();
     let begun = Instant::now();
     let error = failure(client.ping(ms(SPAN)));
     assert!(begun.elapsed() < at_most(ms(SPAN + SLACK)), "{:?}", begun.elapsed());
@@ -263,6 +260,7 @@ pub fn unanswered_port() -> String {
     socket2::SockRef::from(&listener).listen(0).unwrap();
     let address = listener.local_addr().unwrap();
     let unaccepted = std::net::TcpStream::connect(address).unwrap();
-    std::mem::forget((listener, unaccepted));
+    end_with_thread(listener);
+    end_with_thread(unaccepted);
     format!("redis://{address}")
 }

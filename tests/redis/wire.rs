@@ -19,7 +19,7 @@ use crate::{LONG, client, lock, lone_lock, ms, soon, status, wait};
 trait Carrier: FnMut(&[u8], &mut TcpStream) -> std::io::Result<()> + Send {}
 impl<T: FnMut(&[u8], &mut TcpStream) -> std::io::Result<()> + Send> Carrier for T {}
 
-/// A proxy for a server, with a new carrier for each connection. It ends with the test's process.
+/// A proxy for a server, with a new carrier for each connection. It ends with the calling thread.
 fn proxy<C: Carrier + 'static>(
     server: &Server,
     mut carrier: impl FnMut() -> C + Send + 'static,

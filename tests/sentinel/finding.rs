@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use portalock::{Finding, LockOptions, Severity, Status, Wait};
 
+use crate::support::nowhere::closed_port;
 use crate::support::sentinel::{Estate, MASTER, Sentinel};
 use crate::support::timing::at_most;
-use crate::support::{free_port, wait_until};
+use crate::support::wait_until;
 use crate::{LONG, client, lock, lone_lock, wait};
 
 const BRIEF: Duration = Duration::from_millis(300);
@@ -68,7 +69,7 @@ fn assert_finds_the_master(estate: &Estate, url: &str) {
 
 fn assert_errors_name_the_cause(estate: &Estate) {
     let failure = |url: &str| lone_lock(url, "lost").acquire(wait(BRIEF)).unwrap_err();
-    let nobody = format!("redis-sentinel://127.0.0.1:{}/{MASTER}", free_port());
+    let nobody = format!("redis-sentinel://127.0.0.1:{}/{MASTER}", closed_port());
     let error = failure(&nobody);
     assert_eq!(error.status(), Status::Unreachable);
     assert!(error.message().contains("no sentinel of master locks"), "{error}");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use portalock::{Client, LockOptions, Mode, Severity, Status, Wait};
 
+use crate::support::nowhere::closed_port;
 use crate::support::reconnect::holds::{Hold, outlive_the_change};
 use crate::support::reconnect::settle;
 use crate::support::sentinel::{Estate, MASTER};
@@ -46,8 +47,10 @@ fn a_reservation_lasts_for_max_pause_unless_reservation_time_is_longer() {
 
 #[test]
 fn times_that_do_not_fit_are_refused_with_the_number_to_set() {
+    let port = closed_port();
     let errors = |seconds: u32, options: &LockOptions| {
-        let client: Client = client(&format!("redis-sentinel://127.0.0.1/m?max_pause={seconds}"));
+        let client: Client =
+            client(&format!("redis-sentinel://127.0.0.1:{port}/m?max_pause={seconds}"));
         let set = client.lock_set([("a", Mode::Exclusive), ("b", Mode::Shared)], options.clone());
         [client.lock("a", options.clone()), client.semaphore("a", 2, options.clone()), set]
             .map(Result::err)

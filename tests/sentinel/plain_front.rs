@@ -1,7 +1,7 @@
 //! A plain URL in front of sentinels, as with a load balancer: new connections follow the master, and open ones stay.
 
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -12,26 +12,22 @@ use crate::LONG;
 use crate::support::locks::{client, problems};
 use crate::support::reconnect::holds::{Hold, patient};
 use crate::support::reconnect::{options, settle, settled};
-use crate::support::relay::forward;
+use crate::support::relay::{accept, forward};
 use crate::support::sentinel::{Estate, MASTER};
 use crate::support::{Server, wait_until};
 
 /// Returns a URL that leads each new connection to the port in `behind`.
 fn front(behind: Arc<AtomicU16>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("redis://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for near in listener.incoming().map_while(Result::ok) {
-            let Ok(far) = TcpStream::connect(("127.0.0.1", behind.load(Ordering::SeqCst))) else {
-                continue;
-            };
-            for (from, to) in [(&near, &far), (&far, &near)] {
-                to.set_nodelay(true).unwrap();
-                forward(from, to, |bytes, to| to.write_all(bytes));
-            }
+    let port = accept("127.0.0.1", move |near| {
+        let Ok(far) = TcpStream::connect(("127.0.0.1", behind.load(Ordering::SeqCst))) else {
+            return;
+        };
+        for (from, to) in [(&near, &far), (&far, &near)] {
+            to.set_nodelay(true).unwrap();
+            forward(from, to, |bytes, to| to.write_all(bytes));
         }
     });
-    url
+    format!("redis://127.0.0.1:{port}")
 }
 
 fn problems_of_reconnect(url: &str) -> Vec<Finding> {

@@ -11,11 +11,12 @@ use std::thread;
 
 use portalock::simulation::MemoryConnection;
 
-/// Starts a broker that accepts connections on the socket. Returns the name of the broker.
+/// Starts a broker that accepts connections on the socket until the calling thread ends. Returns the name of the broker.
 pub fn serve(socket: &Path) -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = format!("server-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
     let listener = UnixListener::bind(socket).unwrap();
+    super::relay::end_with_thread(&listener);
     let of_thread = name.clone();
     thread::spawn(move || {
         for visitor in listener.incoming().map_while(Result::ok) {

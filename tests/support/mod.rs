@@ -18,6 +18,7 @@ pub mod memory;
 pub mod meter;
 pub mod netns;
 pub mod network;
+pub mod nowhere;
 pub mod offers;
 pub mod overlap;
 pub mod peers;
@@ -463,6 +464,7 @@ pub fn skip(why: &str) {
     }
 }
 
+/// Returns a port for a new server. Another process may take it, so a client that must find nobody uses [`nowhere`].
 pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }

@@ -43,6 +43,8 @@ pub fn ruby(script: &str) -> Command {
     let mut command = Command::new("ruby");
     command.arg("-w").arg("-I").arg(root().join("bindings/ruby/lib")).arg(root().join(script));
     command.env("PORTALOCK_LIBRARY", library());
+    // Without this, the gem's default client would use the user's server: that of `REDIS_URL`, or port 6379.
+    command.env("PORTALOCK_URL", "unix:///nonexistent/redis.sock");
     command
 }
 

@@ -1,27 +1,53 @@
 //! Connections that lead through the test to a server.
 
+use std::cell::RefCell;
 use std::io::{Read, Result};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::AsFd;
+
+thread_local! {
+    static SOCKETS: RefCell<Vec<Kept>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A socket of any kind. The standard library offers `shutdown` only for streams.
+struct Kept(TcpStream);
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        // Closing the descriptor alone would not wake a thread that waits in `accept`.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
+}
+
+/// Keeps a socket open until this thread ends, and then shuts it down. Each test has its own thread.
+pub fn end_with_thread(socket: impl AsFd) {
+    let own = socket.as_fd().try_clone_to_owned().unwrap();
+    SOCKETS.with_borrow_mut(|sockets| sockets.push(Kept(own.into())));
+}
+
+/// Calls `take` with each new connection, and returns the port. Like a server, the port ends with the calling thread.
+pub fn accept(address: &str, take: impl FnMut(TcpStream) + Send + 'static) -> u16 {
+    let listener = TcpListener::bind((address, 0)).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    end_with_thread(&listener);
+    std::thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(take));
+    port
+}
 
 /// Calls `join` for each new connection, with the stream to the client and the one to the server at
-/// port `behind`. Returns the port for the clients. It stays open until the test's process ends.
+/// port `behind`. Returns the port for the clients, which ends with the calling thread.
 pub fn listen(
     address: &str,
     behind: u16,
     mut join: impl FnMut(TcpStream, TcpStream) + Send + 'static,
 ) -> u16 {
-    let listener = TcpListener::bind((address, 0)).unwrap();
-    let port = listener.local_addr().unwrap().port();
-    std::thread::spawn(move || {
-        for near in listener.incoming().map_while(Result::ok) {
-            // If the server is away, the client's connection ends.
-            let Ok(far) = TcpStream::connect(("127.0.0.1", behind)) else { continue };
-            near.set_nodelay(true).unwrap();
-            far.set_nodelay(true).unwrap();
-            join(near, far);
-        }
-    });
-    port
+    accept(address, move |near| {
+        // If the server is away, the client's connection ends.
+        let Ok(far) = TcpStream::connect(("127.0.0.1", behind)) else { return };
+        near.set_nodelay(true).unwrap();
+        far.set_nodelay(true).unwrap();
+        join(near, far);
+    })
 }
 
 /// Calls `carry` with each piece of data and the stream that it is for. The last piece is empty.
