@@ -45,8 +45,8 @@ pub use api::*;
 pub use base::backoff::Backoff;
 pub use doctor::{Finding, Severity};
 pub use observe::{
-    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Pause, Period, Permits,
-    Reaped, Silence, UnknownSubscribers, View,
+    Candidate, Evicted, Holder, LeaderWatch, Listing, LockInUse, Member, Outlook, Pause, Period,
+    Permits, Reaped, Silence, UnknownSubscribers, View,
 };
 #[doc(inline)]
 pub use protocol::shape::MAX_PERMITS;

@@ -7,7 +7,7 @@ use super::seen::{Map, Reading, ServerInfo, number};
 use crate::base::error::{Cause, Result, Status};
 use crate::base::random::unique_id;
 use crate::protocol::Names;
-use crate::redis::resp::{Commands, Reply, rule};
+use crate::redis::resp::{Answer, Commands, Frame, Reply, rule};
 use crate::redis::server::BlockingConnection;
 
 const ROUND_TRIPS: usize = 15;
@@ -222,6 +222,8 @@ impl Words<'_> {
                 Some(vec![publish, &self.response, ""])
             }
             Right::List => Some(vec!["CLIENT", "LIST", "ID", NO_CLIENT]),
+            // With `TYPE pubsub`, Kvrocks would end every subscriber: there one matching filter is enough.
+            Right::Kill => Some(vec!["CLIENT", "KILL", "ID", NO_CLIENT]),
             // The server checks the permission first, and then refuses `later`, which is no number.
             Right::Line => Some(vec!["EXPIRE", &self.tickets, "later"]),
             right => Some(self.real(right)),
@@ -250,11 +252,49 @@ fn rights(
             *standing = Permission::of(&question(connection, &harmless)?);
         }
     }
+    try_reaping(connection, names, &mut found)?;
     // Most nodes of a cluster would refuse the subscription because of its slot, and that ends the connection.
     if !in_cluster && found.contains(&(Right::Subscribe, Permission::Unknown)) {
         subscribe(connection, &words.response, &mut found)?;
     }
     Ok(found)
+}
+
+/// Sends the two commands that disconnect silent members, in the form that a waiter uses on this kind of server. A
+/// permission says nothing about the form: Kvrocks allows `CLIENT LIST`, but not with `TYPE`.
+///
+/// Like a waiter, this sends no kill without a list. Kvrocks would end every subscriber, whatever the id.
+fn try_reaping(
+    connection: &mut BlockingConnection,
+    names: &Names,
+    found: &mut [(Right, Permission)],
+) -> Result<()> {
+    for right in [Right::List, Right::Kill] {
+        let Some((_, standing @ Permission::Given)) =
+            found.iter_mut().find(|(each, _)| *each == right)
+        else {
+            break;
+        };
+        let mut commands = connection.commands(names)?;
+        if right == Right::List {
+            commands.list_clients();
+        } else {
+            commands.kill(i64::MAX.unsigned_abs());
+        }
+        connection.send(commands);
+        let refusal = loop {
+            match connection.next()?.ok_or_else(|| connection.silence())? {
+                Frame::Answer(Answer::Clients(list)) => break list.err(),
+                Frame::Answer(Answer::Killed(count)) => break count.err(),
+                _ => {}
+            }
+        };
+        if let Some(words) = refusal {
+            *standing = Permission::Refused(words);
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn dry_run(
@@ -277,7 +317,9 @@ fn subscribe(
     found: &mut [(Right, Permission)],
 ) -> Result<()> {
     let mut stand = |right, standing| {
-        found.iter_mut().filter(|(each, _)| *each == right).for_each(|each| each.1 = standing);
+        if let Some((_, known)) = found.iter_mut().find(|(each, _)| *each == right) {
+            *known = standing;
+        }
     };
     for (right, unsubscribe) in [(Right::Subscribe, false), (Right::Unsubscribe, true)] {
         let mut commands = Commands::default();

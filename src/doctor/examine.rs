@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use super::finding::{Finding, Severity};
 use super::{
-    ask, certificate, cluster, failover, fixed_server, judge, reservations, rights, sentinels,
+    ask, certificate, cluster, failover, fixed_server, judge, lock, reservations, rights, sentinels,
 };
 use crate::api::Client;
 use crate::base::error::{Cause, Error, Result, Status};
 use crate::base::options::MAX_SPAN;
 use crate::base::random::unique_id;
-use crate::observe::{Member, UnknownSubscribers};
+use crate::observe::Member;
 use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
 
@@ -20,8 +20,8 @@ impl Client {
     /// first.
     ///
     /// The checks cover the kind of server, its settings, the permissions of the user, and the time of a round trip.
-    /// `name` is a lock that the user wants to use there. Without it, only the permissions for commands are checked,
-    /// not those for channels and keys. Changes nothing on the server.
+    /// `name` is a lock that the user wants to use there. With it, the checks also cover the permissions for its
+    /// channels and keys, and whether its clients answer. Changes nothing on the server.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
@@ -47,11 +47,9 @@ impl Client {
         };
         let own = self.target().own_validity();
         findings.extend(own.map(certificate::judge_own));
-        let left = until.saturating_duration_since(Instant::now());
-        // An error needs no finding here. If the server does not answer, a finding above says so.
-        let unknown_subscribers =
-            name.and_then(|name| self.unknown_subscribers(name, left / 2).ok());
-        findings.extend(unknown_subscribers.as_ref().and_then(of_unknown));
+        let (of_lock, members) =
+            name.map(|name| lock::examine(self, name, until)).unwrap_or_default();
+        findings.extend(of_lock);
         let patience =
             (until.saturating_duration_since(Instant::now()) / 2).min(Duration::from_secs(1));
         if names.slot().is_some() {
@@ -60,8 +58,7 @@ impl Client {
             };
             findings.extend(self.converse(names.slot(), patience, looks).ok().flatten());
         }
-        let members = name.and_then(|name| self.members(name, patience).ok());
-        findings.extend(of_databases(self.target().database(), &members.unwrap_or_default()));
+        findings.extend(of_databases(self.target().database(), &members));
         let reports = self.target().sentinels().map(|sentinels| sentinels.examine(until));
         findings.extend(reports.iter().flat_map(|reports| sentinels::judge(reports)));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
@@ -128,16 +125,4 @@ fn of_databases(own: i64, members: &[Member]) -> Option<Finding> {
         "all databases share the lock, but each has its own counters: fencing tokens repeat and go back",
         "use one database in all clients of a lock, and different lock names for different environments",
     ))
-}
-
-/// A finding for subscribers of the lock channel that are no members, if there are any.
-fn of_unknown(unknown_subscribers: &UnknownSubscribers) -> Option<Finding> {
-    (unknown_subscribers.count > 0).then(|| {
-        Finding::danger(
-            "subscribers",
-            unknown_subscribers.to_string(),
-            "each subscriber to a lock's name may be a holder: no client can acquire the lock while it stays",
-            "end that subscription, with CLIENT KILL ID if necessary; to watch a channel, use PSUBSCRIBE",
-        )
-    })
 }

@@ -92,7 +92,7 @@ fn told<'a>(seen: &'a ServerInfo, hello: &str, info: &str) -> Option<&'a str> {
 fn server(seen: &ServerInfo) -> Finding {
     let info =
         |key: &str| seen.info.as_ref().ok().and_then(|info| info.get(key)).map(String::as_str);
-    let others = ["valkey", "redict", "dragonfly", "keydb", "garnet"];
+    let others = ["valkey", "redict", "dragonfly", "keydb", "garnet", "kvrocks"];
     let other = others.iter().find_map(|name| {
         let key = format!("{name}_version");
         Some((*name, told(seen, &key, &key)?))

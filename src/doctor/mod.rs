@@ -12,6 +12,7 @@ mod failover;
 mod finding;
 mod fixed_server;
 mod judge;
+mod lock;
 mod pause;
 mod reservations;
 mod rights;

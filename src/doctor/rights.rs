@@ -43,7 +43,7 @@ pub(super) const RIGHTS: [Right; 10] = [
 pub(super) const IN_CLUSTER: [Right; 3] = [Right::Guard, Right::Slots, Right::State];
 
 /// Whether the user has a right.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Permission {
     Given,
     /// The command is not allowed.
@@ -52,6 +52,8 @@ pub(crate) enum Permission {
     NoName,
     /// The server does not know the command. It may have been renamed.
     Missing,
+    /// The command is allowed, but the server refuses the form that the library sends, with this error.
+    Refused(String),
     /// The server does not tell, and the command cannot be tried without a change on the server.
     Unknown,
 }
@@ -166,6 +168,11 @@ impl Right {
             Permission::NoName => (
                 "this user may run the command, but not with the names of this lock".to_owned(),
                 format!("ACL SETUSER … {name}"),
+            ),
+            Permission::Refused(words) => (
+                format!("the server refuses the command in the form that locks need: {words}"),
+                "use Redis or Valkey; if there is a proxy, let it forward the command unchanged"
+                    .to_owned(),
             ),
             Permission::Missing => (
                 "the server does not know the command".to_owned(),

@@ -157,6 +157,15 @@ impl Client {
         })
     }
 
+    /// For the command: names the server and the prefix, which decide what a lock's name means. Has no password.
+    #[doc(hidden)]
+    pub fn scope(&self) -> String {
+        match self.pool.prefix() {
+            "" => format!("server: {}, no prefix", self.target()),
+            prefix => format!("server: {}, prefix: \"{prefix}\"", self.target()),
+        }
+    }
+
     /// For the command: closes the connections that were kept for further questions.
     #[doc(hidden)]
     pub fn end_questions(&self) {

@@ -69,8 +69,13 @@ pub struct Member {
 }
 
 impl Member {
-    pub(super) fn holds(&self) -> bool {
+    pub(crate) fn holds(&self) -> bool {
         self.holder.state == State::Held
+    }
+
+    /// Whether it is away and may still work. A holder of which only a period is left has finished.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.away && !self.period.is_some_and(|period| period.is_alone)
     }
 }
 

@@ -77,7 +77,19 @@ impl fmt::Display for UnknownSubscribers {
 pub struct Silence {
     /// The connections of holders and waiters that do not answer.
     pub members: Vec<Candidate>,
+    /// The longest session timeout plus grace that one of them announces.
+    pub announced: Option<Duration>,
     pub unknown: UnknownSubscribers,
+}
+
+impl Silence {
+    /// One line for each silent member, and one for the unknown subscribers.
+    pub fn remarks(&self) -> impl Iterator<Item = String> {
+        let silent =
+            |one: &Candidate| format!("no answer from {} (id {})", one.address, one.client);
+        let unknown = (self.unknown.count > 0).then(|| self.unknown.to_string());
+        self.members.iter().map(silent).chain(unknown)
+    }
 }
 
 impl Client {
@@ -125,16 +137,18 @@ impl Connections {
 
     /// Compares the list with the answers of its locks.
     fn silence(&self, all: &[Answers]) -> Silence {
-        let (mut silent, mut count) = (Vec::new(), 0);
+        let (mut silent, mut count) = (Vec::<&Suspect>::new(), 0);
         for (members, answers) in self.members.iter().zip(all) {
             let missed: Vec<_> = members.iter().filter(|one| answers.misses(one)).collect();
             count = count.max(answers.channel.missing().saturating_sub(missed.len() as u64));
-            silent.extend(missed.iter().map(|one| one.client));
+            silent.extend(missed);
         }
         let candidates =
             self.select(|one| count > 0 && one.is_subscribed && !Names::may_be_member(one.name));
         let unknown = UnknownSubscribers { count, candidates, refusal: None };
-        Silence { members: self.select(|one| silent.contains(&one.client)), unknown }
+        let members = self.select(|line| silent.iter().any(|one| one.client == line.client));
+        let announced = silent.iter().filter_map(|one| one.announced()).max();
+        Silence { members, announced, unknown }
     }
 }
 
@@ -174,7 +188,7 @@ impl Observer<'_> {
                 let count = all.iter().map(|answers| answers.channel.missing()).max().unwrap_or(0);
                 let refusal = Some(error.message().to_owned());
                 let unknown = UnknownSubscribers { count, candidates: Vec::new(), refusal };
-                Ok((Silence { members: Vec::new(), unknown }, silent))
+                Ok((Silence { unknown, ..Silence::default() }, silent))
             }
             connections => Ok((connections?.silence(&all), silent)),
         }

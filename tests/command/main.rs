@@ -42,6 +42,7 @@ mod sandbox;
 mod secrets;
 mod setup;
 mod signals;
+mod stuck;
 #[cfg(target_os = "linux")]
 mod systemd;
 mod terminal;

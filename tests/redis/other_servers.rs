@@ -1,4 +1,4 @@
-//! Dragonfly, Garnet and KeyDB. A relay in front of a real server imitates where they differ.
+//! Dragonfly, Garnet, KeyDB and Kvrocks. A relay in front of a real server imitates where they differ.
 
 use std::io::Write;
 
@@ -85,6 +85,44 @@ fn the_doctor_knows_an_untested_server_without_info() {
             "{finding:?}"
         );
     }
+}
+
+/// Kvrocks refuses the filter in `CLIENT LIST`. Dragonfly refuses it in both commands, but there the library leaves it out.
+#[test]
+fn the_doctor_reports_a_refusal_of_the_form_that_the_library_sends() {
+    needs!(Hello);
+    let server = Server::start();
+    let refused = |commands, replies| {
+        let found = problems(&imitate(&server, commands, replies), None).into_iter();
+        let found = found.filter(|finding| finding.subject.starts_with("+client"));
+        Vec::from_iter(found.map(|finding| (finding.subject, finding.severity)))
+    };
+    let [list, kill] =
+        ["+client|list", "+client|kill"].map(|rule| (rule.to_owned(), Severity::Warning));
+    assert_eq!(refused(vec![refuse_filter_after("LIST")], vec![]), [list]);
+    assert_eq!(refused(vec![refuse_filter_after(&i64::MAX.to_string())], vec![]), [kill]);
+    assert_eq!(refused(vec![word("TYPE", "REFUSED")], vec![named("dragonfly")]), []);
+}
+
+/// Makes a syntax error of a `TYPE` that follows this word.
+fn refuse_filter_after(word: &str) -> Change {
+    (format!("{word}\r\n$4\r\nTYPE"), format!("{word}\r\n$4\r\nNOPE"))
+}
+
+/// Kvrocks ends each connection that matches any filter of `CLIENT KILL`, and has no dry run.
+#[test]
+fn the_doctor_ends_no_holder_on_a_server_that_ignores_the_id_beside_a_type() {
+    let server = Server::start();
+    let holder = lone_lock(&server.url(), "jobs");
+    holder.acquire(Wait::For(LONG)).unwrap();
+    let ignore_id = (
+        format!("$2\r\nID\r\n$19\r\n{}\r\n$4\r\nTYPE", i64::MAX),
+        "$6\r\nSKIPME\r\n$3\r\nyes\r\n$4\r\nTYPE".to_owned(),
+    );
+    let changes = vec![refuse_filter_after("LIST"), word("ACL", "UNKNOWN"), ignore_id];
+    let found = problems(&imitate(&server, changes, vec![]), None);
+    assert!(found.iter().any(|finding| finding.subject == "+client|list"), "{found:?}");
+    holder.verify(LONG).unwrap();
 }
 
 #[test]

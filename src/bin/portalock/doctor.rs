@@ -9,7 +9,7 @@ use crate::arguments::Doctor;
 use crate::exit;
 use crate::failure::Outcome;
 use crate::logging;
-use crate::output::{plain, print, quote};
+use crate::output::{plain, print, quote, scope_line};
 
 /// How many times `--stats` acquires and releases its lock.
 const ROUNDS: usize = 20;
@@ -44,7 +44,7 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let text = match arguments.json {
         true => format!("{}\n", as_json(&findings, verdict, usage.as_ref())),
-        false => as_text(&findings, trial.as_ref(), usage.as_ref()),
+        false => scope_line(client) + &as_text(&findings, trial.as_ref(), usage.as_ref()),
     };
     print(&text)?;
     match usage {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use portalock::{
-    Candidate, Client, Error, Member, Permits, Silence, Status, UnknownSubscribers, View,
+    Candidate, Client, Error, Member, Outlook, Permits, Silence, Status, UnknownSubscribers, View,
 };
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use crate::arguments::Holders;
 use crate::exit;
 use crate::failure::{Failure, Outcome, code_of};
 use crate::member::{self, now_ms};
-use crate::output::{CLEAR, plain, print, quote, say, stdout_is_interactive};
+use crate::output::{CLEAR, plain, print, quote, say, scope_line, stdout_is_interactive};
 use crate::wait::awaits_password;
 use crate::{pause, table};
 
@@ -57,7 +57,7 @@ pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
         if looks.iter().any(|look| look.error.is_none()) {
             reached_at = Some(Instant::now());
         }
-        let shown = show(&looks, arguments)?;
+        let shown = show(client, &looks, arguments)?;
         let mut failed = false;
         for look in &looks {
             let Some(error) = look.failure(arguments) else {
@@ -94,13 +94,22 @@ fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Fa
 }
 
 /// Prints the checks. JSON also has those that failed; the text leaves them to standard error.
-fn show(looks: &[Look], arguments: &Holders) -> Result<bool, Failure> {
+fn show(client: &Client, looks: &[Look], arguments: &Holders) -> Result<bool, Failure> {
     if arguments.json {
         return print(&format!("{}\n", Value::from_iter(looks.iter().map(as_json))));
     }
     let clear = if arguments.watch && stdout_is_interactive() { CLEAR } else { "" };
     let seen = looks.iter().filter(|look| look.failure(arguments).is_none());
-    print(&format!("{clear}{}", seen.map(as_text).collect::<String>()))
+    let text: String = seen.map(as_text).collect();
+    let is_read = print(&format!("{clear}{text}{}", scope_line(client)))?;
+    // Advice goes to standard error, because scripts read the text.
+    for look in looks {
+        if let Some(Outlook { next, remedy }) = look.silence.outlook(&look.known.members) {
+            say(&format!("{}: {next}", quote(look.name)));
+            say(&format!("what to do: {remedy}"));
+        }
+    }
+    Ok(is_read)
 }
 
 /// The highest exit status of all locks.
@@ -128,10 +137,7 @@ fn as_text(look: &Look) -> String {
         (None, None) => String::new(),
     };
     let table = if members.is_empty() { String::new() } else { table::of(members, now_ms()) };
-    let Silence { members: silent, unknown } = &look.silence;
-    let silent =
-        silent.iter().map(|one| format!("no answer from {} (id {})", one.address, one.client));
-    let remarks = silent.chain((unknown.count > 0).then(|| unknown.to_string())).chain(paused);
+    let remarks = look.silence.remarks().chain(paused);
     let remarks: String = remarks.map(|remark| format!("  {}\n", plain(&remark))).collect();
     format!("{name}:{summary}\n{table}{remarks}{}", of_databases(members))
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::arguments::List;
 use crate::failure::Outcome;
 use crate::member::{self, now_ms};
-use crate::output::{plain, print, say, span};
+use crate::output::{plain, print, say, scope_line, span};
 use crate::{exit, pause, table};
 
 const HEADINGS: [&str; 5] = ["NAME", "MODE", "FOR", "WAITERS", "HOLDER"];
@@ -25,7 +25,10 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
     };
     print(&match arguments.json {
         true => format!("{}\n", Value::from_iter(locks.iter().map(json))),
-        false => table::aligned("", HEADINGS, rows(&locks, pauses, now_ms).into_iter()),
+        false => {
+            scope_line(client)
+                + &table::aligned("", HEADINGS, rows(&locks, pauses, now_ms).into_iter())
+        }
     })?;
     if is_truncated {
         say(

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use portalock::Client;
 use rustix::termios::tcgetwinsize;
 
 use crate::failure::Failure;
@@ -49,6 +50,12 @@ pub fn is_interactive() -> bool {
 /// Whether standard output is a terminal that can erase a line.
 pub fn stdout_is_interactive() -> bool {
     io::stdout().is_terminal() && !is_dumb()
+}
+
+/// A line that names the server and the prefix, because with the wrong ones every lock looks free. It is empty unless
+/// standard output is a terminal: scripts read the other output.
+pub fn scope_line(client: &Client) -> String {
+    if io::stdout().is_terminal() { plain(&client.scope()) + "\n" } else { String::new() }
 }
 
 /// The number of columns for help, if a terminal or the environment tells it. Asks the same places as clap.

@@ -224,7 +224,10 @@ pub const REAP: Page = Page {
 pub const DOCTOR: Page = Page {
     exits: &[
         (exit::OK, "no problem"),
-        (exit::CONFLICT, "locks work, but are at risk under load or when something else fails"),
+        (
+            exit::CONFLICT,
+            "locks work, but are at risk under load or when something else fails; or a client of --lock does not answer",
+        ),
         (exit::UNCLEAR, "no problem is known, but the doctor could not check everything"),
         (exit::DANGER, "locks do not work, or are not safe"),
     ],
@@ -236,7 +239,7 @@ pub const DOCTOR: Page = Page {
         ),
         (
             "portalock doctor --url-file /etc/portalock.url --lock nightly-report",
-            "also check whether the user in that URL may use this lock",
+            "also check this lock, and whether the user in that URL may use it",
         ),
         (
             "portalock doctor --json | jq '.findings[] | select(.severity != \"fine\")'",

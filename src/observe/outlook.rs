@@ -1,0 +1,56 @@
+//! What happens next to a lock with clients that do not answer, and what an operator can do. There is no I/O here.
+
+use super::member::Member;
+use super::reap::LONGEST_REAP;
+use super::silence::Silence;
+
+/// For the command and the doctor: the result of [`outlook`](Silence::outlook).
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Outlook {
+    /// What happens if nobody acts.
+    pub next: String,
+    /// What to do.
+    pub remedy: &'static str,
+}
+
+impl Silence {
+    /// The outlook for the obstacle that lasts longest. `None` if no client is silent, and none of `members` is away.
+    pub fn outlook(&self, members: &[Member]) -> Option<Outlook> {
+        let (next, remedy) = if self.unknown.refusal.is_some() {
+            (
+                "a waiter that cannot list connections cannot disconnect a silent client, and never gets past it".into(),
+                "end the silent process, or let the clients run CLIENT LIST and CLIENT KILL",
+            )
+        } else if self.unknown.count > 0 {
+            (
+                "each subscriber to a lock's name may be a holder: no client can acquire the lock while it stays".into(),
+                "end that subscription, with CLIENT KILL ID if necessary; to watch a channel, use PSUBSCRIBE",
+            )
+        } else if members.iter().any(Member::is_missing) {
+            (
+                "a holder that is away keeps the lock until it returns, or until its reservation expires".into(),
+                "wait, and check that holder's process and host",
+            )
+        } else if self.members.is_empty() {
+            return None;
+        } else {
+            let time = self.announced.map_or_else(String::new, |time| {
+                format!(" after its session timeout plus grace ({} s)", time.as_secs_f32())
+            });
+            let remedy = match self.announced {
+                Some(time) if time > LONGEST_REAP => {
+                    "resume or end the silent process, or wait for the lock"
+                }
+                _ => {
+                    "resume or end the silent process; if nobody waits, run portalock reap with the lock's name"
+                }
+            };
+            (
+                format!("the next waiter disconnects a silent client{time}, and so gets past it"),
+                remedy,
+            )
+        };
+        Some(Outlook { next, remedy })
+    }
+}
