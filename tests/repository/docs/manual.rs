@@ -2,7 +2,7 @@
 
 use super::markdown::{Page, pages};
 
-const MOST_WORDS: usize = 29_849;
+const MOST_WORDS: usize = 19_999;
 
 /// "Line" and "call" also have ordinary meanings, so only their phrases are here. "Release notes" is allowed.
 const INTERNAL: [&str; 12] = [
