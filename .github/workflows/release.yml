@@ -16,14 +16,14 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # for the tests of earlier releases
       - run: .ci/setup
       - run: ./dev release --check origin
       - run: ./dev package
       - run: ./dev package test
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: packages, path: target/packages }
 
   macos:
@@ -31,8 +31,8 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with: { name: packages, path: target/packages }
       - run: .ci/setup
       - run: .ci/installed packages
@@ -45,10 +45,10 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with: { name: packages, path: target/packages }
       - run: .ci/upload check
         env:
@@ -68,8 +68,8 @@ jobs:
       matrix:
         what: [files, gems, crate]
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with: { name: packages, path: target/packages }
       - run: .ci/upload ${{ matrix.what }}
         env:
