@@ -287,6 +287,16 @@ inline bool retryable(const std::error_code &code) noexcept
 namespace detail {
 inline namespace PORTALOCK_RELEASE {
 
+// The library of 0.6.0 lacks this function, and the system would end the process at the first call. A weak reference
+// is null there. A static library has it in one object with pl_lock_count_caller, so the linker does not leave it out.
+#ifdef __ELF__
+static bool ask_for_writer(const pl_lock *, std::int64_t) __attribute__((weakref("pl_lock_writer_waits")));
+inline bool can_ask_for_writer() noexcept { return ask_for_writer != nullptr; }
+#else
+inline constexpr auto ask_for_writer = pl_lock_writer_waits;
+inline bool can_ask_for_writer() noexcept { return true; }
+#endif
+
 template <auto Free> struct deleter {
     template <class Handle> void operator()(Handle *handle) const noexcept { Free(handle); }
 };
@@ -1274,6 +1284,8 @@ private:
     /// How often a reader asks whether the writer before it still waits, and how long it waits for the answer.
     static constexpr std::chrono::milliseconds join_retry{100};
     static constexpr std::chrono::milliseconds join_patience{1000};
+    /// How long after a grant readers may join it, if the library is too old to say whether a writer waits.
+    static constexpr std::chrono::seconds blindly_joinable{1};
 
     static constexpr const char *held_by_caller = "this thread holds the lock already; locks are not reentrant";
 
@@ -1361,10 +1373,12 @@ private:
             // Otherwise each grant would serve only one reader, as long as writers keep coming.
             if (mine.begun_before != begun_)
                 return true;
+            if (!can_ask_for_writer())
+                return mine.timeout_ms == 0 || steady::now() - since_ < blindly_joinable;
             const steady::time_point latest = steady::now() + join_patience;
             const std::int64_t patience_ms = to_ms(std::min(deadline.value_or(latest), latest) - steady::now());
             guard.unlock();
-            const bool writer_waits = pl_lock_writer_waits(handle(), patience_ms);
+            const bool writer_waits = ask_for_writer(handle(), patience_ms);
             guard.lock();
             if (!writer_waits && can_join())
                 return true;

@@ -52,9 +52,12 @@ type clientCore struct {
 // unix:///path[?db=N&user=…&pass=…]. docs/connecting.md lists the other schemes: rediss, redis-sentinel,
 // redis-cluster, and memory for tests.
 //
-// It fails with [ErrInvalid], with [ErrUnsupported] if the scheme is unknown, and with [ErrTooManyFiles],
-// because it opens a pipe for events.
+// It fails with [ErrInvalid], with [ErrUnsupported] if the scheme is unknown or the installed C library is too
+// old, and with [ErrTooManyFiles], because it opens a pipe for events.
 func NewClient(url string, options ...ClientOption) (*Client, error) {
+	if err := checkLibrary(); err != nil {
+		return nil, err
+	}
 	// The log comes first, because the library may warn of the settings.
 	logging.join()
 	client, err := newClient(url, options)

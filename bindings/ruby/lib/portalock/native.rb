@@ -49,6 +49,16 @@ module Portalock
              :permits, :uint32, :part_of, :string
     end
 
+    # Only a library of portalock has pl_version. If it lacks another function, it is older than the gem.
+    def self.attach_function(name, ...)
+      super
+    rescue FFI::NotFoundError => e
+      raise unless respond_to?(:pl_version)
+
+      raise e, "portalock: libportalock #{pl_version} (#{ffi_libraries.first.name}) is too old for this gem, " \
+               "because it lacks #{name}: install the library of portalock #{VERSION}", cause: nil
+    end
+
     # Attaches a function that can fail. Functions that block release the GVL.
     def self.fallible(name, arguments, **options)
       attach_function name, arguments + [:pointer], :int32, **options
