@@ -17,7 +17,9 @@ need_for_packages() {
     export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
     # The linker is a script in this folder. With another path, cargo would compile everything again.
     export CARGO_ZIGBUILD_CACHE_DIR=${CARGO_ZIGBUILD_CACHE_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}}
-    need_tools "$PACKING/tools" "${PACKING_TOOLS[@]}"
+    need_tools "$PACKING/tools" "${PACKING_TOOLS[@]}" || return
+    PORTALOCK_ZIG=$(echo "$PACKING"/tools/lib/python*/site-packages/ziglang)
+    export PORTALOCK_ZIG
 }
 
 # need_std TRIPLE: checks that the toolchain has the standard library for the target, or the sources to build it from.
@@ -126,7 +128,8 @@ package_gem() {
             tar -xzf "$PACKAGES/portalock-$(package_version).crate" --strip-components 1 -C "$tree/ext/portalock/crate"
         ;;
     # One gem serves both C libraries. If there were a gem for musl, the RubyGems of Debian 12 would choose it for glibc too.
-    *-linux) gem_library "$1-musl" libportalock.musl.so && gem_library "$1-gnu" libportalock.so ;;
+    # musl comes last, because its notices include those for glibc.
+    *-linux) gem_library "$1-gnu" libportalock.so && gem_library "$1-musl" libportalock.musl.so ;;
     # This one is made only by name, to be installed from its file.
     *-linux-musl) gem_library "$1" libportalock.so ;;
     arm64-darwin) gem_library aarch64-apple-darwin libportalock.dylib ;;

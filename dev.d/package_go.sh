@@ -44,16 +44,14 @@ END
 # go_unwinder NAME FOLDER: adds an unwinder for musl, because musl-gcc has only the one for glibc. zig builds it into its
 # cache when a program needs it.
 go_unwinder() {
-    local dir=$PACKING/unwinder-$1 zig
-    zig=$(echo "$PACKING"/tools/lib/python*/site-packages/ziglang)
+    local dir=$PACKING/unwinder-$1
     mkdir -p "$dir" && echo 'int main(void) { return 0; }' >"$dir/empty.c" &&
-        ZIG_GLOBAL_CACHE_DIR=$dir/cache "$zig/zig" cc -O2 -target "$1" "$dir/empty.c" -lunwind -o "$dir/empty" &&
+        ZIG_GLOBAL_CACHE_DIR=$dir/cache "$PORTALOCK_ZIG/zig" cc -O2 -target "$1" "$dir/empty.c" -lunwind -o "$dir/empty" &&
         rm -rf "$dir/objects" && mkdir "$dir/objects" || return
     # The names of its members have the path of the cache.
     (cd "$dir/objects" && llvm-ar x "$(find "$dir/cache" -name libunwind.a -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2-)" &&
         LC_ALL=C && llvm-ar rcD "$2/libunwind-$1.a" ./*.o) &&
-        llvm-objcopy --strip-debug "$2/libunwind-$1.a" &&
-        { printf '\nlibunwind of the LLVM project\n\n' && cat "$zig/lib/libunwind/LICENSE.TXT"; } >>"$2/THIRD-PARTY-$1"
+        llvm-objcopy --strip-debug "$2/libunwind-$1.a"
 }
 
 # go_publish MODULE: adds the module from its folder below $PACKING/go to the proxy.

@@ -29,7 +29,7 @@ need_emulator() {
 in_system() {
     tests "packaging/test/$2 in $1" \
         packaging/test/within "$SYSTEMS/$1" --rw "$PACKING/tested" /packages --rw "$PACKING/source" /source \
-        --rw "$PACKING"/tools/lib/python*/site-packages/ziglang /zig "/source/packaging/test/$2"
+        --rw "$PORTALOCK_ZIG" /zig "/source/packaging/test/$2"
 }
 
 # older_packages FOLDER: builds the packages of an earlier version, for the test of an upgrade.
@@ -163,6 +163,8 @@ test_packages() {
     in_system bookworm-amd64 gem
     in_system bookworm-amd64 musl
     in_system bookworm-amd64 go
+    prepare "Debian 11" need_system bullseye-amd64 gcc g++ cmake make pkg-config redis-server
+    in_system bullseye-amd64 oldest
     prepare "Debian 13, which has Ruby 3.3, Rails 7.2, Sidekiq 7 and log/slog" need_system trixie-amd64 \
         gcc libc6-dev pkg-config golang-go musl-tools ruby ruby-bundler ruby-ffi redis-server \
         ruby-minitest ruby-activejob ruby-activerecord ruby-railties ruby-sidekiq ruby-sqlite3

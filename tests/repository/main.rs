@@ -12,6 +12,7 @@ mod docs;
 mod go;
 mod header;
 mod install;
+mod notices;
 mod older_library;
 mod release;
 mod ruby;
