@@ -85,7 +85,7 @@ pub enum Command {
     ///
     /// SECONDS is a number, such as 2.5, or a time with a unit: 500ms, 5s, 5m, 1h.
     #[command(after_long_help = pages::RUN.text())]
-    Run(Run),
+    Run(Box<Run>),
     /// Show who holds a lock and who waits for it
     ///
     /// Lists the holders of each lock, then its waiters in queue order. Each client describes itself, and
