@@ -1,7 +1,7 @@
 /**
  * @file
  * portalock for C++17 and newer. It wraps the C interface of portalock.h in owning objects, exceptions and
- * std::chrono. It has no library of its own: link the program as a C program.
+ * std::chrono. It has no library of its own: link the program as a C program. Before glibc 2.34, add `-pthread`.
  *
  * Rules for everything in this header:
  *
