@@ -9,6 +9,7 @@ use portalock::{Client, ClientOptions, LockOptions, Mode, Status, Wait};
 use super::{brief, has_returned, held, is_told_first, settled, waiter};
 use crate::proxy::Proxy;
 use crate::support::locks::{census, client, sharing_client, watch};
+use crate::support::process::alone;
 use crate::support::reconnect::{GRACE, TIMEOUT, options, uptime};
 use crate::support::relay::{forward, listen};
 use crate::support::{Server, wait_until};
@@ -300,25 +301,30 @@ fn exclusion_holds_through_a_restart_of_a_server_that_tells_only_its_run_id() {
     other.verify(LONG).unwrap();
 }
 
+/// Its 900 acquires would keep the keep-alive thread from the locks of other tests.
 #[test]
 fn no_single_attempt_is_refused_in_a_pause_if_its_join_waits_behind_many() {
-    let server = Server::with(&[]);
-    let proxy = Proxy::before(server.port());
-    let (waiting, trying) = (sharing_client(&server.tcp_url()), sharing_client(&proxy.url()));
-    let (ends, ended) = std::sync::mpsc::channel();
-    let start = |client: &Client, number: usize, wait| {
-        let options = for_an_hour(options()).unavailable_timeout(LONG).unwrap().clone();
-        let (lock, ends) = (client.lock(&format!("job-{number}"), options).unwrap(), ends.clone());
-        let tell = move |end: &portalock::Result<()>| _ = ends.send(end.clone());
-        lock.start_acquire(None, wait, Some(Box::new(tell))).unwrap();
-        lock
-    };
-    let _waiters = Vec::from_iter((0..300).map(|number| start(&waiting, number, Wait::Forever)));
-    let _connected = start(&trying, 300, Wait::Forever);
-    assert!(wait_until(LONG, || server.members("job-299") + server.members("job-300") == 2));
-    proxy.hold();
-    let _tries = Vec::from_iter((0..600).map(|number| start(&trying, number / 2, Wait::Once)));
-    proxy.resume();
-    let end = ended.recv_timeout(ms(3_000));
-    assert!(end.is_err(), "{end:?}");
+    alone(|| {
+        let server = Server::with(&[]);
+        let proxy = Proxy::before(server.port());
+        let (waiting, trying) = (sharing_client(&server.tcp_url()), sharing_client(&proxy.url()));
+        let (ends, ended) = std::sync::mpsc::channel();
+        let start = |client: &Client, number: usize, wait| {
+            let options = for_an_hour(options()).unavailable_timeout(LONG).unwrap().clone();
+            let (lock, ends) =
+                (client.lock(&format!("job-{number}"), options).unwrap(), ends.clone());
+            let tell = move |end: &portalock::Result<()>| _ = ends.send(end.clone());
+            lock.start_acquire(None, wait, Some(Box::new(tell))).unwrap();
+            lock
+        };
+        let _waiters =
+            Vec::from_iter((0..300).map(|number| start(&waiting, number, Wait::Forever)));
+        let _connected = start(&trying, 300, Wait::Forever);
+        assert!(wait_until(LONG, || server.members("job-299") + server.members("job-300") == 2));
+        proxy.hold();
+        let _tries = Vec::from_iter((0..600).map(|number| start(&trying, number / 2, Wait::Once)));
+        proxy.resume();
+        let end = ended.recv_timeout(ms(3_000));
+        assert!(end.is_err(), "{end:?}");
+    });
 }
