@@ -97,6 +97,15 @@ fn a_line_keeps_its_order_and_the_lock_busy() {
     check(100);
 }
 
+/// In these seeds the line moves past the place of a waiter that visits the lock channel.
+#[test]
+fn a_visitor_keeps_its_place() {
+    for seed in [49, 106, 115] {
+        let (overtaken, _) = run(seed, &[Fault::Crash, Fault::Kick], None);
+        assert!(overtaken <= ARRIVAL, "seed {seed}: overtaken by {overtaken:.1} round trips");
+    }
+}
+
 #[test]
 #[ignore = "long: ./dev soak sim"]
 fn soak_finds_no_line_out_of_order_and_no_idle_lock() {

@@ -109,9 +109,7 @@ impl Contender {
     /// Starts to wait on the lock channel, and pings the other members.
     pub(super) fn wait(&mut self, now: Time) {
         if self.wants == Mode::Exclusive && !self.line.is_seated() && !self.line.is_visiting() {
-            self.line.sit_down();
-            self.line.note_member(self.id);
-            self.outputs.push_back(Output::TakeSeat);
+            self.line.sit_down(self.id, &mut self.outputs);
         }
         let probe = self.ping(now, self.number, self.number..self.number);
         self.stage = Stage::Waiting(Box::new(Waiting::new(now, probe, self.jitter())));

@@ -44,7 +44,7 @@ type Outputs = VecDeque<Output>;
 /// What one acquire knows of the line.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
-    ticket: Option<Ticket>,
+    pub(super) ticket: Option<Ticket>,
     place: Place,
     /// The latest call. The next one has its `after` and `passed`.
     call: Call,
@@ -142,14 +142,6 @@ impl Line {
         }
     }
 
-    pub(super) fn ticket(&self) -> Option<Ticket> {
-        self.ticket
-    }
-
-    pub(super) fn set_ticket(&mut self, ticket: Option<Ticket>) {
-        self.ticket = ticket;
-    }
-
     pub(super) fn is_standing(&self) -> bool {
         matches!(self.place, Place::Standing(_))
     }
@@ -181,6 +173,8 @@ impl Line {
 
     /// Enters the line.
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
+        // A visitor may have missed its call.
+        let cause = if self.is_visiting() { Cause::Other } else { Cause::Entered };
         let standing = Standing {
             waiter,
             since: now,
@@ -192,7 +186,7 @@ impl Line {
         };
         self.place = Place::Standing(Box::new(standing));
         out.push_back(Output::EnterLine);
-        self.call(now, Cause::Entered, out);
+        self.call(now, cause, out);
     }
 
     /// Counts the waiters before the other outputs. Finds the first one, too, if fewer than twice the
@@ -220,11 +214,10 @@ impl Line {
         self.call.come.after
     }
 
-    /// Leaves the line for a visit to the lock channel. A call that was meant for it goes to the next waiter.
-    pub(super) fn visit(&mut self, now: Time, out: &mut Outputs) {
+    /// Begins a visit to the lock channel. The join subscribes to the line again, so the place is kept.
+    pub(super) fn visit(&mut self, out: &mut Outputs) {
         out.extend([Output::LeaveLine { confirm: false }, Output::Unqueued]);
-        self.exit(now, false, out);
-        self.place = Place::Visiting;
+        (self.place, self.awaited) = (Place::Visiting, None);
     }
 
     /// Calls the next waiter, or tells it whom it follows.
@@ -234,8 +227,10 @@ impl Line {
     }
 
     /// Takes a seat without a call: the writer has found no crowd.
-    pub(super) fn sit_down(&mut self) {
+    pub(super) fn sit_down(&mut self, id: HolderId, out: &mut Outputs) {
         self.place = Place::Seated;
+        self.note_member(id);
+        out.push_back(Output::TakeSeat);
     }
 
     /// Calls the first waiter if a seat is free.
@@ -253,7 +248,7 @@ impl Line {
         if self.is_seated() && self.ticket.is_some() && was_wasted {
             let call = self.one_for(self.seats.saturating_mul(WIDENING));
             self.send(now, Call { count: 2, ..call }, out);
-        } else if self.is_seated() || self.is_standing() || may_be_called {
+        } else if self.is_seated() || self.is_standing() || self.is_visiting() || may_be_called {
             self.call(now, if self.is_seated() { Cause::Other } else { Cause::GaveUp }, out);
         }
         (self.place, self.awaited) = (Place::Outside, None);

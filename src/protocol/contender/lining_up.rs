@@ -12,7 +12,12 @@ use crate::protocol::mutant::Mutant;
 impl Contender {
     /// Returns the own ticket, if the contender has drawn one.
     pub fn ticket(&self) -> Option<Ticket> {
-        self.line.ticket()
+        self.line.ticket
+    }
+
+    /// Tells whether the contender is on the lock channel, or leaving it, although it has a place in the line.
+    pub fn is_visiting(&self) -> bool {
+        self.line.is_visiting()
     }
 
     /// Returns whom [`Output::AskAlive`] asks, and the ticket or the block on whose channel they answer.
@@ -45,16 +50,16 @@ impl Contender {
     pub(super) fn on_drawn(&mut self, now: Time, ticket: Option<Ticket>) {
         match &mut self.stage {
             // It has drawn while it waited for others of its client to leave.
-            Stage::Joining { .. } if self.number == 0 => self.line.set_ticket(ticket),
+            Stage::Joining { .. } if self.number == 0 => self.line.ticket = ticket,
             Stage::EnteringLine { has_drawn: has_drawn @ false } => {
                 *has_drawn = true;
-                self.line.set_ticket(ticket);
+                self.line.ticket = ticket;
             }
             Stage::DrawingTicket => {
                 if self.round_trip.is_zero() {
                     self.round_trip = now.saturating_sub(self.begun_at);
                 }
-                self.line.set_ticket(ticket);
+                self.line.ticket = ticket;
                 self.enter_line(now);
             }
             _ => {}
@@ -95,9 +100,9 @@ impl Contender {
     }
 
     /// Looks for silent members without a seat. Under overload the waiters reach the seats just before they give up, so only a
-    /// newcomer has the time for that. A visitor goes back into the line when all members have answered.
+    /// newcomer has the time for that. A visit ends when all members have answered, or with the visitor's call.
     pub(super) fn visit(&mut self, now: Time) {
-        self.line.visit(now, &mut self.outputs);
+        self.line.visit(&mut self.outputs);
         self.join();
         self.wait(now);
     }

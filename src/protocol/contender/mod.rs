@@ -58,6 +58,9 @@ impl Contender {
             Input::Joined { members, writers, line } => self.on_joined(now, members, writers, line),
             Input::Drawn(ticket) => self.on_drawn(now, ticket),
             Input::Come(come) if self.phase() == Phase::InLine => self.come(now, come),
+            Input::Come(_) if self.is_visiting() && self.waiting().is_some() => {
+                self.go_to_line(true)
+            }
             Input::Come(_) => {}
             Input::Called(_) if self.phase() == Phase::Gone => {}
             Input::Follows(id) => self.line.note_member(id),
@@ -323,7 +326,9 @@ impl Contender {
             // The lock channel is being left already.
             Stage::BackingOff(_) | Stage::EnteringLine { .. } => {
                 self.stage = Stage::Leaving { held: None };
-                self.outputs.extend(self.has_seat().then_some(Output::DropSeat { confirm: false }));
+                let confirm = false;
+                self.outputs.extend(self.has_seat().then_some(Output::DropSeat { confirm }));
+                self.outputs.extend(self.is_visiting().then_some(Output::LeaveLine { confirm }));
             }
             Stage::BackedOff(_) if self.has_seat() => {
                 self.stage = Stage::Leaving { held: None };
@@ -343,8 +348,7 @@ impl Contender {
         self.forget_call_if(Mutant::ForgetToCall);
     }
 
-    /// Tells whether the contender has one of the seats on the lock channel.
-    pub fn has_seat(&self) -> bool {
+    fn has_seat(&self) -> bool {
         self.line.is_seated()
     }
 

@@ -27,11 +27,10 @@ const PROMPT_LISTS: u32 = 16;
 impl Contender {
     /// Returns the time at which the waiter begins a reap scan, unless the missing answers come.
     pub(super) fn scan_begins_at(&self, waiting: &Waiting, open: &Open) -> Time {
-        let late_at = open.at.saturating_add(open.patience);
-        let ready_at = match waiting.late_since {
-            _ if !self.is_later_reader(waiting) => late_at,
-            since => self.turn_among_readers(waiting, since.unwrap_or(late_at)),
-        };
+        let mut ready_at = waiting.late_since.unwrap_or(open.at.saturating_add(open.patience));
+        if self.is_later_reader(waiting) {
+            ready_at = self.turn_among_readers(waiting, ready_at);
+        }
         ready_at.max(self.turn_in_queue(waiting))
     }
 

@@ -74,6 +74,8 @@ pub(crate) struct Membership {
     pub(super) is_leave_refused: bool,
     /// Whether it has a seat.
     has_seat: bool,
+    /// Whether its latest join has kept its place in the line.
+    is_visitor: bool,
     /// Whether the connection shows others that it is the turn of foreign members.
     marks_turn: bool,
     /// Whether the contender has found that other members come first.
@@ -119,6 +121,7 @@ impl Membership {
             earlier_mode: None,
             is_leave_refused: false,
             has_seat: false,
+            is_visitor: false,
             marks_turn: false,
             is_queued: false,
             writer_signs: WriterSigns::default(),

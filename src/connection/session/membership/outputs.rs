@@ -79,7 +79,7 @@ impl Membership {
     /// in the next waiter meanwhile, and with a slower clock that one would have the lower id. So it hears of this id first.
     fn tell_successor(&self, commands: &mut Commands) {
         if let (Phase::Waiting, Some(own)) = (self.phase(), self.contender.ticket())
-            && self.contender.has_seat()
+            && !self.contender.is_visiting()
             && !self.mutation().is(Mutant::SuccessorUntold)
         {
             commands.tell_successor(&self.owner.names, own, self.contender.id());
@@ -133,6 +133,10 @@ impl Membership {
             Output::LeaveForLine { known } => {
                 commands.leave(&self.channels());
                 self.clear_name(commands);
+                // A call must not miss a visitor, not even for a round trip.
+                if self.is_visitor {
+                    commands.subscribe(&self.line_channels());
+                }
                 if known {
                     self.say_left(self.id(), commands);
                 }
@@ -234,6 +238,7 @@ impl Membership {
         // wait. A writer with a seat is about to ping.
         self.follows_events = seated || self.contender.shared_id().is_some();
         self.has_seat = seated;
+        self.is_visitor = self.contender.is_visiting();
         self.has_untold_join = true;
         self.is_waiting_reader = false;
         let names = &self.owner.names;
@@ -310,7 +315,7 @@ impl Membership {
     }
 
     /// The channels of a member: the lock channel, the channel of its mode, and the channels for answers to its pings.
-    /// Also the presence channel, and those of the events, the seats and the waiting readers while it needs them.
+    /// Also the presence channel, and those of the events, the seats, the waiting readers and the line while it needs them.
     fn channels(&self) -> Vec<Name<'_>> {
         let names = &self.owner.names;
         let mode_channel = names.mode_channel(self.contender.wants());
@@ -321,6 +326,9 @@ impl Membership {
         channels.extend(self.follows_events.then(|| Name::from(names.events())));
         channels.extend(self.has_seat.then(|| names.seats()));
         channels.extend(self.is_waiting_reader.then(|| names.waiting_readers()));
+        if self.is_visitor {
+            channels.extend(self.line_channels());
+        }
         channels
     }
 
