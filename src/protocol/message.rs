@@ -41,7 +41,7 @@ pub struct Ping {
     pub asker: Asker,
     /// The members that have to answer.
     pub audience: Audience,
-    /// Whether it belongs to a reap scan that its sender has no time to finish.
+    /// Whether others must not count on its sender: a reader without the time to finish its reap scan, or a visitor from the line.
     pub is_brief: bool,
 }
 

@@ -150,7 +150,7 @@ impl Contender {
                 self.note_life(&MemberId::Hex(id), shared_id);
                 self.note_asker(now, id, wants);
                 self.note_scan_of_other(now, &ping);
-                if wants == Mode::Exclusive {
+                if wants == Mode::Exclusive && !ping.is_brief {
                     self.line.note_member(id);
                 }
             }

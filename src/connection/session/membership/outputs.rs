@@ -9,7 +9,7 @@ use crate::connection::session::events::RequestEvent;
 use crate::connection::session::fault::Fault;
 use crate::protocol::{
     Answer, Asker, Audience, Event, HolderId, Input, Mode, Mutant, Name, Names, Output, Phase,
-    Ping, ReplyTo, State, hold, wire,
+    Ping, ReplyTo, State, Ticket, hold, wire,
 };
 use crate::redis::resp::{Commands, Members};
 use crate::redis::server::{Count, Priority};
@@ -176,7 +176,11 @@ impl Membership {
             Output::LookForTurn => commands.look_for_turn(names),
             Output::Pong { .. } if is_silent => {}
             Output::Pong { to, answer } => {
-                let (channel, payload) = (names.response_channel(&to), self.pong(answer, now));
+                // Members would take a visitor with a ticket for a called waiter, and have the next one follow it.
+                let hides_ticket = self.is_visitor && trigger == Trigger::LockChannel;
+                let ticket = self.contender.ticket().filter(|_| !hides_ticket);
+                let (channel, payload) =
+                    (names.response_channel(&to), self.pong(answer, ticket, now));
                 match to {
                     ReplyTo::Token(_) => commands.pong(
                         channel,
@@ -361,7 +365,8 @@ impl Membership {
         let (shared_id, ticket) = (self.contender.shared_id(), self.contender.ticket());
         let asker = Asker::Member { id, wants, shared_id, ticket };
         let scans_for_readers = wants == Mode::Shared && self.contender.is_scanning();
-        let is_brief = scans_for_readers && self.contender.is_brief(self.time(now));
+        let is_brief =
+            self.is_visitor || scans_for_readers && self.contender.is_brief(self.time(now));
         let payload = wire::write_ping(names, &Ping { reply_to, asker, audience, is_brief });
         let payload = wire::with_client(payload, self.client_id);
         match audience {
@@ -383,10 +388,10 @@ impl Membership {
         commands.check_health(response, &wire::write_health(number));
     }
 
-    fn pong(&self, answer: Answer, now: Instant) -> Vec<u8> {
+    fn pong(&self, answer: Answer, ticket: Option<Ticket>, now: Instant) -> Vec<u8> {
         let (id, wants) = (self.contender.id(), self.contender.wants());
         let waits = answer.state == State::Waiting;
-        let ticket = self.contender.ticket().filter(|_| waits);
+        let ticket = ticket.filter(|_| waits);
         let shared_id = self.contender.shared_id();
         let sender = (id, wants, shared_id, ticket);
         let holder_info =
