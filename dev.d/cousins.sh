@@ -139,7 +139,7 @@ cousin_tests() {
     local REPEAT="${PORTALOCK_THREAD_SETTINGS:+PORTALOCK_THREAD_SETTINGS=${PORTALOCK_THREAD_SETTINGS@Q} }PORTALOCK_SERVER=${server@Q} $REPEAT"
     read -r -a suites <<<"$3"
     tests "$1" env "PORTALOCK_SERVER=$server" NEXTEST_STATUS_LEVEL=fail \
-        "${RUN[@]}" "${suites[@]/#/--test=}" -- "${ALONE[@]}" "${@:4}"
+        "${RUN[@]}" "${suites[@]/#/--test=}" -- "${@:4}"
 }
 
 # on_cousin NAME WHAT SUITE FILTER...: a step of `./dev test` on another server. It is skipped on a machine that cannot get the server.

@@ -115,10 +115,11 @@ EOF
 }
 
 build_demo() {
-    cargo build --locked --release &&
-        ln -sf libportalock.so "$TARGET/release/libportalock.so.0" &&
+    use_plain_build
+    CARGO_INCREMENTAL=0 cargo build --locked --lib &&
+        ln -sf libportalock.so "$TARGET/debug/libportalock.so.0" &&
         cc -std=c11 -D_POSIX_C_SOURCE=200809L -O2 -Wall -Wextra -Iinclude examples/c/guarded_job.c \
-            -o "$DEMO_DIR/guarded_job" "-L$TARGET/release" -lportalock "-Wl,-rpath,$TARGET/release" &&
+            -o "$DEMO_DIR/guarded_job" "-L$TARGET/debug" -lportalock "-Wl,-rpath,$TARGET/debug" &&
         build_killer && build_relay
 }
 

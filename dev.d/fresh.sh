@@ -3,8 +3,8 @@
 
 FRESH=$TARGET/fresh
 declare -A DEBIAN_SUITES=([12]=bookworm [13]=trixie)
-# What the README requires besides Rust. apt adds the certificates to git, and libc6-dev to gcc, as recommended packages.
-README_PACKAGES=(ca-certificates git gcc libc6-dev make cmake pkg-config)
+# What the README requires besides Rust. apt adds the certificates to git, as a recommended package.
+README_PACKAGES=(ca-certificates git)
 LENT=() # what a system gets from the host, as arguments of packaging/test/within
 
 # lend PATH [INNER_PATH]: lets the system read a file or folder, if the host has it.
@@ -16,7 +16,6 @@ lend_rust() {
     # All other programs in /usr/bin would come along, and hide what the system lacks.
     [ "$toolchain" != /usr ] || die "this needs a Rust toolchain in a folder of its own, as rustup installs it"
     lend "$toolchain" /opt/rust
-    lend "$(command -v cargo-nextest)" /usr/local/bin/cargo-nextest
 }
 
 # Lets apt, pip and cargo download as they do on the host. need_system has already chosen the host's mirror of Debian.

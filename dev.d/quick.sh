@@ -10,11 +10,8 @@ cmd_quick() {
     prepare "redis-server" need_redis || exit
     if [ $# = 1 ]; then
         matching_tests "$1"
-    elif has_nextest; then
-        tests "short tests" "${RUN[@]}" --profile quick --lib --bins --test layout --test redis
     else
-        tests "unit tests and tests/layout" "${RUN[@]}" --lib --bins --test layout
-        skip "short tests with a server" "only cargo-nextest can choose them"
+        tests "short tests" "${RUN[@]}" --profile quick --lib --bins --test layout --test redis
     fi
     exit 0
 }
@@ -58,7 +55,7 @@ matching_tests() {
         chaos | cluster | command | interop | mixed | programs | redis | sentinel) prepare "tools for tests/$suite" need_for_tests ;;
         esac
     done
-    ! has_nextest || RUN+=(--no-tests=pass)
+    RUN+=(--no-tests=pass)
     [ ${#plain[@]} = 0 ] || tests "tests" "${RUN[@]}" "${plain[@]}" -- "$filter"
     [ ${#optimised[@]} = 0 ] || optimised_tests "${optimised[@]}" -- "$filter"
 }

@@ -55,6 +55,6 @@ soak_times() {
     count_steps
     build_tests
     REPEAT="./dev soak times" tests "tests with exact times" env PORTALOCK_EXACT_TIMES=1 \
-        "${RUN[@]}" "${WAITING[@]/#/--test=}" --test=programs -- "${ALONE[@]}" "$@"
+        "${RUN[@]}" "${WAITING[@]/#/--test=}" --test=programs -- "$@"
     exit 0
 }

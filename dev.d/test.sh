@@ -10,23 +10,23 @@ HUGE_PAGES=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 CORE=("${HUGE_PAGES[@]}" cargo core)
 # The suites of behaviour that need no optimised build. tests/repository belongs to `./dev check`.
 SUITES=(chaos cluster command fuzz interop layout load mixed programs redis sentinel)
-# These of them wait for servers and timers most of the time. Without nextest they run side by side.
+# These of them wait for servers and timers most of the time.
+# shellcheck disable=SC2034 # for soak.sh
 WAITING=(cluster command interop redis sentinel)
 # These suites compute, and need an optimised build.
 OPTIMISED=(model picture sim)
 
-# Tests run in nextest. Without it they run in cargo test, one by one if they measure times.
+# Tests run in nextest, which gives each a process, and runs those alone that need all processors.
 choose_runner() {
-    # The tests need no line numbers, and this saves a tenth of the build.
-    export CARGO_PROFILE_DEV_DEBUG=false
+    use_plain_build
     # tests/repository/install.rs expects the manual pages in this folder. With another one, it would compile the library again.
     export PORTALOCK_ASSETS="$TARGET/tmp/portalock install/cargo/portalock-assets"
     RUN=(cargo nextest run "${FEATURES[@]}")
-    ALONE=()
-    command -v cargo-nextest >/dev/null && return
-    RUN=(cargo test "${FEATURES[@]}" --no-fail-fast)
-    ALONE=(--test-threads 1)
+    prepare cargo-nextest need_nextest || exit
 }
+
+# The demo and the tests share their dependencies. They need no line numbers, which would add a tenth to the build.
+use_plain_build() { export CARGO_PROFILE_DEV_DEBUG=false; }
 
 # `./dev test` and `./dev cousins` share this build.
 choose_optimised_build() {
@@ -48,11 +48,27 @@ cmd_test() {
     [ $# = 0 ] || misused
     count_steps
     build_tests
+    # tests/support/effort.rs explains it.
+    export PORTALOCK_BRIEF=1
+    record_processor_times
     # With their low priority these use the time in which the other tests wait for timers.
     begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${OPTIMISED[@]/#/--test=}" --no-fail-fast
     tests_in_real_time
     finish tests "optimised tests"
+    show_processor_times
     exit 0
+}
+
+record_processor_times() {
+    local host
+    host=$(rustc --print host-tuple) && host=${host^^}
+    export PORTALOCK_TIMES=$LOGS/times "CARGO_TARGET_${host//-/_}_RUNNER=dev.d/timed"
+}
+
+show_processor_times() {
+    say "processor time of each suite"
+    awk 'NF == 3 { sum[$1] += $2 + $3 } END { for (suite in sum) printf "%5.0f s  %s\n", sum[suite], suite }' "$PORTALOCK_TIMES" |
+        sort -rn
 }
 
 build_tests() {
@@ -69,28 +85,17 @@ build_tests() {
 # All tests but the simulator and the explorer, which have their own clock.
 tests_in_real_time() {
     local skip
-    if has_nextest; then tests "tests" "${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}"; else tests_without_nextest; fi
-    # Some of tests/redis also runs without a server.
-    mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
-    begin "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 \
-        "${RUN[@]}" --test redis -- "${ALONE[@]}" "${skip[@]}"
-    # This one refuses HELLO to a user without the rule, and lists no connections by id.
+    begin tests "${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}"
+    # The next steps are over before that one comes to the tests that run alone.
+    # This server refuses HELLO to a user without the rule, and lists no connections by id.
     on_cousin redis-6.0 "replicas and full lists" redis replicas:: full_lists::
     # This one refuses SUNSUBSCRIBE while it moves the slot.
     on_cousin redis-7.4 "refused leaves" cluster shared::a_refused_leave
-    REPEAT="PORTALOCK_IN_MEMORY=1 $REPEAT" finish tests "tests/redis, in memory"
+    # Some of tests/redis also runs without a server.
+    mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
+    REPEAT="PORTALOCK_IN_MEMORY=1 $REPEAT" tests "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 NEXTEST_TEST_THREADS=4 \
+        "${RUN[@]}" --test redis -- "${skip[@]}"
+    finish tests tests
     # This server counts too high. With a second I/O thread, which spins, it garbles what a connection publishes to itself.
     on_cousin valkey-9.1 "wrong counts and garbling" redis counts:: exclusion:: garbling::
-}
-
-has_nextest() { [ "${RUN[1]}" = nextest ]; }
-
-tests_without_nextest() {
-    local name
-    for name in "${WAITING[@]}"; do begin "tests/$name" "${RUN[@]}" --test "$name" -- "${ALONE[@]}"; done
-    tests "unit tests" "${RUN[@]}" --lib --bins
-    for name in "${SUITES[@]}"; do
-        [[ " ${WAITING[*]} " = *" $name "* ]] || tests "tests/$name" "${RUN[@]}" --test "$name"
-    done
-    for name in "${WAITING[@]}"; do finish tests "tests/$name"; done
 }

@@ -1,14 +1,15 @@
 //! The cases that every test run explores.
 
 use crate::case::Case;
+use crate::effort::share_of;
 use crate::explore::{Bounds, explore, explore_within};
 use crate::steps::Property;
 use portalock::protocol::Mode;
 
-/// The limit of a case in an ordinary test run. It leaves out most states of the largest cases.
-pub const MOST: Bounds = Bounds { width: 12_000, ..Bounds::NONE };
-/// How many states are left of each of these cases, at least.
-const LEFT: usize = 500_000;
+/// Returns the limit of a case in an ordinary test run. It leaves out most states of the largest cases.
+pub fn most() -> Bounds {
+    Bounds { width: share_of(12_000) as usize, ..Bounds::NONE }
+}
 
 /// Explores the case. It must have no fault, and at least `states` states. With readers there are fewer states, because
 /// readers exchange few messages. With `PORTALOCK_SOAK` the search has no limit. `./dev soak` sets it.
@@ -16,7 +17,9 @@ pub fn holds(case: Case, states: usize) {
     let has_readers = case.plans.iter().any(|plan| plan.wants == Mode::Shared);
     let states = if has_readers { states / 1_000 } else { states };
     let soak = std::env::var_os("PORTALOCK_SOAK").is_some();
-    let (bounds, states) = if soak { (Bounds::NONE, states) } else { (MOST, states.min(LEFT)) };
+    // So many states are left of a case that the limit cuts short.
+    let left = share_of(500_000) as usize;
+    let (bounds, states) = if soak { (Bounds::NONE, states) } else { (most(), states.min(left)) };
     let outcome = explore_within(&case, bounds);
     assert!(outcome.violation.is_none(), "{}", outcome.trace);
     assert!(outcome.complete || !soak);

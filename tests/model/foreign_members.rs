@@ -3,7 +3,7 @@
 use portalock::protocol::Mode;
 
 use crate::case::Case;
-use crate::cases::{MOST, holds};
+use crate::cases::{holds, most};
 use crate::explore::{Bounds, explore_within};
 use crate::foreign::Version::{V41, V44};
 
@@ -12,7 +12,7 @@ const MODES: [Mode; 2] = [Mode::Exclusive, Mode::Shared];
 /// Explores a part of a case that has up to 120 million states. `./dev soak` explores more of it, up to its limits.
 fn has_no_fault_in_part(case: Case) {
     // These cases are a thousand steps deep.
-    let outcome = explore_within(&case, Bounds { width: MOST.width / 4, ..MOST });
+    let outcome = explore_within(&case, Bounds { width: most().width / 4, ..most() });
     assert!(outcome.violation.is_none(), "{}", outcome.trace);
     assert!(!outcome.complete, "{}: explore the whole case", case.name);
 }

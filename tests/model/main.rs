@@ -15,6 +15,8 @@
 
 mod book;
 mod case;
+#[path = "../support/effort.rs"]
+mod effort;
 mod entries;
 mod explore;
 mod fingerprint;

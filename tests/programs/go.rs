@@ -13,7 +13,7 @@ use crate::examples::assert_a_cut_off_leader_stops_first;
 use crate::support::go::{build, command as go, home, output, text};
 use crate::support::program::{await_line, root};
 use crate::support::timing::at_most;
-use crate::support::{Server, die_with_parent, signal, skip, wait_until};
+use crate::support::{Server, die_with_parent, effort, signal, skip, wait_until};
 
 /// Runs Go tests. Panics if fewer than `at_least` of them passed, because the filter may match nothing.
 fn run_tests(command: &mut Command, at_least: usize) {
@@ -50,7 +50,7 @@ fn the_collector_works_with_the_client_of_prometheus() {
     );
 }
 
-/// One run has the race detector, constant garbage collection, and the strict check of the pointers that C gets.
+/// The pointers that C gets are checked strictly. A full run also has the race detector, and constant garbage collection.
 #[test]
 fn the_tests_pass_with_all_checks() {
     let mut command = go("bindings/go");
@@ -59,8 +59,12 @@ fn the_tests_pass_with_all_checks() {
         ..=20 => command.env("GODEBUG", "cgocheck=2"),
         _ => command.env("GOEXPERIMENT", "cgocheck2"),
     };
-    // The compiler is written in Go too, and must not get this setting.
-    run_tests(command.args(["test", "-vet=off", "-race", "-exec=env GOGC=1", "-run=^Test"]), 20);
+    command.args(["test", "-vet=off", "-run=^Test"]);
+    if !effort::is_brief() {
+        // The compiler is written in Go too, and must not get this setting.
+        command.args(["-race", "-exec=env GOGC=1"]);
+    }
+    run_tests(&mut command, 20);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use portalock::Wait;
 
 use crate::agenda::{MS, Moment, SECOND};
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::node::Echoes;
 use crate::scenarios::{HELD, session, silent_holder};
 use crate::setup::{Expected, Setup};
@@ -31,7 +32,7 @@ fn violation_with_echoes_from(mut world: World, from: Moment) -> Option<String> 
 
 #[test]
 fn all_waiters_are_served_after_a_time_without_echoes() {
-    for seed in 1..=SEEDS {
+    for seed in 1..=share_of(SEEDS) {
         let mut dice = Dice::with_seed(seed);
         let end = dice.between(200 * MS, 2 * SECOND);
         let world = World::new(without_other_faults(&mut dice, Echoes::Lost), dice);
@@ -42,7 +43,7 @@ fn all_waiters_are_served_after_a_time_without_echoes() {
 /// The replies arrive in pieces. A grant before the last piece would be lost with its connection.
 #[test]
 fn no_lock_is_lost_on_a_server_that_garbles_echoes() {
-    for seed in 1..=SEEDS {
+    for seed in 1..=share_of(SEEDS) {
         let mut dice = Dice::with_seed(seed);
         let setup = without_other_faults(&mut dice, Echoes::Garbled);
         let setup = Setup { is_resp2: true, expected: Expected::NoLoss, ..setup };
@@ -56,7 +57,7 @@ fn no_lock_is_lost_on_a_server_that_garbles_echoes() {
 
 #[test]
 fn a_dead_holder_is_reaped_after_a_time_without_echoes() {
-    for seed in 1..=SEEDS {
+    for seed in 1..=share_of(SEEDS) {
         let mut dice = Dice::with_seed(seed);
         let setup = silent_holder(&mut dice, session(4 * SECOND, 0), 1, HELD, 5 * SECOND);
         let world = World::new(Setup { echoes: Echoes::Lost, is_resp2: false, ..setup }, dice);

@@ -6,6 +6,7 @@ use portalock::protocol::Mutant;
 use crate::agenda::{MS, Moment, SECOND, span};
 use crate::dead_waiters::queue;
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::faults::Fault;
 use crate::runs::setting;
 use crate::setup::{Role, Setup, WAKE};
@@ -94,7 +95,7 @@ fn check(seeds: u64) {
 
 #[test]
 fn a_line_keeps_its_order_and_the_lock_busy() {
-    check(100);
+    check(share_of(100));
 }
 
 /// In these seeds the line moves past the place of a waiter that visits the lock channel.
@@ -130,7 +131,7 @@ fn skewed_queue_is_in_order(seed: u64, mutant: Option<Mutant>) -> bool {
 
 #[test]
 fn skewed_clocks_do_not_reorder_the_queue_with_resp2() {
-    for seed in 1..=40 {
+    for seed in 1..=share_of(40) {
         assert!(skewed_queue_is_in_order(seed, None), "seed {seed}");
     }
 }

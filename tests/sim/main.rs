@@ -25,6 +25,8 @@ mod dead_waiters;
 mod dice;
 mod driver;
 mod echoes;
+#[path = "../support/effort.rs"]
+mod effort;
 mod faults;
 mod flow;
 mod host;

@@ -11,6 +11,7 @@ use portalock::protocol::Mutant;
 
 use crate::agenda::SECOND;
 use crate::dice::Dice;
+use crate::effort::share_of;
 use crate::faults::ALL_FAULTS;
 use crate::scenarios;
 use crate::scripts::{CacheFault, Engine};
@@ -134,14 +135,14 @@ fn must_hold(outcome: Result<(), Broken>) {
 
 #[test]
 fn the_first_seeds_have_no_violation() {
-    must_hold(run_many(1, |seed| seed <= SEEDS, None));
+    must_hold(run_many(1, |seed| seed <= share_of(SEEDS), None));
 }
 
 /// If all members on the lock channel are killed, waiters from the middle of the line may notice it first. The others
 /// must not lose their turns. `PORTALOCK_SIM_LINES` sets the number of seeds.
 #[test]
 fn a_long_line_is_served_in_order() {
-    for seed in 1..=setting("PORTALOCK_SIM_LINES").unwrap_or(LONG_LINES) {
+    for seed in 1..=setting("PORTALOCK_SIM_LINES").unwrap_or(share_of(LONG_LINES)) {
         let mut dice = Dice::with_seed(seed);
         let outcome = World::new(Setup::long_line(&mut dice), dice).run();
         assert_eq!(outcome.violation, None, "seed {seed}");
@@ -151,7 +152,7 @@ fn a_long_line_is_served_in_order() {
 
 #[test]
 fn a_server_that_counts_too_high_causes_no_violation() {
-    for seed in 1..=MISCOUNTS {
+    for seed in 1..=share_of(MISCOUNTS) {
         let mut dice = Dice::with_seed(seed);
         let outcome = World::new(Setup::miscounting(&mut dice), dice).run();
         assert_eq!(outcome.violation, None, "seed {seed}");

@@ -8,6 +8,7 @@ pub mod contract;
 pub mod crowd;
 pub mod cut_off;
 pub mod dice;
+pub mod effort;
 #[macro_use]
 pub mod features;
 pub mod go;

@@ -54,8 +54,8 @@ pub const ALL: Page = Page {
     exits: &[],
     environment: &[URL, LOG],
     examples: &[
-        ("portalock run nightly-report -- ./report.sh", "run the report on one host at a time"),
-        ("portalock holders nightly-report", "show who holds the lock and who waits for it"),
+        ("portalock run report -- ./report.sh", "run the report on one host at a time"),
+        ("portalock holders report", "show who holds the lock and who waits for it"),
     ],
 };
 
@@ -108,7 +108,7 @@ pub const RUN: Page = Page {
     ],
     examples: &[
         (
-            "portalock run -n nightly-report -- ./report.sh",
+            "portalock run -n report -- ./report.sh",
             "run the report, unless it already runs on some host",
         ),
         (
@@ -146,7 +146,7 @@ pub const HOLDERS: Page = Page {
     ],
     environment: &[URL, LOG],
     examples: &[
-        ("portalock holders nightly-report db", "show the holders and waiters of two locks"),
+        ("portalock holders report db", "show the holders and waiters of two locks"),
         ("portalock holders --watch db", "show them again every second"),
         (
             "portalock holders --json db | jq '.[0].members[].host'",
@@ -187,7 +187,7 @@ pub const EVICT: Page = Page {
         (exit::UNCLEAR, "a holder has not confirmed its eviction, or a silent subscriber remains"),
     ],
     environment: &[URL, LOG],
-    examples: &[("portalock evict nightly-report", "take the lock from a job that hangs")],
+    examples: &[("portalock evict report", "take the lock from a job that hangs")],
 };
 
 /// The page of `portalock wait`.
@@ -217,7 +217,7 @@ pub const REAP: Page = Page {
         ),
     ],
     environment: &[URL, LOG],
-    examples: &[("portalock reap nightly-report", "free a lock held by a stalled process")],
+    examples: &[("portalock reap report", "free a lock held by a stalled process")],
 };
 
 /// The page of `portalock doctor`.
@@ -238,7 +238,7 @@ pub const DOCTOR: Page = Page {
             "check the server, and show statistics of about twenty acquires",
         ),
         (
-            "portalock doctor --url-file /etc/portalock.url --lock nightly-report",
+            "portalock doctor --url-file /etc/portalock.url --lock report",
             "also check this lock, and whether the user in that URL may use it",
         ),
         (

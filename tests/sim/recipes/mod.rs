@@ -17,6 +17,7 @@ use portalock::simulation::SCRIPTS;
 use self::plan::{Fault, Kind, Plan, Role};
 use self::world::World;
 use crate::agenda::{MS, Moment, SECOND};
+use crate::effort::share_of;
 use crate::runs::setting;
 use crate::scripts::{CacheFault, Engine};
 
@@ -44,7 +45,7 @@ fn in_use(world: &World, time: Range<Moment>) -> f64 {
 /// `PORTALOCK_SIM_SEED` prints the trace of one seed, and `PORTALOCK_SIM_RECIPES` sets their number.
 #[test]
 fn recipes_keep_their_promises() {
-    let all = 1..=setting("PORTALOCK_SIM_RECIPES").unwrap_or(SEEDS);
+    let all = 1..=setting("PORTALOCK_SIM_RECIPES").unwrap_or(share_of(SEEDS));
     let (mut grants, mut refusals, mut violations) = (0, 0, Vec::new());
     for seed in setting("PORTALOCK_SIM_SEED").map_or(all, |seed| seed..=seed) {
         let world = World::new(Plan::draw(seed)).run();

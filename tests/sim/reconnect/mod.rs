@@ -26,6 +26,7 @@ use self::judge::Judge;
 use self::plan::{Fault, Plan, Slip};
 use self::scenes::Scene;
 use self::world::World;
+use crate::effort::share_of;
 use crate::runs::setting;
 
 const SEEDS: u64 = 200;
@@ -59,7 +60,7 @@ fn must_hold(draw: Draw, first: u64, goes_on: impl Fn(u64) -> bool) -> [u64; 4] 
 /// Runs the usual seeds, and returns their counts. `None` if the user has asked for one seed.
 fn usual_seeds_hold(draw: Draw) -> Option<[u64; 4]> {
     let Some(seed) = setting("PORTALOCK_SIM_SEED") else {
-        return Some(must_hold(draw, 1, |seed| seed <= SEEDS));
+        return Some(must_hold(draw, 1, |seed| seed <= share_of(SEEDS)));
     };
     must_hold(draw, seed, |its| its == seed);
     None
@@ -68,20 +69,23 @@ fn usual_seeds_hold(draw: Draw) -> Option<[u64; 4]> {
 #[test]
 fn reservations_keep_their_promises() {
     let Some([returns, losses, ..]) = usual_seeds_hold(Plan::draw) else { return };
-    assert!(returns > SEEDS && losses > SEEDS / 10, "{returns} returns, {losses} losses");
+    let seeds = share_of(SEEDS);
+    assert!(returns > seeds && losses > seeds / 10, "{returns} returns, {losses} losses");
 }
 
 #[test]
 fn periods_keep_their_promises() {
     let Some([.., jobs, unused]) = usual_seeds_hold(Plan::varied) else { return };
-    assert!(jobs > 5 * SEEDS && unused > 2 * SEEDS, "{jobs} jobs, {unused} unused periods");
+    let seeds = share_of(SEEDS);
+    assert!(jobs > 5 * seeds && unused > 2 * seeds, "{jobs} jobs, {unused} unused periods");
 }
 
 #[test]
 fn a_hold_ends_at_its_time_limit_and_has_its_grace() {
-    let [returns, losses, jobs, _] = must_hold(Plan::limited, 1, |seed| seed <= SEEDS / 2);
+    let seeds = share_of(SEEDS);
+    let [returns, losses, jobs, _] = must_hold(Plan::limited, 1, |seed| seed <= seeds / 2);
     assert!(
-        returns > 10 && losses > SEEDS && jobs > SEEDS,
+        returns > seeds / 20 && losses > seeds && jobs > seeds,
         "{returns} returns, {losses} losses, {jobs} jobs"
     );
     are_found(Plan::limited, &[(Slip::Client(Mutant::ExpireWithoutGrace), &[])]);

@@ -11,6 +11,7 @@ use self::deployment::Health::{Refusing, Silent, Unresolved, Up};
 use self::deployment::{DNS_TIMEOUT, DOWN_AFTER, MASTERS, PATIENCE, SENTINELS, SERVERS};
 use self::world::{TICK, World};
 use crate::agenda::{MS, Moment, SECOND};
+use crate::effort::share_of;
 use crate::runs::setting;
 
 const SEEDS: u64 = 16;
@@ -19,7 +20,7 @@ const POLL: Moment = SECOND + 100 * MS;
 
 /// Runs a scenario for each seed. After it, the client has to come to rest.
 fn check(topology: Topology, scenario: impl Fn(&mut World)) {
-    for seed in 1..=setting("PORTALOCK_SIM_ROUTES").unwrap_or(SEEDS) {
+    for seed in 1..=setting("PORTALOCK_SIM_ROUTES").unwrap_or(share_of(SEEDS)) {
         println!("{topology:?}, seed {seed}");
         let mut world = World::new(topology, seed, None);
         scenario(&mut world);

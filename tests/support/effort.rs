@@ -1,0 +1,13 @@
+//! How often a test repeats its work with other seeds, states or settings.
+//!
+//! `./dev test` sets `PORTALOCK_BRIEF`, so that it ends in about ten minutes. `./dev check` and plain cargo do all the work.
+
+/// Whether this run leaves out the costliest repetitions.
+pub fn is_brief() -> bool {
+    std::env::var_os("PORTALOCK_BRIEF").is_some()
+}
+
+/// Returns how many of `all` repetitions this run makes.
+pub fn share_of(all: u64) -> u64 {
+    if is_brief() { all.div_ceil(8) } else { all }
+}
