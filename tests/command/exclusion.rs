@@ -1,16 +1,14 @@
 //! No process of a job works beside the next holder, however the run ends.
 
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::orphans::child_of;
 use crate::portalock;
 use crate::process::{LONG, Running, await_end};
 use crate::pty::Pty;
 use crate::signals::is_stopped;
-use crate::support::{Server, is_alive, relay, signal, stop, wait_until};
+use crate::support::network::{BOTH_WAYS, Network, SILENCES};
+use crate::support::{Server, is_alive, signal, stop, wait_until};
 use crate::terminal::shell;
 
 /// A worker that runs its first argument when it is asked to end. It starts no process meanwhile.
@@ -231,41 +229,19 @@ fn a_stopped_portalock_leaves_no_background_process_stopped() {
     assert_eq!((code, was_stopped), (0, false));
 }
 
-/// Returns the URL of a relay, and a switch that makes it silent towards the server, towards the client, or both.
-fn network(server: &Server, directions: [bool; 2]) -> (String, Arc<AtomicBool>) {
-    let switch = Arc::new(AtomicBool::new(false));
-    let is_cut = switch.clone();
-    let port = relay::listen("127.0.0.1", server.port(), move |near, far| {
-        for (from, to, fails) in [(&near, &far, directions[0]), (&far, &near, directions[1])] {
-            let is_cut = is_cut.clone();
-            relay::forward(from, to, move |bytes, to| {
-                while fails && is_cut.load(Ordering::SeqCst) {
-                    std::thread::park();
-                }
-                to.write_all(bytes)
-            });
-        }
-    });
-    (format!("redis://127.0.0.1:{port}"), switch)
-}
-
 #[test]
 fn a_job_that_is_cut_off_is_killed_before_the_next_one_starts() {
     let check = |directions| {
         let server = Server::start();
-        let (url, cut) = network(&server, directions);
+        let network = Network::to(&server.tcp_url(), &[server.port()]);
         let scene = Scene::new(&server);
-        let run =
-            scene.run(&["--url", &url, "--session-timeout=2", "--grace=2"], &jobs(STUBBORN)[4]);
-        assert_eq!(
-            scene.next_finds(|| cut.store(true, Ordering::SeqCst)),
-            "gone",
-            "{directions:?}"
-        );
+        let run = scene
+            .run(&["--url", &network.url, "--session-timeout=2", "--grace=2"], &jobs(STUBBORN)[4]);
+        assert_eq!(scene.next_finds(|| network.silence(directions)), "gone", "{directions:?}");
         assert_eq!((run.wait().code(), scene.read("log").as_str()), (75, "told\n"));
     };
     std::thread::scope(|scope| {
-        for directions in [[true, true], [true, false], [false, true]] {
+        for directions in SILENCES {
             scope.spawn(move || check(directions));
         }
     });
@@ -275,12 +251,13 @@ fn a_job_that_is_cut_off_is_killed_before_the_next_one_starts() {
 #[test]
 fn the_time_of_the_kill_counts_from_the_deadline() {
     let server = Server::start();
-    let (url, cut) = network(&server, [true, true]);
+    let network = Network::to(&server.tcp_url(), &[server.port()]);
     let scene = Scene::new(&server);
-    let run = scene.run(&["--url", &url, "--session-timeout=2", "--grace=5"], &jobs(STUBBORN)[0]);
+    let run =
+        scene.run(&["--url", &network.url, "--session-timeout=2", "--grace=5"], &jobs(STUBBORN)[0]);
     let pause = || {
         stop(run.pid());
-        cut.store(true, Ordering::SeqCst);
+        network.silence(BOTH_WAYS);
         std::thread::sleep(std::time::Duration::from_millis(4_500));
         run.signal(libc::SIGCONT);
     };

@@ -149,7 +149,8 @@ fn the_url_can_be_the_first_line_of_stdin() {
 fn no_error_message_contains_the_password() {
     let (server, url) = guarded();
     let wrong = format!("redis://:{PASSWORD}x@127.0.0.1:{}", server.port());
-    let dead = format!("redis://me:{PASSWORD}@127.0.0.1:1");
+    let dead =
+        format!("redis://me:{PASSWORD}@127.0.0.1:{}", crate::support::nowhere::closed_port());
     let odd = format!("redis://me:{PASSWORD}@127.0.0.1:port/");
     let scheme = format!("http://me:{PASSWORD}@127.0.0.1/");
     for (words, code) in [

@@ -6,6 +6,7 @@ use portalock::Wait;
 
 use crate::support::cut_off::{Topology, side_by_side};
 use crate::support::network::BOTH_WAYS;
+use crate::support::process::alone;
 use crate::support::timing::at_most;
 use crate::support::worker::Worker;
 use crate::support::{Server, wait_until};
@@ -115,6 +116,10 @@ fn observers_report_silent_members_and_reap_silent_ends_them() {
 #[test]
 fn a_waiter_that_may_not_reap_logs_one_warning() {
     needs!(Subcommands);
+    alone(logs_one_warning);
+}
+
+fn logs_one_warning() {
     logged::begin();
     let server = Server::start();
     // A reap scan needs both commands.
@@ -130,10 +135,7 @@ fn a_waiter_that_may_not_reap_logs_one_warning() {
         holder.cont();
         holder.expect("r", "released");
     }
-    let refusals = logged::levels_of("the server refuses").len();
-    // The library logs this once in a process. In `cargo test`, other tests share the process.
-    let is_alone = std::env::var_os("NEXTEST").is_some();
-    assert!(refusals == 1 || refusals == 0 && !is_alone, "{refusals} lines");
+    assert_eq!(logged::levels_of("the server refuses").len(), 1);
 }
 
 /// Each acquire comes to the lock channel only when the one before it gives up.
