@@ -40,14 +40,16 @@ impl Silence {
             });
             let remedy = match self.announced {
                 Some(time) if time > LONGEST_REAP => {
-                    "resume or end the silent process, or wait for the lock"
+                    "resume or end the silent process, or start a waiter, such as portalock run NAME true"
                 }
                 _ => {
                     "resume or end the silent process; if nobody waits, run portalock reap with the lock's name"
                 }
             };
             (
-                format!("the next waiter disconnects a silent client{time}, and so gets past it"),
+                format!(
+                    "the next waiter disconnects a silent client{time}, if it may run CLIENT KILL"
+                ),
                 remedy,
             )
         };

@@ -160,7 +160,7 @@ pub struct Run {
     /// Run the job on one host, and at most once in this time; for cron
     ///
     /// This is short for --hold-at-least SECONDS --no-linger -E 0, and -w with a tenth of that period, at most 2
-    /// minutes. Each of these can still be set. Choose a period that is shorter than the time between two runs.
+    /// minutes. -w, -n, -E and --hold-at-least override it. Choose a period that is shorter than the time between two runs.
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, group = "period")]
     #[arg(allow_negative_numbers = true, conflicts_with = "shared")]
     once_per: Option<Duration>,
@@ -225,7 +225,7 @@ pub struct Run {
     #[arg(long, value_name = "SECONDS", value_parser = seconds, group = "period")]
     #[arg(allow_negative_numbers = true, help_heading = "More about the lock")]
     hold_at_least: Option<Duration>,
-    /// With --hold-at-least: exit with the command, and let the server keep the lock for the rest of the period
+    /// With a period: exit with the command, and let the server keep the lock for the rest of the period
     #[arg(long, requires = "period", help_heading = "More about the lock")]
     #[arg(default_value_if("once_per", ArgPredicate::IsPresent, "true"))]
     pub no_linger: bool,
