@@ -62,7 +62,7 @@ cmd_check() {
     tests "tests/repository" "${RUN[@]}" --test repository
     tests "API pages for Rust, and their examples" \
         env RUSTDOC="$PWD/dev.d/rustdoc-with-pages" cargo test "${FEATURES[@]}" --doc
-    tests "Go with the race detector" "${RUN[@]}" --test programs -- go::the_tests_pass_with_all_checks
+    tests "Go's race detector, and C++ with clang" "${RUN[@]}" --test programs -- go::the_tests_pass_with_all_checks _with_clang
     tests_like_macos
     finish check "the bench"
     finish tests "all seeds and states"

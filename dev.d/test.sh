@@ -51,8 +51,10 @@ cmd_test() {
     # tests/support/effort.rs explains it.
     export PORTALOCK_BRIEF=1
     record_processor_times
-    # With their low priority these use the time in which the other tests wait for timers.
-    begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${OPTIMISED[@]/#/--test=}" --no-fail-fast
+    # With their low priority these use the time in which the other tests wait for timers. The long searches for
+    # deliberate faults judge the simulator, so `./dev check` makes them.
+    begin "optimised tests" nice "${HUGE_PAGES[@]}" cargo test "${FEATURES[@]}" "${OPTIMISED[@]/#/--test=}" --no-fail-fast \
+        -- --skip the_simulator_finds
     tests_in_real_time
     finish tests "optimised tests"
     show_processor_times
@@ -85,7 +87,8 @@ build_tests() {
 # All tests but the simulator and the explorer, which have their own clock.
 tests_in_real_time() {
     local skip
-    begin tests "${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}"
+    # `./dev check` repeats the C++ programs with clang.
+    begin tests "${RUN[@]}" --lib --bins "${SUITES[@]/#/--test=}" -- --skip _with_clang
     # The next steps are over before that one comes to the tests that run alone.
     # This server refuses HELLO to a user without the rule, and lists no connections by id.
     on_cousin redis-6.0 "replicas and full lists" redis replicas:: full_lists::

@@ -1,7 +1,7 @@
 //! The cases that every test run explores.
 
 use crate::case::Case;
-use crate::effort::share_of;
+use crate::effort::{is_brief, share_of};
 use crate::explore::{Bounds, explore, explore_within};
 use crate::steps::Property;
 use portalock::protocol::Mode;
@@ -18,7 +18,7 @@ pub fn holds(case: Case, states: usize) {
     let states = if has_readers { states / 1_000 } else { states };
     let soak = std::env::var_os("PORTALOCK_SOAK").is_some();
     // So many states are left of a case that the limit cuts short.
-    let left = share_of(500_000) as usize;
+    let left = if is_brief() { 20_000 } else { 500_000 };
     let (bounds, states) = if soak { (Bounds::NONE, states) } else { (most(), states.min(left)) };
     let outcome = explore_within(&case, bounds);
     assert!(outcome.violation.is_none(), "{}", outcome.trace);

@@ -193,7 +193,9 @@ fn the_judge_finds_scans_that_are_left_to_waiters_without_time() {
     assert!(!is_reaped_among(FLOODS[0], true, Some(Mutant::LeaveScanUnfinished)));
     let short_line = (Patience::Cancel(600 * MS), 25, 10 * MS);
     assert!(is_reaped_among(short_line, false, None));
-    assert!(!is_reaped_among(short_line, false, Some(Mutant::WasteSeats)));
+    for mutant in [Mutant::WasteSeats, Mutant::ScanOnlyInTurn] {
+        assert!(!is_reaped_among(short_line, false, Some(mutant)), "{mutant:?}");
+    }
 }
 
 /// The dead holder has another user, so only one long acquire can pass it.

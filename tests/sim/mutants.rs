@@ -7,7 +7,8 @@
 //! * `NeverPassOver` needs a waiter that has stopped in the line.
 //! * `TakeOldCount` and `TakeEarlyPongs` show in one seed of some thousands.
 //!
-//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene for it.
+//! `NeverLook` needs all members with a seat to crash together, so `dead_waiters.rs` has a scene for it. `ScanOnlyInTurn` needs an
+//! overload, which `arrivals.rs` has.
 
 use portalock::protocol::Mutant;
 
@@ -42,15 +43,14 @@ fn the_simulator_finds_known_faults() {
         (NoDeadline, 7),
         (ConfirmAtArrival, 1_064),
         (ConfirmDespitePing, 2_704),
-        (KeepReapableConnection, 24_662),
+        (KeepReapableConnection, 28_382),
         (CloseAtLoss, 227),
         (NoReprieve, 6),
         (IgnoreAnnouncement, 7),
         (IgnoreDrift, 644),
-        (ReapAbsent, 1_009),
+        (ReapAbsent, 2_229),
         (NeverNote, 8),
         (KeepNote, 125),
-        (ScanOnlyInTurn, 14_110),
     ] {
         is_caught(mutant, first);
     }
