@@ -93,11 +93,10 @@ impl Contender {
         self.ask(now);
     }
 
-    /// Returns how long to wait for an answer. If the server is far away, one round trip has to fit
-    /// into this time.
-    fn patience(&self) -> Time {
+    /// Returns how long to wait for an answer to a ping that was repeated so often. If the server is far away, one round
+    /// trip has to fit into this time.
+    pub(super) fn patience(&self, repeats: u32) -> Time {
         let least = self.timing.ask_again.max(self.round_trip.saturating_mul(4));
-        let repeats = self.waiting().map_or(0, |waiting| waiting.repeats);
         least.saturating_mul(1 << repeats.min(16)).min(self.timing.unavailable)
     }
 
@@ -141,7 +140,8 @@ impl Contender {
         let audience = self.audience();
         let exact = self.precision == Precision::Exact || audience == Audience::Writers;
         self.outputs.push_back(Output::Ask { number, exact, subscribe, drop, audience });
-        Probe::Open(Box::new(Open::new(now, self.patience(), audience)))
+        let repeats = self.waiting().map_or(0, |waiting| waiting.repeats);
+        Probe::Open(Box::new(Open::new(now, self.patience(repeats), audience)))
     }
 
     /// Applies rule 2 to the echo of a ping. All members that are on the channel from now on will

@@ -27,9 +27,9 @@ const PROMPT_LISTS: u32 = 16;
 impl Contender {
     /// Returns the time at which the waiter begins a reap scan, unless the missing answers come.
     pub(super) fn scan_begins_at(&self, waiting: &Waiting, open: &Open) -> Time {
-        let mut ready_at = waiting.late_since.unwrap_or(open.at.saturating_add(open.patience));
+        let mut ready_at = open.at.saturating_add(self.patience(0));
         if self.is_later_reader(waiting) {
-            ready_at = self.turn_among_readers(waiting, ready_at);
+            ready_at = self.turn_among_readers(waiting, waiting.late_since.unwrap_or(ready_at));
         }
         ready_at.max(self.turn_in_queue(waiting))
     }

@@ -33,12 +33,12 @@ const SEEDS: u64 = 200;
 
 /// Few seeds show these faults. So the search begins with one that has.
 const RARE: [(Slip, u64); 6] = [
-    (Slip::Client(Mutant::RenewAtArrival), 336),
+    (Slip::Client(Mutant::RenewAtArrival), 193),
     (Slip::Client(Mutant::KeepEarlyEntry), 76),
     (Slip::Client(Mutant::LeaveAloud), 39),
     (Slip::Client(Mutant::SendPeriodOnce), 18),
     (Slip::Client(Mutant::SentinelMayBeAlone), 20),
-    (Slip::Client(Mutant::ThreeSentinelsAreAll), 174),
+    (Slip::Client(Mutant::ThreeSentinelsAreAll), 135),
 ];
 
 /// [`Plan::draw`] or [`Plan::varied`].
