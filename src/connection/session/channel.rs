@@ -224,10 +224,8 @@ impl ChannelState {
     /// Tells the requests that wait for the last membership what has become known of their places, of a pause, and of a join.
     pub(super) fn place_waiting(&mut self, now: Instant) {
         let Some(last) = self.memberships.back_mut() else { return };
-        for event in take(&mut last.events_for_next) {
-            if let Some(next) = self.waiting.front() {
-                next.request.notify(event);
-            }
+        if let Some(next) = self.waiting.front() {
+            last.pass_on_causes(next);
         }
         if take(&mut last.has_untold_join) {
             for membership in self.waiting.iter().chain([&*last]) {

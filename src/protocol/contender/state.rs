@@ -33,7 +33,7 @@ pub struct Contender {
     pub(super) counting: bool,
     pub(super) line: Line,
     /// Its acquire has ended. See [`abandon`](Self::abandon).
-    pub(crate) is_abandoned: bool,
+    pub(super) is_abandoned: bool,
     /// The highest id of the waiters that were there first. `None` once all members have answered.
     pub(super) latest_earlier: Option<HolderId>,
     /// The highest of these ids that is above the own one, although its waiter has a far lower ticket.

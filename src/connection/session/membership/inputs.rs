@@ -57,40 +57,6 @@ impl Membership {
         is_withdrawn
     }
 
-    /// Ends its request, but keeps looking for silent members. Returns `false`, and does nothing, if no answer is missing.
-    pub(in crate::connection::session) fn abandon<T: Transport>(
-        &mut self,
-        cx: &mut Context<T>,
-    ) -> bool {
-        if !self.contender.abandon() {
-            return false;
-        }
-        self.tell(None, hold::Input::Leaves, cx);
-        // The lock object must not wait for the end of the scan to learn that its entry is gone.
-        if self.request.hold.may_have_entry() {
-            self.ask_alive(cx);
-            self.unreserved_at = Some(cx.stream.timeline.time(cx.now));
-        }
-        self.repeat_silence();
-        true
-    }
-
-    /// Lets a request that has just become the next one know whether members are silent.
-    pub(in crate::connection::session) fn repeat_silence(&mut self) {
-        if self.is_abandoned() && self.contender.suspects_silence() {
-            self.events_for_next.extend([RequestEvent::Unanswered, RequestEvent::Scanning(true)]);
-        }
-    }
-
-    /// Reports why the lock is not granted. After its own request has ended, that concerns the next one.
-    fn report_cause(&mut self, event: RequestEvent) {
-        if self.is_abandoned() {
-            self.events_for_next.push(event);
-        } else {
-            self.request.notify(event);
-        }
-    }
-
     /// Passes an input to the contender and carries out its outputs.
     pub(in crate::connection::session) fn handle<T: Transport>(
         &mut self,
@@ -257,9 +223,7 @@ impl Membership {
             Answer::Alive => {
                 self.contender.liveness_check_sent(Some(self.time(cx.now)));
                 self.tell(None, hold::Input::Alive, cx);
-                if self.unreserved_at.take_if(|at| *at <= cx.stream.answered_from()).is_some() {
-                    self.request.notify(RequestEvent::Departed);
-                }
+                self.confirm_abandoned(cx.stream.answered_from());
                 return None;
             }
             Answer::Met(announced) => {

@@ -3,6 +3,7 @@
 //! `inputs` turns answers and messages of the server into inputs of the contender. `outputs` carries out what the
 //! contender decides. `holds` connects both to the machine that decides whether a grant counts.
 
+mod abandoned;
 mod databases;
 mod holds;
 mod inputs;
@@ -18,8 +19,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use self::abandoned::Abandoned;
 use self::scan_state::Reaping;
-use super::events::{AttemptId, RequestEvent};
+use super::events::AttemptId;
 use super::fault::Fault;
 use super::list_cache::SharedListCache;
 use super::request::Request;
@@ -87,10 +89,8 @@ pub(crate) struct Membership {
     verified: Option<Instant>,
     /// `None` until there were silent members. So a membership that meets none is small.
     reaping: Option<Box<Reaping>>,
-    /// If it is abandoned: what the request that waits for it has yet to be told.
-    pub(super) events_for_next: Vec<RequestEvent>,
-    /// If it is abandoned: when it sent the removal of its entry, until the server has confirmed that.
-    unreserved_at: Option<Time>,
+    /// `None` until it stays on the lock channel without its request.
+    abandoned: Option<Box<Abandoned>>,
 }
 
 impl Membership {
@@ -128,8 +128,7 @@ impl Membership {
             verifying: VecDeque::new(),
             verified: None,
             reaping: None,
-            events_for_next: Vec::new(),
-            unreserved_at: None,
+            abandoned: None,
         }
     }
 
@@ -214,11 +213,6 @@ impl Membership {
     /// What it has heard of writers on other connections.
     pub(super) fn writer_sign(&self, now: Instant) -> Option<WriterSign> {
         self.writer_signs.at(now)
-    }
-
-    /// Whether it stays on the lock channel although its request has ended.
-    pub(super) fn is_abandoned(&self) -> bool {
-        self.contender.is_abandoned
     }
 
     /// Whether it counts as a waiter that comes before the other requests of its connection.

@@ -22,7 +22,7 @@ impl Membership {
         let Some(first) = self.next_output(cx.now) else { return };
         (self.database, self.client_id) = (cx.stream.database(), cx.stream.client_id());
         let mut commands = cx.stream.commands(&self.owner.names);
-        if self.contender.is_standby(self.time(cx.now)) {
+        if self.phase() == Phase::Waiting && self.contender.is_standby(self.time(cx.now)) {
             self.put_off_role(&mut commands);
         }
         let mut next = Some(first);
