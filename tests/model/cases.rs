@@ -115,7 +115,7 @@ fn pattern_subscribers_do_not_block_the_lock() {
 }
 
 /// If the node refuses exact counts, a waiter cannot tell a pattern subscriber from a silent
-/// member. So it goes on waiting. This is safe. `docs/internals/protocol.md` lists it as a known limitation.
+/// member. So it goes on waiting. This is safe. `docs/internals/safety.md` lists it as a known limitation.
 #[test]
 fn a_pattern_subscriber_is_safe_without_exact_counts() {
     let case = || Case::new(&["W", "W", "W"]).refuses_exact();
@@ -125,7 +125,7 @@ fn a_pattern_subscriber_is_safe_without_exact_counts() {
     assert_eq!(
         stuck.property(),
         Some(Property::Progress),
-        "the limitation is gone: update section 7 of docs/internals/protocol.md"
+        "the limitation is gone: update section 7 of docs/internals/safety.md"
     );
 }
 

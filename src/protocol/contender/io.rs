@@ -364,7 +364,7 @@ pub enum KnownBy {
     SharedConnection(SharedConnectionId),
 }
 
-/// Intervals and time limits. Sections 4.6 and 4.7 of `docs/internals/protocol.md` explain them.
+/// Intervals and time limits. `docs/internals/timing.md` and rule 7 in `docs/internals/safety.md` explain them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// The time between two counts of the first waiter, until it has waited for long. The k-th waiter counts k times less often.

@@ -1,4 +1,4 @@
-//! Asks for how long a lock still pauses at a new master. `docs/internals/protocol.md`, section 6, has the keys.
+//! Asks for how long a lock still pauses at a new master. `docs/internals/protocol.md`, section 3, has the keys.
 
 use std::time::Duration;
 

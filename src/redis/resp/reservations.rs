@@ -1,4 +1,4 @@
-//! The commands for reservations, and their replies. `docs/internals/protocol.md`, section 6, has the rules.
+//! The commands for reservations, and their replies. `docs/internals/safety.md`, section 6, has the rules.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
--- Makes or renews the entry of a hold. `docs/internals/protocol.md`, section 6, has the rules, and `src/redis/memory/reservations.rs` the
+-- Makes or renews the entry of a hold. `docs/internals/safety.md`, section 6, has the rules, and `src/redis/memory/reservations.rs` the
 -- same in Rust. Returns the result, the term that it has gone by, its age, for how long the master makes no new entry, and
 -- the longest announcement in the ids of the entries that it has visited.
 --

@@ -1,4 +1,4 @@
-//! Decides what each claim for a reservation has to ask, and judges the master's term by the replies. `docs/internals/protocol.md`,
+//! Decides what each claim for a reservation has to ask, and judges the master's term by the replies. `docs/internals/safety.md`,
 //! section 6, has the rules.
 
 use std::sync::Arc;
