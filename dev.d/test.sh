@@ -92,8 +92,8 @@ tests_in_real_time() {
     # The next steps are over before that one comes to the tests that run alone.
     # This server refuses HELLO to a user without the rule, and lists no connections by id.
     on_cousin redis-6.0 "replicas and full lists" redis replicas:: full_lists::
-    # This one refuses SUNSUBSCRIBE while it moves the slot.
-    on_cousin redis-7.4 "refused leaves" cluster shared::a_refused_leave
+    # This one refuses SUNSUBSCRIBE while it moves the slot, and names the user in a refusal.
+    on_cousin redis-7.4 "refusals" "cluster command" shared::a_refused_leave acl::the_name_of_a_user
     # Some of tests/redis also runs without a server.
     mapfile -t skip < <(sed -E '/^(#|$)/d; s/^/--skip\n/' tests/redis/needs-a-server.txt)
     REPEAT="PORTALOCK_IN_MEMORY=1 $REPEAT" tests "tests/redis, in memory" env PORTALOCK_IN_MEMORY=1 NEXTEST_TEST_THREADS=4 \

@@ -49,11 +49,11 @@ fn judge(answers: &[Reply]) -> Finding {
             return Finding::unclear(NAME, found, "the server may refuse the scripts", fix);
         }
         let reply = refusal::join(code, words);
-        let found = match reply.rsplit_once(" @") {
-            Some((reply, command)) => {
+        let found = match refusal::split_command(&reply) {
+            (reply, "") => format!("the server refuses the scripts: {reply}"),
+            (reply, command) => {
                 format!("the server refuses {} in a script: {reply}", command.to_uppercase())
             }
-            None => format!("the server refuses the scripts: {reply}"),
         };
         let fix = "remove the cause that the server names, or use another server";
         return Finding::danger(NAME, found, why, fix);

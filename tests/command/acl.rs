@@ -138,3 +138,16 @@ fn the_watcher_sees_locks_and_cannot_take_them() {
     check_views(&url, "watcher");
     assert_eq!(run(&login(&url, "watcher"), "jobs-", &["run", "free", "true"]).code(), 77);
 }
+
+/// From Redis 7.2 on, a refusal names the user.
+#[test]
+fn the_name_of_a_user_does_not_change_what_a_refusal_means() {
+    needs!(ChannelRules);
+    let server = Server::start();
+    let _held = hold(&server.tcp_url(), "jobs-one");
+    let [plain, odd] = ["billing", "data-access"].map(|user| {
+        server.run_acl(&["ACL", "SETUSER", user, "on", ">secret", "~*", "&*", "+@all", "-publish"]);
+        run(&login(&server.tcp_url(), user), "jobs-", &["list"]).code()
+    });
+    assert!(plain != 0 && odd == plain, "{plain}, {odd}");
+}

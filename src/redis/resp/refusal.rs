@@ -39,6 +39,26 @@ fn without_arguments(words: &str) -> &str {
     words.find(", with args").map_or(words, |end| &words[..end])
 }
 
+/// Tells whether the server's own words in an error contain `part`. Errors also repeat the names of users, keys and channels,
+/// and a user named `data-access` must not change what an error means.
+pub(crate) fn says(words: &str, part: &str) -> bool {
+    // The name of a key or a channel comes after these words. That of a user has no spaces.
+    let words = without_arguments(words).split_inclusive(" to access").next().unwrap_or_default();
+    match words.split_once(" has no permissions ") {
+        Some((subject, rest)) => {
+            let before_user = subject.rsplit_once(' ').map_or("", |(before, _)| before);
+            before_user.contains(part) || rest.contains(part)
+        }
+        None => words.contains(part),
+    }
+}
+
+/// Splits the error of a script from the command that `named_errors.lua` has added. The command is empty if there is none.
+pub(crate) fn split_command(shown: &str) -> (&str, &str) {
+    // A user's name can begin with `@` too, but more words follow it.
+    shown.rsplit_once(" @").filter(|(_, command)| !command.contains(' ')).unwrap_or((shown, ""))
+}
+
 /// Joins the code and the words of an error.
 pub(crate) fn join(code: &str, words: &str) -> String {
     format!("{code} {words}").trim_end().to_owned()
@@ -115,6 +135,27 @@ mod tests {
         assert_eq!(clean("a\u{1b}[2Jb\r\n"), "a [2Jb");
         let long = clean(&"é".repeat(1_000));
         assert_eq!((long.chars().count(), long.ends_with('…')), (MAX_SHOWN + 1, true));
+    }
+
+    #[test]
+    fn the_names_in_an_error_do_not_change_its_meaning() {
+        for name in ["data-access", "evalsha", "NOREPLICAS", "'ping'", "HELLO", "@home"] {
+            let part = name.trim_start_matches("data-");
+            for words in [
+                format!("User {name} has no permissions to run the 'publish' command"),
+                format!(
+                    "ACL failure in script: User {name} has no permissions to run the 'time' command"
+                ),
+                format!("unknown command 'AUTH', with args beginning with: '{name}'"),
+            ] {
+                assert!(!says(&words, part) && says(&words, "command"), "{words}");
+                assert_eq!(split_command(&words).1, "");
+                assert_eq!(split_command(&format!("{words} @time")), (&*words, "time"));
+            }
+            let words = format!("User me has no permissions to access the 'a {name} command' key");
+            assert!(says(&words, "access") && !says(&words, "command"), "{words}");
+            assert_eq!(says(&words, part), part == "access");
+        }
     }
 
     /// The errors are those of Redis 2.8 to 8.

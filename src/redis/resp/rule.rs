@@ -1,6 +1,7 @@
 //! The ACL rules that a user needs, and the rule that an error is about.
 
 use super::answer::Expect;
+use super::refusal;
 
 pub(crate) const SUBSCRIBE: &str = "+subscribe";
 pub(crate) const UNSUBSCRIBE: &str = "+unsubscribe";
@@ -54,7 +55,7 @@ const IN_CLUSTER: [(&str, &str); 9] = [
 
 /// Whether an error is about a channel or a key, and not about the command.
 pub(crate) fn is_about_names(words: &str) -> bool {
-    words.contains("access")
+    refusal::says(words, "access")
 }
 
 /// The rule that is missing, according to an error with these words.

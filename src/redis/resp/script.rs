@@ -81,20 +81,20 @@ impl Commands {
 /// Whether this reply to `EVALSHA` refuses the command itself. Not all servers name the command.
 pub(crate) fn forbids_hashes(error: &ServerError) -> bool {
     let words = refusal::details(error);
-    words.to_ascii_lowercase().contains("evalsha")
+    refusal::says(&words.to_ascii_lowercase(), "evalsha")
         || refusal::is_unknown(words)
         || error.code() == "NOPERM" && !rule::is_about_names(words)
 }
 
 /// Whether `min-replicas-to-write` has stopped a script.
 pub(crate) fn lacks_replicas(error: &ServerError) -> bool {
-    refusal::shown(error).contains("NOREPLICAS")
+    refusal::says(&refusal::shown(error), "NOREPLICAS")
 }
 
 /// Describes the error of a script with named errors. `what` is its purpose, and `keys` are the ACL patterns for its keys.
 pub(crate) fn failure(what: &str, error: &ServerError, keys: &str, in_cluster: bool) -> Error {
     let shown = refusal::shown(error);
-    let (reply, command) = shown.rsplit_once(" @").unwrap_or((&shown, ""));
+    let (reply, command) = refusal::split_command(&shown);
     let is_denied = ["NOPERM", "user executing the script", "ACL failure"];
     if !is_denied.iter().any(|words| reply.contains(words)) {
         let is_passing =

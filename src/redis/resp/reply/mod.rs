@@ -169,7 +169,7 @@ pub(crate) fn is_to_hello(value: &Value) -> bool {
         return matches!(value, Value::Map(_) | Value::Array(_));
     };
     let words = refusal::details(error);
-    refusal::is_unknown(words) && words.to_ascii_uppercase().contains("HELLO")
+    refusal::is_unknown(words) && refusal::says(&words.to_ascii_lowercase(), "hello")
 }
 
 fn read_error(
@@ -192,7 +192,7 @@ fn read_error(
         | Expect::Sentinels
         | Expect::Touched => Ok(Answer::Nothing),
         // The server refuses only the `PING`: to this user, or because it cannot save its data. That is an answer too.
-        Expect::AfterLeave { confirm } if code == "MISCONF" || words.contains("'ping'") => {
+        Expect::AfterLeave { confirm } if code == "MISCONF" || refusal::says(words, "'ping'") => {
             Ok(if confirm { Answer::Left } else { Answer::Nothing })
         }
         // Without tickets, all waiters stay on the lock channel.
