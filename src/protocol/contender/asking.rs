@@ -11,8 +11,8 @@ use crate::protocol::message::{Audience, Count, Mode, Ping, Record, Standing, St
 use crate::protocol::mutant::Mutant;
 use crate::protocol::probe::{Open, Probe};
 
-/// How often a waiter pings again early because only members that have left are silent. If members
-/// come and go all the time, a distant one would never answer the latest ping.
+/// How many times in a row a waiter may repeat its ping early because only members that have left are silent. Without a limit,
+/// members that come and go all the time would keep a distant member from ever answering the latest ping.
 const HURRIES: u32 = 4;
 
 impl Contender {
@@ -27,20 +27,20 @@ impl Contender {
         }
     }
 
-    /// Tells whether it is a reader that asks only the writers, except in a reap scan.
+    /// Tells whether the contender is a reader that asks only the writers, except in a reap scan.
     pub(super) fn asks_only_writers(&self) -> bool {
         self.wants == Mode::Shared && self.precision != Precision::Refused && !self.miscounted
     }
 
-    /// Tells whether its latest ping is still on its way to the server.
+    /// Tells whether the contender's latest ping is still on its way to the server.
     pub fn awaits_delivery(&self) -> bool {
         self.waiting().is_some_and(
             |waiting| matches!(&waiting.probe, Probe::Open(open) if !open.is_delivered()),
         )
     }
 
-    /// Tells whether the server, and no member, has kept it from learning its place. A healthy server that is far away needs
-    /// a few round trips, so that is not blamed before `unavailable` has passed.
+    /// Tells whether the contender has no place yet because the server is slow, and not because a member is silent. A healthy
+    /// server that is far away needs a few round trips, so this is false until `unavailable` has passed.
     pub fn awaits_server(&self, now: Time) -> bool {
         let owes_reply = match &self.stage {
             Stage::Joining { .. } | Stage::BackingOff(Return::As(_)) => true,
@@ -56,20 +56,20 @@ impl Contender {
     pub(super) fn run_out(&mut self, now: Time) {
         let Some(waiting) = self.waiting_mut() else { return };
         let Probe::Open(open) = &mut waiting.probe else { return };
-        // If the server has counted the receivers and the echo has not come since, it has lost the echo.
+        // A ping counts as delivered even without its echo, once the server has counted the receivers: the echo may be lost.
         if open.is_delivered() {
             waiting.late_since.get_or_insert(now);
             return self.ask_again(now);
         }
-        // The server has not even delivered the ping. Another ping would only wait behind it. The readers' turns to scan
-        // begin anew, because they would all be due when a stalled server resumes.
+        // The server has not delivered the ping yet, and another ping would only queue after it. Reset `late_since`, from which
+        // readers time their reap scans. Otherwise they would all scan at once when a stalled server resumes.
         open.at = now;
         waiting.late_since = None;
     }
 
-    /// Returns the time of the next ping if only members that have left are silent. Their `left` is no
-    /// answer, because a member that was not counted sends one, too. Their answers are mostly just
-    /// behind the others. A visitor wants no quick grant, and each new ping would put off its reap scan.
+    /// Returns when to ping again early, if only members that have sent `left` are silent. A `left` cannot replace an answer,
+    /// because members that were not counted send one too. The short wait gives their answers a chance to arrive. A visitor does
+    /// not ping early: it wants no grant, and each new ping would put off its reap scan.
     pub(super) fn due_hurry(&self, waiting: &Waiting, open: &Open) -> Option<Time> {
         let moment = (self.round_trip / 2).min(self.timing.ask_again / 4);
         (waiting.hurries < HURRIES && open.awaits_only_leavers() && !self.line.is_visiting())
@@ -84,8 +84,7 @@ impl Contender {
         self.ask(now);
     }
 
-    /// Pings again, and waits longer for the answers. More pings do not help against the cause of
-    /// the delay.
+    /// Pings again, and doubles the time to wait for answers. More frequent pings would not cure whatever delays them.
     pub(super) fn ask_again(&mut self, now: Time) {
         if let Some(waiting) = self.waiting_mut() {
             waiting.repeats = waiting.repeats.saturating_add(1);
@@ -93,8 +92,8 @@ impl Contender {
         self.ask(now);
     }
 
-    /// Returns how long to wait for an answer to a ping that was repeated so often. If the server is far away, one round
-    /// trip has to fit into this time.
+    /// Returns how long to wait for an answer to a ping that was repeated `repeats` times. The time grows with the round trip, or
+    /// no answer through a distant server would ever be in time.
     pub(super) fn patience(&self, repeats: u32) -> Time {
         let least = self.timing.ask_again.max(self.round_trip.saturating_mul(4));
         least.saturating_mul(1 << repeats.min(16)).min(self.timing.unavailable)
@@ -114,7 +113,7 @@ impl Contender {
         self.stage = Stage::Waiting(Box::new(Waiting::new(now, probe, self.jitter())));
     }
 
-    /// Sends a new ping. Later answers to the one before count only for a reap scan.
+    /// Sends a new ping. From now on, answers to the previous ping only show a reap scan that their senders are alive.
     pub(super) fn ask(&mut self, now: Time) {
         let (number, unavailable) = (self.number + 1, self.timing.unavailable);
         let Some(waiting) = self.waiting_mut() else {
@@ -144,8 +143,8 @@ impl Contender {
         Probe::Open(Box::new(Open::new(now, self.patience(repeats), audience)))
     }
 
-    /// Applies rule 2 to the echo of a ping. All members that are on the channel from now on will
-    /// answer. Members that were known before may have gone.
+    /// Handles the contender's own ping when it comes back on the lock channel (rule 2). Every member that has received it will
+    /// answer. So the roster is emptied, which drops the members that have gone without a message.
     pub(super) fn on_echo(&mut self, now: Time, ping: &Ping) {
         let ReplyTo::Token(token) = ping.reply_to else { return };
         self.note_echo(now, token);
@@ -182,13 +181,12 @@ impl Contender {
         }
         if let Probe::Open(open) = &mut waiting.probe {
             if !open.echoed && !early {
-                // No member has received the ping yet. So this is not an answer to it, and must not
-                // count as one.
+                // No member has received the ping yet. So this is not an answer to it, and must not count as one.
                 return;
             }
             let reads = matches!(record.standing, Standing::Queue { wants: Mode::Shared, .. });
             if reads && open.audience == Audience::Writers {
-                // The readers were not counted.
+                // The count of this ping left out the readers. A reader's answer would stand in for that of a writer.
                 return;
             }
             open.heard(now, record.id.clone());
@@ -230,7 +228,7 @@ impl Contender {
                 return self.back_off(Return::As(self.id));
             }
             Count::Unknown => {
-                // The result of a plain `PUBLISH` to all members needs no other count.
+                // Ask all members from now on. The reply to `PUBLISH` then says how many have to answer, without a further count.
                 (self.miscounted, self.precision) = (true, Precision::Plain);
                 return self.ask(now);
             }
@@ -245,8 +243,7 @@ impl Contender {
         }
         let unclear = members < receivers && !open.is_complete();
         if unclear && precision == Precision::Plain {
-            // There are pattern subscribers, or a member has left between the two commands. Only an
-            // exact count can tell.
+            // There are pattern subscribers, or a member has left between the two commands. Only an exact count can tell.
             self.precision = Precision::Exact;
             self.ask(now);
         }
@@ -259,8 +256,7 @@ impl Contender {
         }
     }
 
-    /// Evaluates the answers. Returns `true` if the contender waits on the lock channel and all
-    /// members have answered.
+    /// Evaluates the answers. Returns `true` if the contender waits on the lock channel and all members have answered.
     pub(super) fn has_heard_all(&mut self, now: Time) -> bool {
         let Some(waiting) = self.waiting() else {
             return false;

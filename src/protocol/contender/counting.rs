@@ -11,7 +11,7 @@ use crate::protocol::probe::Probe;
 /// timing it is longer than the time between two pings of the first waiter.
 const COUNTS_AT_REST: u32 = 75;
 
-/// The first waiter counts again after this part of the time that it has waited.
+/// The first waiter's time between two counts is the time that it has waited, divided by this.
 const WAIT_PART: u32 = 100;
 
 impl Contender {
@@ -23,10 +23,9 @@ impl Contender {
         self.waiting().is_some_and(is_long)
     }
 
-    /// Returns the time of the next count. The first waiter counts less often the longer it has waited. A waiter
-    /// behind it counts less often the longer no member has left. It can miss its turn only when a
-    /// member leaves, and the waiters ahead watch the others. After a long time without a change,
-    /// a ping of a waiter ahead replaces a count, because it shows that this waiter still watches.
+    /// Returns the time of the next count. The first waiter counts less often the longer it has waited. A later waiter counts
+    /// less often the longer no member has left, because the waiters ahead watch the holder. After a long time without a change,
+    /// a ping of a waiter ahead puts off the count too: it shows that this waiter is still alive and watching.
     pub(super) fn next_count(&self, waiting: &Waiting) -> Time {
         let first = self.first_waiters_gap(waiting);
         if self.place() == 1 {
@@ -41,8 +40,8 @@ impl Contender {
         }
     }
 
-    /// Returns the time between two counts of the first waiter. All readers behind a writer are first, so the later
-    /// ones count less often. One that scans does not, because its counts drive the scan.
+    /// Returns the time between two counts of the first waiter. All readers that wait for the same writer are first, so a reader
+    /// counts less often the more readers came before it. A reader in a reap scan does not slow down: its counts drive the scan.
     pub(super) fn first_waiters_gap(&self, waiting: &Waiting) -> Time {
         let part = waiting.counted_at.saturating_sub(waiting.since) / WAIT_PART;
         let ahead = if self.is_scanning() { 0 } else { waiting.readers_ahead.unwrap_or(0) };
@@ -50,7 +49,7 @@ impl Contender {
         part.max(least).min(self.timing.check_interval)
     }
 
-    /// Tells a reader how many other readers wait. That steers only timers.
+    /// Tells a reader how many other readers wait. The number affects only when it counts and scans, never who gets the lock.
     pub fn note_other_readers(&mut self, others: u32) {
         if let Some(waiting) = self.waiting_mut() {
             waiting.other_readers = others;
@@ -110,7 +109,7 @@ impl Contender {
             return self.broken("the server counts no subscriber, but this client is subscribed");
         }
         let misses_somebody = self.waiting().is_some_and(|waiting| match &waiting.probe {
-            // A count of another audience belongs to the ping before.
+            // A count of another audience was requested for the previous ping, and cannot be compared with this ping's count.
             Probe::Open(open) => open.audience == audience && open.misses_somebody(members),
             Probe::Resolved { .. } => members < known as u64 + 1,
         });

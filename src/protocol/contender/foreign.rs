@@ -24,7 +24,7 @@ impl Contender {
             ReplyTo::Name(name) => {
                 name.bytes().last().is_some_and(|last| (b'1'..=b'5').contains(&last))
             }
-            // This ping comes from a later version. Its turn comes by an event.
+            // This ping comes from a portalocker newer than 3.2, whose turn begins with `Event::Turn`.
             ReplyTo::Token(_) => false,
         }
     }
@@ -62,7 +62,7 @@ impl Contender {
         }
     }
 
-    /// Joins if there is no turn of foreign members, or no longer.
+    /// Handles the count of the waiters that back off for foreign members. With none, there is no turn, and the contender joins.
     pub(super) fn on_turn_seen(&mut self, now: Time, waiters: u64) {
         self.counting = false;
         let until = now.saturating_add(self.turn_lasts());
@@ -76,8 +76,8 @@ impl Contender {
         }
     }
 
-    /// Tells whether the contender is leaving the lock channel for a turn of foreign members. It has
-    /// to follow the channel of such waiters then, until it joins again.
+    /// Tells whether the contender is leaving the lock channel for a turn of foreign members. The caller then has to subscribe to
+    /// [`Names::turn`](crate::protocol::Names::turn) until the next join, so that newcomers see the turn.
     pub fn gives_turn(&self) -> bool {
         let of = |turn: &Turn| turn.of == Guests::OnChannel;
         matches!(&self.stage, Stage::BackingOff(Return::Later(Some(turn))) if of(turn))

@@ -8,16 +8,16 @@ use crate::protocol::confirmation::VERIFIES;
 use crate::protocol::message::Mode;
 
 impl Contender {
-    /// Makes a new contender that of a holder that returns. It joins and answers as a holder, and
-    /// asks nobody: its reservation has kept the lock for it.
+    /// Turns a new contender into that of a holder that returns on a new connection. The contender joins and answers as a holder
+    /// without asking anybody, because the reservation has kept the lock for it.
     #[must_use]
     pub fn returning(mut self) -> Self {
         self.stage = Stage::Held(Holding::default());
         self
     }
 
-    /// Records that a holder has returned, which no earlier probe has counted. A waiter has to ask
-    /// again before it holds. With `is_withheld`, a grant that was not reported is given back.
+    /// Records that another holder has returned on a new connection. Earlier pings did not reach it, so a waiter has to ping
+    /// again before it may hold. If this contender's grant `is_withheld` from the program, it gives the grant back and rejoins.
     pub fn meet_returned(&mut self, is_withheld: bool) {
         match &mut self.stage {
             Stage::Waiting(waiting) => waiting.needs_new_ping = true,
@@ -34,9 +34,9 @@ impl Contender {
         }
     }
 
-    /// Returns the time at which a reader on a shared connection forgets the waiting members, which
-    /// keep out other readers of this client. The first waiter asks once in `unavailable`. So after
-    /// a longer silence, no waiter is alive on the lock channel.
+    /// Returns when a reader that holds on a shared connection forgets the waiters in its roster. A dead waiter there would keep
+    /// out this client's other readers for ever. The first waiter pings once in `unavailable`, so after twice that time without a
+    /// ping no waiter on the lock channel is alive.
     fn due_forget(&self, holding: &Holding) -> Option<Time> {
         let keeps_out = self.shared_id.is_some() && self.wants == Mode::Shared;
         let silence = self.timing.unavailable.saturating_mul(2);

@@ -11,8 +11,7 @@ use crate::protocol::{HolderId, ReplyTo, SharedConnectionId, Ticket, Time};
 pub enum Input {
     /// The join pipeline is complete: the contender is subscribed.
     Joined {
-        /// The subscribers of the lock channel, this contender included. A reader does not count
-        /// the other readers.
+        /// The subscribers of the lock channel, this contender included. A reader does not count the other readers.
         members: u64,
         /// The members that are not readers of the queue.
         writers: u64,
@@ -25,7 +24,7 @@ pub enum Input {
     Come(Come),
     /// The contender is first in the line, and has to take its place after the member with this id.
     Follows(HolderId),
-    /// The line has tickets that are not of this counter.
+    /// Some waiters in the line have tickets from another counter than this one. The contender checks whether it is one of them.
     Counter(Counter),
     /// A member on the lock channel has answered [`Output::AskAlive`].
     Alive,
@@ -59,9 +58,9 @@ pub enum Input {
     /// The reply to [`Output::ListMembers`]: the members of the lock channel, by the names of their
     /// connections. It is `None` if the server refuses the list.
     Listed(Option<Vec<Suspect>>),
-    /// The age of the coming second list counts from this time, and not from [`Output::ListMembers`].
+    /// The age of the reap scan's second list, which follows, counts from this time and not from [`Output::ListMembers`].
     ListAsked(Time),
-    /// A reply to [`Output::FindMembers`]: a new list would have more members.
+    /// A reply to [`Output::FindMembers`]: more members were found, and the next [`Output::ListMembers`] would include them.
     Found,
     /// A reply to [`Output::CheckPresence`]: these connections were not on the lock channel.
     Absent(Vec<Suspect>),
@@ -81,13 +80,12 @@ pub enum Input {
     },
     /// The reply to [`Output::LookForTurn`].
     TurnSeen {
-        /// The waiters that leave the lock channel to foreign members.
+        /// The number of waiters that back off for the turn of foreign members.
         waiters: u64,
     },
     /// The time of a timer has come.
     Timer(Timer),
-    /// Asks the contender to check that it still holds the lock. [`Output::Verified`] follows if it
-    /// does.
+    /// Asks the contender to check that it still holds the lock. [`Output::Verified`] follows if it does.
     Verify,
     /// Asks the contender to leave: to release the lock, or to give up waiting.
     Stop(Stop),
@@ -125,8 +123,7 @@ pub enum Output {
         /// Whether [`Input::Unsubscribed`] has to follow.
         confirm: bool,
     },
-    /// Leave the lock channel for the line: unsubscribe from all channels, and clear the name of the
-    /// connection.
+    /// Leave the lock channel for the line: unsubscribe from all channels, and clear the name of the connection.
     LeaveForLine {
         /// Whether other members may know the contender. Then publish the `left` event, too.
         known: bool,
@@ -135,7 +132,7 @@ pub enum Output {
     DrawTicket,
     /// Subscribe to the line, and to the channels of the own ticket and of its blocks.
     EnterLine,
-    /// The own ticket has changed. Follow its channels, in place of those of the former one.
+    /// The contender's ticket has changed. Subscribe to the channels of the new ticket, and unsubscribe from those of the former.
     MoveInLine {
         /// The former ticket.
         from: Ticket,
@@ -152,28 +149,25 @@ pub enum Output {
     AskAlive,
     /// Subscribe to the response channel with this token, and ping the lock channel as an observer does.
     AskHolder(u128),
-    /// Unsubscribe from that channel.
+    /// Unsubscribe from the response channel of [`AskHolder`](Self::AskHolder), which has this token.
     StopAskingHolder(u128),
     /// Publish a ping, and count its receivers.
     Ask {
-        /// The number of the ping. Each ping has its own response channel
-        /// ([`Contender::reply_to`](super::Contender::reply_to)).
+        /// The number of the ping. Each ping has its own response channel ([`Contender::reply_to`](super::Contender::reply_to)).
         number: u32,
         /// Whether to count and publish in one step ([`Count::Exact`]).
         exact: bool,
-        /// Whether to subscribe to the response channel first, in the same pipeline. Otherwise the
-        /// join has done so.
+        /// Whether to subscribe to the response channel first, in the same pipeline. Otherwise the join has done so.
         subscribe: bool,
         /// The pings whose response channels are to be unsubscribed after that.
         drop: Vec<u32>,
-        /// The members that have to answer and are counted. For [`Audience::Writers`] the count is
-        /// exact.
+        /// The members that have to answer and are counted. For [`Audience::Writers`] the count is exact.
         audience: Audience,
     },
     /// Ask for the members of the lock channel, by the names of their connections. The list may
     /// lack members that have not told the id of their connection.
     ListMembers,
-    /// Look for such members. The contender repeats this after each count, as long as one is missing.
+    /// Search for members that [`ListMembers`](Self::ListMembers) lacks. This comes after each count while one is missing.
     FindMembers,
     /// Count the presence channels of these connections.
     CheckPresence(Vec<Suspect>),
@@ -181,13 +175,12 @@ pub enum Output {
     Note {
         /// The connection.
         suspect: Suspect,
-        /// How long it may be silent.
+        /// How long the connection may be silent.
         limit: Time,
     },
     /// End the connection of a counted member that does not answer.
     Reap(Suspect),
-    /// Ask for the number of subscribers of the lock channel. With [`Audience::Writers`] the other
-    /// readers are not counted.
+    /// Ask for the number of subscribers of the lock channel. With [`Audience::Writers`] the other readers are not counted.
     Count(Audience),
     /// Count the waiters that leave the lock channel to foreign members
     /// ([`Contender::gives_turn`](super::Contender::gives_turn)).
@@ -206,8 +199,8 @@ pub enum Output {
         /// The number of waiters ahead, without the holders.
         ahead: usize,
     },
-    /// The waiter has left the line, and the lock may be free. Until [`Queued`](Output::Queued)
-    /// follows, the acquire has the same further time as for its first answer.
+    /// The waiter has left the line, so its reported place is void and the lock may be free. Until [`Queued`](Output::Queued)
+    /// follows, the acquire may overrun its timeout, as it may while it waits for the answers to its first ping.
     Unqueued,
     /// Remember whether there is a line. The next acquire of this lock object has to use
     /// [`expecting_line`](super::Contender::expecting_line) if there is one.
@@ -221,7 +214,7 @@ pub enum Output {
     },
     /// The message of a [`Verify`](Output::Verify) has come back.
     Verified {
-        /// Its number.
+        /// The number of the verification.
         number: u32,
     },
     /// Leave the lock channel. In one pipeline: unsubscribe from all channels, publish the `left`
@@ -257,8 +250,7 @@ pub enum Phase {
     DrawingTicket,
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
-    /// The leave pipeline is under way. The contender backs off for a foreign member, and will come
-    /// back.
+    /// The leave pipeline is under way. The contender backs off for a foreign member, and will come back.
     BackingOff,
     /// The contender is off the lock channel, and will come back.
     BackedOff,
@@ -285,8 +277,7 @@ pub enum Timer {
     Rejoin,
     /// Call the first waiter in the line if no seat is taken.
     Look,
-    /// Ask the members on the lock channel for a sign of life. If there was none, call one more
-    /// waiter.
+    /// Ask the members on the lock channel for a sign of life. If there was none, call one more waiter.
     LivenessCheck,
     /// Visit the lock channel, because no holder has answered.
     Visit,
@@ -312,7 +303,7 @@ impl Timer {
     ];
 }
 
-/// A connection on the lock channel.
+/// A connection that a reap scan has listed as a member of the lock. It is reaped if it stays silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Suspect {
     /// The server's id of the connection.
@@ -337,17 +328,17 @@ impl Suspect {
         announced_in(self.id()?)
     }
 
-    /// Returns how long another clock has to run until the announced silence is certainly over.
+    /// Returns the announced silence, plus a margin for clocks that run at different speeds. Zero if none is announced.
     pub fn allowed_silence(&self) -> Time {
         self.announced().map_or(Time::ZERO, |time| time + drift_in(time))
     }
 
-    /// Tells whether it follows a presence channel while it is on the lock channel.
+    /// Tells whether the connection subscribes to a presence channel while it is on the lock channel.
     pub fn has_presence(&self) -> bool {
         self.is_shared() || self.announced().is_some()
     }
 
-    /// Tells whether it is a shared connection.
+    /// Tells whether the connection is a shared connection.
     pub fn is_shared(&self) -> bool {
         matches!(self.known_by, KnownBy::SharedConnection(_))
     }
@@ -384,7 +375,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Returns the number of writers on the lock channel beyond which nobody is called from the line.
+    /// Returns the number of seats: `channel_waiters` and one for the holder. Nobody is called from the line while all are taken.
     pub fn seats(&self) -> u32 {
         self.channel_waiters.saturating_add(1)
     }

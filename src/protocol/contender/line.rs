@@ -18,23 +18,25 @@ use crate::protocol::message::{Audience, Call, Called, Cause, Come, Counter, Fro
 
 /// How long a called waiter has to come, and the members have to give a sign of life.
 const PATIENCE: Time = Time::from_millis(100);
-/// An acquire with a shorter timeout cannot wait until others have passed over silent waiters.
+/// With a timeout below this, an acquire cannot wait for others to find silent members. It makes a liveness check at once.
 const HASTY: Time = Time::from_millis(800);
-/// The least time between two looks, for each waiter in the line.
+/// A "look" is a call that a waiter repeats on a timer, in case all writers with seats have crashed. The shortest time between
+/// two looks is this, multiplied by the length of the line.
 const LOOK_EACH: Time = Time::from_millis(20);
 /// The longest time between two looks is 1 to 1.5 times this, and twice that in a long line.
 const LOOK_EVERY: Time = Time::from_secs(1);
-/// A waiter goes without a sign of life for `unavailable` and 1 to 1.5 times this at most. All others in the line may be dead.
+/// The time between a waiter's liveness checks is at most `unavailable` plus 1 to 1.5 times this, however long the line is. The
+/// waiter cannot leave the checks to the others in the line, because they may all be dead.
 const ASK_EVERY: Time = Time::from_secs(3);
-/// A line with more waiters is long. They can rely on each other to notice a fault.
+/// A line with more waiters than this is long. Each of its waiters checks less often, because another one will notice a fault.
 const SHORT: u32 = 32;
-/// A line of unknown length counts as long.
+/// The lowest guess for the length of a line that the server has not counted. It is above `SHORT`, so such a line counts as long.
 const LEAST_GUESS: u32 = 40;
 /// Each call that passes over waiters goes to twice as many as the one before, up to this number.
 const WIDEST: u32 = 256;
-/// Under overload the lock channel gets up to so many times its seats.
+/// Under overload, waiters are called until this many times the usual number of seats are taken. See `Line::exit`.
 pub(super) const WIDENING: u32 = 8;
-/// So many waiters of a long line are ready for a visit, on average.
+/// The average number of waiters in a long line that are chosen by lot to visit the lock channel if no holder answers.
 const VISITORS: u32 = 4;
 /// A call searches at least so many tickets below the caller's own.
 const REACH: u64 = 4 << 16;
@@ -46,7 +48,7 @@ type Outputs = VecDeque<Output>;
 pub(super) struct Line {
     pub(super) ticket: Option<Ticket>,
     place: Place,
-    /// The latest call. The next one has its `after` and `passed`.
+    /// The latest call. The next call copies its `after` and `passed`.
     call: Call,
     /// The number of seats on the lock channel.
     seats: u32,
@@ -58,9 +60,9 @@ pub(super) struct Line {
     quickest: Time,
     /// The number of waiters in the line, by the latest reply.
     length: u32,
-    /// That reply had no true count.
+    /// Whether `length` is a guess, because the latest reply had no valid count.
     is_length_guessed: bool,
-    /// The length, or the number of members if that is higher: in a rush they are on their way.
+    /// `length`, or the number of members if that is higher: in a burst, most members are about to enter the line.
     crowd: u32,
     awaited: Option<Awaited>,
 }
@@ -73,11 +75,11 @@ enum Place {
     Overdue,
     /// In the line. The value is boxed, because a holder has none, and there may be many holders.
     Standing(Box<Standing>),
-    /// Its time is too short for the line. It still follows a call that was under way when it left.
+    /// The waiter has left the line because its timeout is near. It still follows a call that was under way when it left.
     OutOfTime { ahead: usize },
-    /// It looks for silent members on the lock channel, without a seat.
+    /// The waiter looks for silent members on the lock channel, without a seat.
     Visiting,
-    /// It has a seat: it waits on the lock channel, holds, or backs off.
+    /// The writer has a seat: it waits on the lock channel, holds, or backs off.
     Seated,
 }
 
@@ -85,7 +87,7 @@ enum Place {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiter {
     pub(super) unavailable: Time,
-    /// The time at which it gives up. It is zero if the acquire does not wait.
+    /// The time at which the acquire gives up, or zero if it does not wait.
     pub(super) gives_up_at: Option<Time>,
     /// A number below 65,536 that differs between waiters.
     pub(super) jitter: u32,
@@ -95,18 +97,18 @@ pub(super) struct Waiter {
 struct Standing {
     waiter: Waiter,
     since: Time,
-    /// The number of waiters ahead that the acquire was told. Until then it does not time out.
+    /// The number of waiters ahead, as last reported by `Output::Queued`. The acquire does not time out before the first report.
     told: Option<usize>,
     /// The seats that are taken, and how many of them have waiters, by the latest reply.
     seated: (u32, u32),
-    /// The members of the lock channel, by that reply.
+    /// The number of members of the lock channel, by the latest reply.
     members: u32,
     question: Question,
-    /// It visits the lock channel unless a holder answers its first question.
+    /// Whether the waiter will visit the lock channel, unless a holder answers its first liveness check.
     may_visit: bool,
 }
 
-/// The question to the members on the lock channel for a sign of life.
+/// The state of the waiter's liveness check, which asks the members on the lock channel for a sign of life.
 #[derive(Clone, Copy, Debug)]
 enum Question {
     Unasked,
@@ -120,7 +122,7 @@ struct Awaited {
     called: Called,
     /// The number of waiters that the call was meant for.
     count: u32,
-    /// The time of the call. `None` when their time is over.
+    /// The time of the call. `None` once the called waiters have used up their time to come.
     since: Option<Time>,
 }
 
@@ -154,8 +156,7 @@ impl Line {
         matches!(self.place, Place::Visiting)
     }
 
-    /// Tells whether no waiter in the line can be before `ticket`, which was drawn on the same
-    /// connection.
+    /// Tells whether the writer with `ticket`, on the same connection, can take over without overtaking a waiter in the line.
     pub(super) fn is_next(&self, ticket: Option<Ticket>) -> bool {
         self.length == 0 || ticket.is_none() || ticket == self.ticket.map(Ticket::next)
     }
@@ -171,9 +172,8 @@ impl Line {
         matches!(self.place, Place::Overdue)
     }
 
-    /// Enters the line.
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
-        // A visitor may have missed its call.
+        // A visitor may have missed its call. With `Cause::Entered` the server would not repeat that call in a long line.
         let cause = if self.is_visiting() { Cause::Other } else { Cause::Entered };
         let standing = Standing {
             waiter,
@@ -189,8 +189,8 @@ impl Line {
         self.call(now, cause, out);
     }
 
-    /// Counts the waiters before the other outputs. Finds the first one, too, if fewer than twice the
-    /// seats are taken.
+    /// Sends a call that calls nobody, ahead of all other outputs. The reply has the length of the line, and its first ticket if
+    /// fewer than twice the usual number of seats are taken.
     pub(super) fn count(&mut self, now: Time, out: &mut Outputs) {
         self.send(now, Call { count: 0, ..self.one_for(self.seats.saturating_mul(2)) }, out);
         out.rotate_right(1);
@@ -201,8 +201,8 @@ impl Line {
         self.call.count == 0
     }
 
-    /// Leaves the line for a seat. Returns the id after which the contender has to join. Then it has to
-    /// say that it [`has_joined`](Self::has_joined).
+    /// Leaves the line for a seat. The contender has to join with a higher id than the result, and then call
+    /// [`has_joined`](Self::has_joined).
     pub(super) fn follow(&mut self, come: Come, out: &mut Outputs) -> HolderId {
         if self.is_standing() {
             out.push_back(Output::LeaveLine { confirm: false });
@@ -220,7 +220,7 @@ impl Line {
         (self.place, self.awaited) = (Place::Visiting, None);
     }
 
-    /// Calls the next waiter, or tells it whom it follows.
+    /// Calls the next waiter if a seat is free. Otherwise that waiter is told `id`, and will join with a higher one.
     pub(super) fn has_joined(&mut self, now: Time, id: HolderId, out: &mut Outputs) {
         self.note_member(id);
         self.call(now, Cause::Joined, out);
@@ -238,11 +238,10 @@ impl Line {
         self.send(now, Call { cause, ..self.one_for(self.seats) }, out);
     }
 
-    /// Ends the acquire's part in the line. It has given up its seat or its place, and a call may have
-    /// been meant for it.
+    /// Ends the acquire's part in the line. It has given up its seat or its place, and a call may have been meant for it.
     ///
-    /// Under overload each waiter is called just before it gives up, and none stays long enough to get the lock or to
-    /// reap. So a seat that `was_wasted` goes to two waiters, until the calls reach those that have more time.
+    /// Under overload each waiter is called just before it gives up, and none stays long enough to get the lock or to reap. So a
+    /// writer whose seat `was_wasted` in that way calls two waiters, until the calls reach waiters that have more time.
     pub(super) fn exit(&mut self, now: Time, was_wasted: bool, out: &mut Outputs) {
         let may_be_called = matches!(self.place, Place::OutOfTime { .. }) && self.unanswered > 0;
         if self.is_seated() && self.ticket.is_some() && was_wasted {
@@ -254,7 +253,7 @@ impl Line {
         (self.place, self.awaited) = (Place::Outside, None);
     }
 
-    /// Returns a call for one waiter, if fewer seats than these are taken.
+    /// Returns a call that brings one waiter if fewer than `seats` seats are taken.
     fn one_for(&self, seats: u32) -> Call {
         Call { seats, count: 1, cause: Cause::Other, ..self.call }
     }
@@ -265,7 +264,7 @@ impl Line {
         out.push_back(Output::Call(self.call));
     }
 
-    /// Handles the reply to a call. It is `None` if the server refuses calls. Then there is no line.
+    /// Handles the reply to a call. `front` is `None` if the server refuses calls: then the waiter joins the lock channel.
     pub(super) fn on_reply(
         &mut self,
         now: Time,
@@ -274,7 +273,7 @@ impl Line {
     ) -> Option<Come> {
         self.unanswered = self.unanswered.checked_sub(1)?;
         if let (Place::OutOfTime { ahead }, 0) = (&self.place, self.unanswered) {
-            // No call has come before this reply.
+            // A call for this waiter would have arrived before this reply. Report its place, so that the acquire can time out.
             out.push_back(Output::Queued { ahead: *ahead });
         }
         let Some(front) = front else { return self.is_standing().then_some(Come::UNCALLED) };
@@ -321,7 +320,7 @@ impl Line {
         match standing.question {
             _ if has_moved || standing.told.is_some() => self.tell(out),
             Question::Unasked if standing.waiter.is_hasty() && asks_at_once => self.ask(now, out),
-            // The question may have reached only members that were leaving.
+            // The liveness check may have reached only members that were leaving.
             Question::Open { .. } => out.push_back(Output::AskAlive),
             Question::Unasked | Question::Closed { .. } => self.tell(out),
         }
@@ -355,21 +354,21 @@ impl Line {
         stays.is_none()
     }
 
-    /// Makes sure that calls reach a waiter whose ticket is not of this counter.
+    /// Makes sure that calls reach this waiter even if its ticket is from a counter that was lost or is in another database.
     pub(super) fn on_counter(&mut self, now: Time, counter: Counter, out: &mut Outputs) {
         let Some(own) = self.ticket.filter(|_| self.is_standing()) else { return };
         let (latest, waiters) = (counter.latest.0, u64::from(counter.waiters.get()));
         if own.0 >= latest.saturating_add(waiters) {
-            // Every newcomer would come first. Tickets only ever fall, so two counters cannot move a
-            // waiter back and forth. The remainder keeps neighbours apart.
+            // The ticket is so high that every newcomer would come first, so take a lower one. Tickets only ever fall, so two
+            // counters cannot move a waiter back and forth. The remainder gives neighbours different tickets.
             self.ticket = Some(Ticket(latest + own.0 % waiters));
-            // Its own calls might leave out the new ticket.
+            // Forget the waiters that were passed over: their range might include the new ticket, which would then not be called.
             (self.call.come.passed, self.awaited) = (None, None);
             out.push_back(Output::MoveInLine { from: own });
             self.call(now, Cause::Other, out);
         } else if latest.saturating_sub(own.0) > REACH {
-            // The writers with seats may all search too far above. One more seat begins a chain of
-            // calls down here.
+            // The ticket is so low that the calls of the writers with seats may not find it. So call one waiter from here, even
+            // if the usual seats are taken. That waiter then calls the next.
             self.send(now, self.one_for(self.seats.saturating_mul(2)), out);
         }
     }
@@ -383,7 +382,7 @@ impl Line {
         }
     }
 
-    /// Reports an upper limit for the number of waiters ahead. It never rises again, so a guess must not lower it.
+    /// Reports an upper limit for the number of waiters ahead. The limit never rises again, so a guess must not lower it.
     fn tell(&mut self, out: &mut Outputs) {
         let Place::Standing(standing) = &mut self.place else { return };
         let ahead = self.length.saturating_sub(1).saturating_add(standing.seated.1) as usize;
@@ -400,10 +399,10 @@ impl Line {
         }
     }
 
-    /// Returns whom the open question asks, and the ticket or the block on whose channel they answer.
+    /// Returns whom the liveness check asks, and the ticket or the block of tickets on whose channel they answer.
     ///
-    /// After the first moments in the line the answers go to the block. So its sixteen waiters need only one question, and none
-    /// of them relies on another being alive. A crowd of readers is left out then, because each would answer each block.
+    /// After `unavailable` in the line, the answers go to the block. So one check serves its sixteen waiters, and none of them
+    /// relies on another being alive. If there are many members, only writers are asked: each reader would answer each block.
     pub(super) fn question(&self) -> Option<(Audience, Ticket)> {
         let own = self.ticket?;
         Some(match self.standing() {
@@ -421,7 +420,7 @@ impl Line {
         })
     }
 
-    /// Lets the members' time for a sign of life run from this time.
+    /// Sets the time from which the members' answers to the open liveness check are awaited.
     pub(super) fn time_question_from(&mut self, time: Time) {
         if let Place::Standing(standing) = &mut self.place
             && let Question::Open { since } = &mut standing.question
@@ -433,19 +432,20 @@ impl Line {
     pub(super) fn on_timer(&mut self, now: Time, timer: Timer, out: &mut Outputs) -> Option<Come> {
         let is_untold = self.standing().is_some_and(|standing| standing.told.is_none());
         match (timer, &mut self.place) {
-            // It has no time to wait for the waiters ahead, of which none seems to be alive.
+            // Nobody ahead has shown a sign of life, and the acquire cannot time out before it has a place. So the waiter joins
+            // without a call.
             (Timer::Call | Timer::LivenessCheck, _) if is_untold => return Some(Come::UNCALLED),
             (Timer::Call, _) => {
                 self.awaited.iter_mut().for_each(|awaited| awaited.since = None);
                 self.send(now, self.one_for(self.call.seats), out);
             }
-            // Each writer with a seat calls when it leaves.
+            // A writer with a seat calls when it leaves. So this call has to act only if no seat is taken.
             (Timer::Look, _) if self.awaited.is_none() && !is_untold => {
                 self.send(now, self.one_for(1), out)
             }
             (Timer::Look, _) => self.send(now, self.one_for(self.call.seats), out),
             (Timer::LivenessCheck, Place::Standing(standing)) => match standing.question {
-                // One more waiter has to come, and to reap the silent members.
+                // No member has answered. Call one waiter even if all seats are taken, so that it reaps the silent members.
                 Question::Open { .. } => {
                     standing.question = Question::Closed { at: now, is_answered: false };
                     let seats = standing.seated.0.saturating_add(1).max(self.seats);
@@ -472,7 +472,7 @@ impl Line {
             return None;
         }
         let least_patience = PATIENCE.max(self.slowest.saturating_mul(4));
-        // A long line can be a rush, in which processes are slow.
+        // A long line can mean that many processes have started at once and are slow. So they get more time to react.
         let patience = self.crowding().min(PATIENCE * 5).max(least_patience);
         if timer == Timer::Call {
             return Some(self.awaited?.since?.saturating_add(patience));
@@ -480,7 +480,8 @@ impl Line {
         let standing = self.standing()?;
         let Standing { waiter, since, told, question, .. } = *standing;
         let first_question = PATIENCE / 4 + standing.first_question(self.crowding());
-        // The times are spread from `unavailable` on, so that one waiter asks soon even if all have come together.
+        // The waiters' times between liveness checks are spread out, from `unavailable` upwards. So one of them checks soon, and
+        // they do not all check at once if they have come together.
         let spread = waiter.unavailable.saturating_mul(self.length.max(1).saturating_mul(3) - 1);
         let longest = ASK_EVERY + waiter.share_of(ASK_EVERY / 2);
         let seldom = waiter.unavailable.saturating_add(waiter.share_of(spread).min(longest));
@@ -494,8 +495,8 @@ impl Line {
             }
             (Timer::LivenessCheck, Question::Open { since }) => (since, patience),
             (Timer::LivenessCheck, Question::Closed { at, .. }) => (at, seldom),
-            // Under overload the first waiter has always given up when its call arrives, and nobody is served. So each
-            // leaves when a call could no longer lead to a grant in time, and follows a call that crosses its leaving.
+            // Under overload each waiter would have given up by the time its call arrives, and nobody would be served. So a
+            // waiter leaves the line once a new call could no longer lead to a grant in time. A call under way still counts.
             (Timer::OutOfTime, _) => {
                 let end = told.and(waiter.gives_up_at).filter(|end| !end.is_zero())?;
                 return Some(end.saturating_sub(self.quickest.saturating_mul(2).min(end / 8)));
@@ -516,13 +517,13 @@ impl Line {
         (self.called_at.saturating_sub(since) / 2).clamp(least, most)
     }
 
-    /// Returns a time that grows so fast with the length of the line that a rush asks only a few
-    /// questions.
+    /// Returns the span over which newcomers spread their first liveness checks. It grows with the square of the crowd, so that a
+    /// burst of waiters sends only a few checks.
     fn crowding(&self) -> Time {
         (PATIENCE / (SHORT * SHORT)).saturating_mul(self.crowd.saturating_mul(self.crowd))
     }
 
-    /// Tells whether the latest question had no answer, and the line has not moved since.
+    /// Tells whether the latest liveness check had no answer, and the line has not moved since.
     fn is_among_silent(&self) -> bool {
         self.standing()
             .is_some_and(|it| matches!(it.question, Question::Closed { is_answered: false, .. }))
@@ -537,7 +538,7 @@ impl Line {
 }
 
 impl Standing {
-    /// Returns how long a newcomer puts off its first question.
+    /// Returns how long a newcomer puts off its first liveness check.
     fn first_question(&self, crowding: Time) -> Time {
         if self.may_visit { Time::ZERO } else { self.waiter.share_of(crowding) }
     }
@@ -553,8 +554,8 @@ impl Waiter {
     }
 }
 
-/// The explorer has to tell apart everything except the times. The numbers of waiters affect only
-/// times and reports, and `after` only ids.
+/// The hash is for the explorer (`tests/model`), and leaves out what cannot change a decision: the times, the numbers of waiters
+/// (which affect only times and reports), and `after` (which affects only ids).
 impl Hash for Line {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.ticket, std::mem::discriminant(&self.place)).hash(hasher);

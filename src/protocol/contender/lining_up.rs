@@ -25,7 +25,8 @@ impl Contender {
         self.line.question()
     }
 
-    /// Records when the server has got a liveness check that could not be sent at once. `None` until then.
+    /// Records when a liveness check that had to wait in the send queue has reached the server. Pass `None` while it waits, so
+    /// that this time does not count as silence of the members.
     pub fn liveness_check_sent(&mut self, at: Option<Time>) {
         self.line.time_question_from(at.unwrap_or(Time::MAX));
     }
@@ -49,7 +50,7 @@ impl Contender {
 
     pub(super) fn on_drawn(&mut self, now: Time, ticket: Option<Ticket>) {
         match &mut self.stage {
-            // It has drawn while it waited for others of its client to leave.
+            // The acquire has drawn this ticket before its join, while it waited for other lock objects of its client to leave.
             Stage::Joining { .. } if self.number == 0 => self.line.ticket = ticket,
             Stage::EnteringLine { has_drawn: has_drawn @ false } => {
                 *has_drawn = true;
@@ -86,10 +87,11 @@ impl Contender {
         }
     }
 
-    /// Takes a seat, joins the lock channel, calls the next waiter, and pings. It is seldom alone, so it does not count first.
+    /// Takes a seat, joins the lock channel, calls the next waiter, and pings. A waiter from the line is seldom alone on the
+    /// channel, so it pings without waiting for the count of its join.
     pub(super) fn come(&mut self, now: Time, come: Come) {
-        // It takes its place behind the waiters with lower tickets, even if the clocks differ. Members
-        // that were on the lock channel before its id was drawn stay ahead, too.
+        // The contender needs a higher id than the waiters with lower tickets, even if the clocks differ. Members that were on
+        // the lock channel before its id was drawn stay ahead, too.
         let after = self.line.follow(come, &mut self.outputs);
         if self.id <= after {
             self.id = self.id.just_after(after);
@@ -99,8 +101,8 @@ impl Contender {
         self.wait(now);
     }
 
-    /// Looks for silent members without a seat. Under overload the waiters reach the seats just before they give up, so only a
-    /// newcomer has the time for that. A visit ends when all members have answered, or with the visitor's call.
+    /// Joins without a seat, to reap silent members. Under overload the waiters reach the seats just before they give up, so only
+    /// a newcomer has the time for that. A visit ends when all members have answered, or with the visitor's call.
     pub(super) fn visit(&mut self, now: Time) {
         self.line.visit(&mut self.outputs);
         self.join();

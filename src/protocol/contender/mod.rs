@@ -34,8 +34,7 @@ pub use io::{Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
 pub use state::Contender;
 
 impl Contender {
-    /// Returns the next output, the oldest first. The caller has to take all outputs after each
-    /// input.
+    /// Returns the next output, the oldest first. The caller has to take all outputs after each input.
     pub fn next_output(&mut self) -> Option<Output> {
         let next = self.outputs.pop_front();
         if next.is_none() && self.is_held() {
@@ -166,7 +165,7 @@ impl Contender {
             }
         }
         let is_foreign = ping.asker == Asker::Foreign;
-        // No reader blocks a reader.
+        // A reader ignores a ping that is meant only for writers. Its sender is a reader, and readers do not block each other.
         let matters = ping.audience == Audience::All || self.wants == Mode::Exclusive;
         if !matters {
             return;
@@ -174,7 +173,8 @@ impl Contender {
         if let Stage::Joining { heard_ping } = &mut self.stage {
             *heard_ping = true;
         }
-        // In a rush many members are on their way into the line, and none of them is a sign of life.
+        // A leaving member does not answer a liveness check from the line. When many writers come at once, most members are on
+        // their way into the line, and their answers would hide that the holder is silent.
         let is_of_line = ping.asker == Asker::Observer
             && matches!(ping.reply_to, ReplyTo::Token(to) if Names::ticket_of(to).is_some());
         let is_of_use = |answer: &Answer| !is_of_line || answer.state != State::Leaving;
@@ -187,7 +187,7 @@ impl Contender {
         }
     }
 
-    /// Applies rule 3: the contender records the sender before it answers.
+    /// Records the sender of a ping before the pong is sent (rule 3). The pong promises to let a lower id go first.
     fn note_asker(&mut self, now: Time, id: HolderId, wants: Mode) {
         let is_ahead = id < self.id;
         match &mut self.stage {
@@ -223,10 +223,10 @@ impl Contender {
             }
             Stage::Leaving { held } => (State::Leaving, held),
             Stage::BackingOff(_) => (State::Leaving, None),
-            // It has not asked any member, and promises nothing. It only answers because a probe
-            // may have counted it.
+            // A contender on its way into the line has not asked any member, and promises nothing. It only answers because a
+            // probe may have counted it.
             Stage::EnteringLine { .. } => (State::Leaving, None),
-            // Only observers ask in the line.
+            // In the line, the only pings that arrive are those of observers.
             Stage::InLine => (State::Waiting, None),
             Stage::AskingHolder { .. }
             | Stage::DrawingTicket
@@ -265,7 +265,8 @@ impl Contender {
         }
     }
 
-    /// Applies rules 4 and 7. This runs after every input.
+    /// Grants the lock once all members have answered and none is ahead, or backs off for a foreign member (rules 4 and 7). This
+    /// runs after every input.
     fn decide(&mut self, now: Time) {
         if !self.has_heard_all(now) {
             return;
@@ -396,8 +397,8 @@ impl Contender {
         self.roster.waiters_ahead(&MemberId::Hex(self.id))
     }
 
-    /// Returns the place in the queue, from 1. A reader that asks only the writers leaves out the readers that it has
-    /// met in a reap scan: it would not hear whether they still watch the writer.
+    /// Returns the place in the queue, from 1. A reader that asks only the writers does not count readers ahead, which it may
+    /// know from a reap scan. It would not notice if they died, so it cannot leave it to them to watch the writer.
     fn place(&self) -> u32 {
         let mut ahead = self.waiters_ahead();
         if self.asks_only_writers() {

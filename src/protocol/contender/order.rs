@@ -9,23 +9,23 @@ use crate::protocol::message::{Mode, Record, Standing, State};
 const CLOCKS_AGREE: Time = Time::from_millis(10);
 
 impl Contender {
-    /// Records the answer of a waiter. It has come before the contender, unless its ticket is higher.
+    /// Records what a waiter's pong says about the order. That waiter came before the contender, unless its ticket is higher.
     pub(super) fn note_order(&mut self, record: &Record) {
         let (MemberId::Hex(id), Standing::Queue { wants, state: State::Waiting }) =
             (&record.id, record.standing)
         else {
             return;
         };
-        // A writer without a ticket may be a newcomer on its way to the end of the line. A waiter that is called to follow
-        // it would fall behind those that another member calls.
+        // Only a writer with a ticket is certainly ahead of the line. One without may be a newcomer on its way to the end of the
+        // line. A waiter that was called with that newcomer's id would fall behind the waiters that other members call.
         if wants == Mode::Exclusive && record.ticket.is_some() {
             self.line.note_member(*id);
         }
         if self.ticket().is_none_or(|own| record.ticket < Some(own)) {
             self.latest_earlier = self.latest_earlier.map(|latest| latest.max(*id));
         }
-        // The waiters in between have crashed, so the call has not said whom this one follows. Those that are called together
-        // may change places: to leave for that would let a newcomer pass.
+        // If a waiter with a far lower ticket has a higher id, the waiters in between have crashed, and the call did not name
+        // that id. The contender then has to rejoin after it. Neighbours may swap places: a rejoin would let a newcomer pass.
         let between =
             record.ticket.zip(self.ticket()).map_or(0, |(its, own)| own.0.saturating_sub(its.0));
         let is_far_ahead = between > u64::from(self.timing.seats());

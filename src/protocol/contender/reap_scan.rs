@@ -9,7 +9,8 @@ use crate::protocol::Time;
 use crate::protocol::id::{MemberId, SharedConnectionId};
 use crate::protocol::message::Record;
 
-/// How many pings keep their response channels before the first echo. A server can lose echoes for any length of time.
+/// The most pings of a scan whose response channels stay subscribed while no echo has come. Without a limit, a server that keeps
+/// losing echoes would make the subscriptions pile up.
 const KEPT_WITHOUT_ECHO: u32 = 16;
 
 /// One reap scan. It may take several pings.
@@ -19,13 +20,13 @@ pub(super) struct ReapScan {
     kept: Range<u32>,
     /// The first ping that all listed members have received.
     pub(super) timed: u32,
-    /// The time of the echo of that ping, or of the count behind it. No member received it earlier.
+    /// When the members' time to answer began: at the echo of the ping `timed`, or at a later count of their presence channels.
     pub(super) since: Option<Time>,
-    /// The members on the lock channel just before that ping, by the names of their connections.
+    /// The first list: the members on the lock channel just before the scan's first ping, by the names of their connections.
     pub(super) listed: Option<Vec<Suspect>>,
-    /// The members that have sent a message since, sorted.
+    /// The members that have sent a ping or a pong during the scan, sorted.
     pub(super) heard: Vec<MemberId>,
-    /// The shared connections that have sent a message since, sorted.
+    /// The shared connections that have sent a ping or a pong during the scan, sorted.
     pub(super) shared_ids: Vec<SharedConnectionId>,
     /// The listed members whose time is over.
     pub(super) overdue: Vec<Suspect>,
@@ -34,11 +35,11 @@ pub(super) struct ReapScan {
     pub(super) trial: Trial,
     /// How many scans in a row have ended because more members were found.
     pub(super) restarts: u8,
-    /// `None` from the first trial on, which shortens the list.
+    /// `None` once the time of a member has run out. Members are then taken off `listed`, so it no longer matches the first ping.
     pub(super) coverage: Option<Coverage>,
 }
 
-/// What shows whether the first list lacks a member. The list and the scan's first ping are in one pipeline, so each
+/// The counts that show whether the first list lacks a member. The list and the scan's first ping are in one pipeline, so each
 /// member that the ping has counted has to be on the list, or has to answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Coverage {
@@ -66,8 +67,7 @@ pub(super) enum Trial {
     /// The members still have time to answer.
     #[default]
     Waiting,
-    /// The time is over. The contender has asked the server for a count. The reply shows that the
-    /// server delivers messages.
+    /// The time is over. The contender has asked the server for a count. The reply shows that the server delivers messages.
     Counting,
     /// The server has replied. The contender has asked for the second list.
     Listing,
@@ -145,7 +145,7 @@ impl ReapScan {
         self.listed.iter().flatten().copied().filter(|suspect| !self.is_alive(suspect))
     }
 
-    /// Takes connections off the list.
+    /// Takes connections off the first list, so that this scan does not reap them.
     pub(super) fn acquit(&mut self, is_acquitted: impl Fn(&Suspect) -> bool) {
         self.listed.iter_mut().for_each(|listed| listed.retain(|suspect| !is_acquitted(suspect)));
     }
@@ -161,7 +161,7 @@ impl ReapScan {
     }
 }
 
-/// The explorer has to tell apart everything except the times and the numbers of pings.
+/// The hash is for the explorer (`tests/model`), which treats scans that differ only in times and ping numbers as the same.
 impl Hash for ReapScan {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.since.is_some(), &self.listed, &self.heard, &self.shared_ids, self.trial)

@@ -23,7 +23,8 @@ use crate::protocol::probe::{Open, Probe};
 
 /// A second list that has taken longer than this, and than `unavailable`, is out of date.
 const STALE_LIST: Time = Time::from_secs(1);
-/// Without this limit, a stream of slow newcomers would begin the time of a dead member again and again.
+/// Limits how often newly found members restart a scan. Each restart gives a dead member its full time again, so a stream of slow
+/// newcomers would keep it from being reaped.
 const MOST_SCANS_IN_A_ROW: u8 = 3;
 
 impl Contender {
@@ -57,8 +58,7 @@ impl Contender {
     /// Handles the timer of the reap scan: some members have not answered in time.
     pub(super) fn look_for_silent(&mut self, now: Time) {
         let due = self.due(Timer::ReapScan).unwrap_or(now);
-        // If this process was stopped itself, it must not end members. They may have been stopped
-        // with it.
+        // If this process was stopped itself, it must not end members. They may have been stopped with it.
         let overslept = now.saturating_sub(due) > self.timing.unavailable / 4;
         match self.reap_scan() {
             Some(scan) if !overslept && scan.listed.is_some() => {
@@ -70,7 +70,8 @@ impl Contender {
         }
     }
 
-    /// If the server was stuck, it has not delivered the answers. So this waits for a reply first.
+    /// Begins the last steps before the `overdue` members are reaped. The first is a count: their answers may be held up by a
+    /// stalled server, and a reply shows that the server works.
     fn begin_trial(&mut self, overdue: Vec<Suspect>) {
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.overdue.extend(overdue);
@@ -92,7 +93,8 @@ impl Contender {
         let Some(waiting) = self.waiting() else { return };
         let Probe::Open(open) = &waiting.probe else { return };
         let scan = ReapScan::new(self.number + 1, open.missing());
-        // A member that has never answered has told no id. A short attempt has no time to learn that from the list.
+        // A member that has never answered has not told the id of its connection, so the list will lack it. Search for it right
+        // away, because a short attempt has no time to wait for the list first.
         if !waiting.has_met_all && waiting.reap_scan.is_none() && open.missing() > Some(0) {
             self.find_members();
         }
@@ -116,8 +118,8 @@ impl Contender {
         }
     }
 
-    /// Begins a new scan. A member that was found may have come after the ping from which the running scan counts.
-    /// A scan that has begun to judge other members finishes that first.
+    /// Begins a new scan, because more members were found. They may have joined after the running scan's ping, and so owe it no
+    /// answer. A scan that is already about to reap other members finishes that first.
     pub(super) fn on_found(&mut self, now: Time) {
         let Some(scan) = self.reap_scan() else { return };
         let restarts = (scan.restarts + 1).min(MOST_SCANS_IN_A_ROW);
@@ -140,7 +142,7 @@ impl Contender {
         }
     }
 
-    /// Tells the scan how many members have received a ping. Pattern subscribers are on no list.
+    /// Tells the scan how many members have received a ping. Pattern subscribers are left out, because no list would show them.
     pub(super) fn note_count(&mut self, number: u32, count: Count) {
         let members = match count {
             Count::Exact(members) => members,
@@ -178,8 +180,8 @@ impl Contender {
         }
     }
 
-    /// Notes the silent members on the server, and asks how old their notes are. Only members that
-    /// announce a time remove their notes.
+    /// Notes the silent members on the server, and asks how old their notes are. Only members that announce a time are noted:
+    /// others would not remove the note if they turned out to be alive.
     pub(super) fn note_silent(&mut self, now: Time) {
         let is_due = self.waiting().is_some_and(|waiting| waiting.next_notes <= now);
         let Some(scan) = self.reap_scan().filter(|scan| is_due && scan.since.is_some()) else {
@@ -201,8 +203,8 @@ impl Contender {
         }
     }
 
-    /// Handles a count of presence channels. If it was held up, a connection may have come back only
-    /// just before it. So the time to answer begins again.
+    /// Handles a count of presence channels, which has not found the `absent` connections. If that count was delayed, a
+    /// connection that it found may have rejoined only just before. So the time to answer begins again.
     pub(super) fn on_absent(&mut self, now: Time, absent: &[Suspect]) {
         let acquits = !self.is_mutant(Mutant::ReapAbsent);
         let Some(scan) = self.reap_scan_mut() else { return };
@@ -224,15 +226,15 @@ impl Contender {
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.listed = list;
         scan.acquit(|suspect| own.contains(&Some(suspect.known_by)));
-        // An own connection may have gone into the line between the list and the ping.
+        // A member may have gone into the line between the list and the ping, and owes no answer. Check who is still present.
         let watched: Vec<_> = scan.silent().filter(Suspect::has_presence).collect();
         if !watched.iter().any(Suspect::is_shared) {
             return self
                 .outputs
                 .extend((!watched.is_empty()).then_some(Output::CheckPresence(watched)));
         }
-        // A shared connection comes and goes under one name. It owes an answer only to a ping at
-        // which it was present.
+        // A shared connection keeps its name when it leaves and rejoins, so it may have missed the ping. Ping again between two
+        // counts of its presence channel. It owes an answer only if both counts find it.
         (scan.timed, scan.since) = (next, None);
         self.outputs.push_back(Output::CheckPresence(watched.clone()));
         self.ask(now);

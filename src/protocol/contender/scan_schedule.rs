@@ -12,16 +12,16 @@ use crate::protocol::mutant::Mutant;
 use crate::protocol::probe::Open;
 use crate::protocol::{Time, announced_in};
 
-/// So many readers scan without a delay. The first may be about to give up, or be on the silent writer's host.
+/// This many readers scan without a delay. A single one might be about to give up, or be on the silent writer's host.
 const PROMPT_READERS: u32 = 3;
-/// What each reader adds to the time between two rounds of readers. A larger crowd is slower to hear a ping.
+/// The time between two rounds of `turn_among_readers`, for each waiting reader. A larger crowd is slower to hear a ping.
 const ROUND_PER_READER: Time = Time::from_millis(1);
 /// The limits of the delay of a full list. Most stalls are over before it, and then nobody needs the list.
 const LEAST_LIST_DELAY: Time = Time::from_millis(1_250);
 const MOST_LIST_DELAY: Time = Time::from_secs(3);
 /// The default timeout, within which programs expect to pass a silent holder.
 const USUAL_TIMEOUT: Time = Time::from_secs(5);
-/// One of so many waiters fetches the list at once. Otherwise processes that are always ended early would never reap.
+/// One in this many waiters fetches the list at once. Otherwise processes that are always ended early would never reap.
 const PROMPT_LISTS: u32 = 16;
 
 impl Contender {
@@ -34,8 +34,9 @@ impl Contender {
         ready_at.max(self.turn_in_queue(waiting))
     }
 
-    /// The first waiter scans for all. Each later waiter scans only if the scans before it have not helped. But one with
-    /// a seat does not wait for a turn that may come after its end: the waiters ahead may be about to give up, too.
+    /// Returns when the waiter's place in the queue allows it to scan. The first waiter scans for all, and each later one only if
+    /// the scans before have not helped. But a waiter with a seat scans at once if its acquire may end before its turn, because
+    /// the waiters ahead may be about to give up, too.
     fn turn_in_queue(&self, waiting: &Waiting) -> Time {
         let ahead = self.place() - 1;
         let delay = self.timing.unavailable.saturating_mul(ahead);
@@ -52,8 +53,9 @@ impl Contender {
             && !self.is_mutant(Mutant::EveryReaderScans)
     }
 
-    /// Readers do not know their order, and the earlier ones may have gone. So each draws a round. A round has twice as
-    /// many readers as the one before it, and those that hear a scan leave the work to its reader.
+    /// Returns when a reader that is not among the first may scan. Readers do not know their order, and the earlier ones may have
+    /// gone. So each draws a round by lot. Each round has twice as many readers as the one before, and a reader that hears
+    /// another one's scan puts off its own.
     fn turn_among_readers(&self, waiting: &Waiting, late_since: Time) -> Time {
         let unavailable = self.timing.unavailable;
         let lots = u64::from(waiting.readers_ahead.unwrap_or(0)) * 4;
@@ -65,15 +67,16 @@ impl Contender {
             .max(self.round_trip)
             .min(unavailable / 4);
         let delay = round.saturating_mul(round_of((lots * u64::from(waiting.lot)) >> 16));
-        // The user of the reader that scans may lack `CLIENT KILL`. So about one more reader scans after each pause.
+        // The reader that scans may have no right to `CLIENT KILL`. So its pings put off this reader's scan only up to `limit`,
+        // which is drawn so that about one more reader starts in each `pause`.
         let pause = unavailable.saturating_add(unavailable / 2);
         let limit = part_of(pause.saturating_mul(waiting.other_readers), waiting.lot);
         let quiet_at = waiting.scan_heard_at.map_or(Time::ZERO, |at| at.saturating_add(pause));
         quiet_at.clamp(late_since, late_since.saturating_add(limit)).saturating_add(delay)
     }
 
-    /// Records the ping of another reader's scan. A reader that could finish a scan relies only on one that can too. That
-    /// has to be an earlier reader, or a stream of acquires that are cancelled would keep it waiting.
+    /// Records the ping of another reader's scan, which puts off this reader's own. A reader with the time to finish a scan
+    /// relies only on an earlier reader that has the time, too. Otherwise a stream of cancelled acquires would keep it waiting.
     pub(super) fn note_scan_of_other(&mut self, now: Time, ping: &Ping) {
         let Asker::Member { id, wants: Mode::Shared, .. } = ping.asker else { return };
         let is_reliable = !ping.is_brief && id < self.id || self.is_mutant(Mutant::RelyOnAnyScan);
@@ -82,7 +85,7 @@ impl Contender {
         }
     }
 
-    /// Tells whether the acquire ends before its reap scan can, or before one that begins now.
+    /// Tells whether the acquire gives up before its running reap scan, or else one that begins `now`, could reap a member.
     pub fn is_brief(&self, now: Time) -> bool {
         let since = self.reap_scan().and_then(|scan| scan.since).unwrap_or(now);
         self.time_left(since).is_some_and(|left| left < self.time_to_reap())
@@ -99,7 +102,7 @@ impl Contender {
     /// processes and locks know nothing of each other, so those with time to spare choose a random time.
     pub fn full_list_at(&self) -> Time {
         let Some(waiting) = self.waiting() else { return Time::ZERO };
-        // The line lets only a few come, and they have already waited for a sign of life there.
+        // Waiters from the line need no delay: only a few of them come, and they have already waited for a sign of life there.
         let is_from_line = self.ticket().is_some() && !waiting.has_met_all;
         if is_from_line
             || waiting.lot.is_multiple_of(PROMPT_LISTS)
@@ -123,13 +126,13 @@ impl Contender {
         }
     }
 
-    /// Only the list tells how long a silent member has for its answer, so the own time stands in for that.
+    /// Estimates how long a reap takes. A silent member's announced time is unknown before the list, so this uses the own.
     fn time_to_reap(&self) -> Time {
         announced_in(self.id.0).unwrap_or_default().max(self.timing.unavailable)
     }
 
-    /// Returns how long the acquire can count on from its unanswered ping. Without a timeout it may be cancelled, so it
-    /// counts on as much time as it has had.
+    /// Returns how long the acquire is likely to go on after its unanswered ping. One without a timeout may be cancelled at any
+    /// moment, so it is expected to last as long again as it had until then.
     fn expected_time(&self, waiting: &Waiting) -> Time {
         self.time_left(waiting.asked_since).unwrap_or(waiting.asked_since)
     }

@@ -16,7 +16,7 @@ pub(super) enum Stage {
     AskingHolder {
         /// `None` until the server has counted the members.
         query: Option<HolderQuery>,
-        /// When it stops waiting for the answer.
+        /// When the try stops waiting for the answer, and joins.
         joins_at: Option<Time>,
     },
     /// The join pipeline is under way.
@@ -55,7 +55,7 @@ pub(super) enum Stage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waiting {
     pub(super) probe: Probe,
-    /// The time of its first ping.
+    /// The time of the waiter's first ping.
     pub(super) since: Time,
     /// The time of the first ping that some members have not answered.
     pub(super) asked_since: Time,
@@ -63,7 +63,7 @@ pub(super) struct Waiting {
     pub(super) late_since: Option<Time>,
     /// When another reader last pinged for its reap scan.
     pub(super) scan_heard_at: Option<Time>,
-    /// For a reader: how many other readers wait, and the lowest such count. No more than that have come before it.
+    /// For a reader: how many other readers wait. `readers_ahead` is the lowest such count: at most that many came earlier.
     pub(super) other_readers: u32,
     pub(super) readers_ahead: Option<u32>,
     /// A random number below 65,536, which keeps waiters from acting at the same moment.
@@ -81,24 +81,21 @@ pub(super) struct Waiting {
     /// How often the waiter has pinged again early since all members last answered, because only
     /// members that had left were silent.
     pub(super) hurries: u32,
-    /// Whether a foreign member has pinged since the latest ping. Then the answers to that ping
-    /// must not promote the contender.
+    /// Whether a foreign member has pinged since the latest ping. Then the answers to that ping must not promote the contender.
     pub(super) needs_new_ping: bool,
     pub(super) counted_at: Time,
     /// The last change in the queue: a member left, or all members had answered.
     pub(super) queue_changed_at: Time,
-    /// The time of the latest ping of a member ahead. Its ping checks all members, so this waiter can
-    /// skip its own check.
+    /// The time of the latest ping of a member ahead. Its ping checks all members, so this waiter can skip its own check.
     pub(super) checked_at: Time,
 }
 
 impl Waiting {
-    /// The contender has just sent its first ping.
     pub(super) fn new(now: Time, probe: Probe, lot: u32) -> Self {
         Self { probe, since: now, asked_since: now, lot, ..Self::default() }
     }
 
-    /// All members have answered.
+    /// Records that all members have answered, which ends any reap scan.
     pub(super) fn resolve(&mut self, now: Time) {
         self.probe = Probe::Resolved { at: now };
         self.has_met_all = true;
@@ -120,7 +117,7 @@ impl Waiting {
 /// How a contender comes back to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Return {
-    /// At once, with this id. It is behind the members that came before it.
+    /// At once, with this id. A higher id than before puts the contender after the members that came before it.
     As(HolderId),
     /// After a foreign member has had time to take the lock.
     Later(Option<Turn>),
@@ -149,7 +146,7 @@ impl Absence {
 /// The turn of foreign members: the time for which the lock channel is left to them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Turn {
-    /// The latest end.
+    /// The time at which the turn ends at the latest.
     pub(super) until: Time,
     pub(super) of: Guests,
 }
@@ -157,12 +154,12 @@ pub(super) struct Turn {
 /// The foreign members whose turn it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Guests {
-    /// They come to the lock channel again and again, and leave it between two attempts.
+    /// Members of a portalocker newer than 3.2 come to the lock channel again and again, and leave it between two attempts.
     OnChannel,
-    /// One member waits off the lock channel. Once the channel `was_empty`, the next member on it is
+    /// A member of portalocker 3.2 or older waits off the lock channel. Once the channel `was_empty`, the next member on it is
     /// this one, or has come in its place. The turn ends when that member leaves.
     OffChannel { was_empty: bool },
-    /// The same members. The contender has not joined yet. It joins when the other waiters come back.
+    /// The members of `OnChannel`, when the contender has not joined yet. It joins when the other waiters come back.
     BeforeJoin,
 }
 
@@ -181,7 +178,6 @@ impl Turn {
     }
 }
 
-/// The data of a holder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Holding {
     /// Whether the holder has offered a turn to the foreign members.
@@ -209,7 +205,7 @@ impl Stage {
     }
 }
 
-/// The explorer has to tell apart everything except the times.
+/// The hash is for the explorer (`tests/model`), which treats stages that differ only in their times as the same.
 impl Hash for Stage {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.phase().hash(hasher);

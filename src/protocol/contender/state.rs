@@ -32,11 +32,11 @@ pub struct Contender {
     /// Whether the server has been asked for the number of subscribers and has not replied yet.
     pub(super) counting: bool,
     pub(super) line: Line,
-    /// Its acquire has ended. See [`abandon`](Self::abandon).
+    /// Whether the acquire has ended, and the member only stays to reap. See [`abandon`](Self::abandon).
     pub(super) is_abandoned: bool,
     /// The highest id of the waiters that were there first. `None` once all members have answered.
     pub(super) latest_earlier: Option<HolderId>,
-    /// The highest of these ids that is above the own one, although its waiter has a far lower ticket.
+    /// The highest id of a waiter with a far lower ticket than the contender, but a higher id. The contender rejoins after it.
     pub(super) latest_passed: Option<HolderId>,
     /// The time that the first join took. It shows how far away the server is.
     pub(super) round_trip: Time,
@@ -120,7 +120,6 @@ impl Contender {
         self
     }
 
-    /// Begins to learn anew which members there are.
     pub(super) fn forget_members(&mut self) {
         self.roster.clear();
     }
@@ -137,7 +136,7 @@ impl Contender {
             self.stage,
             Stage::Joining { .. } | Stage::Held(_) | Stage::AskingHolder { .. }
         ) {
-            // Waiters of one client wait for each other first.
+            // Undo `expecting_line` and `expecting_turn`: on a shared connection, a client's waiters first wait for each other.
             (self.counting, self.line) = (false, Line::new(self.timing.seats()));
             self.join_first();
         }
@@ -187,7 +186,8 @@ impl Contender {
             && !self.roster.blocks_successor(&id, other.wants)
     }
 
-    /// Lets a member stay after its acquire, without a grant, until all others have answered or are reaped. Returns whether it stays.
+    /// Keeps the member on the lock channel after its acquire has ended, until all others have answered or are reaped. It gets no
+    /// grant. Otherwise a series of short acquires would never finish a reap scan. Returns whether the member stays.
     pub fn abandon(&mut self) -> bool {
         let is_on_channel = matches!(self.phase(), Phase::Joining | Phase::Waiting);
         if is_on_channel && !self.is_resolved() && !self.is_mutant(Mutant::LeaveScanUnfinished) {
@@ -196,8 +196,7 @@ impl Contender {
         self.is_abandoned
     }
 
-    /// Tells whether members of other clients may be before a waiter that waits for this contender
-    /// to leave.
+    /// Tells whether members of other clients may be ahead of this client's next waiter, which waits for this contender to leave.
     pub fn has_rivals(&self) -> bool {
         !self.is_held() || self.roster.len() > 0
     }
@@ -234,7 +233,7 @@ impl Contender {
         self.stage.phase()
     }
 
-    /// Tells whether this member is in the roster.
+    /// Tells whether the member `id` is in the roster.
     pub fn knows(&self, id: HolderId) -> bool {
         self.roster.contains(&MemberId::Hex(id))
     }
@@ -257,14 +256,12 @@ impl Contender {
         }
     }
 
-    /// Returns the number of the latest ping. Before the first ping after a join, it is the number
-    /// of that ping.
+    /// Returns the number of the latest ping. Before the first ping after a join, it is the number of that ping.
     pub fn ping_number(&self) -> u32 {
         self.number
     }
 
-    /// Tells whether the contender waits, and all members that were counted at its latest ping have
-    /// answered.
+    /// Tells whether the contender waits, and all members that were counted at its latest ping have answered.
     pub fn is_resolved(&self) -> bool {
         self.waiting().is_some_and(Waiting::is_resolved)
     }
@@ -275,8 +272,7 @@ impl Contender {
         self.id.0.wrapping_add(u128::from(number))
     }
 
-    /// Returns the number of the ping to which a response channel belongs. Returns `None` if it is
-    /// not a ping of this contender.
+    /// Returns the number of the ping to which a response channel belongs. Returns `None` if it is not a ping of this contender.
     pub fn number_of(&self, token: u128) -> Option<u32> {
         let number = u32::try_from(token.wrapping_sub(self.id.0)).ok()?;
         (number <= self.number).then_some(number)

@@ -40,7 +40,7 @@ impl Contender {
             }
             Timer::Rejoin => {
                 let back = absence.since.saturating_add(self.jittered());
-                // Before the first reply, the end is not known.
+                // Until the first reply to `LookForTurn`, the end of the turn is `Time::MAX`, and no timer is set.
                 let back = absence.turn.map_or(back, |turn| back.max(turn.until));
                 Some(back).filter(|back| *back < Time::MAX)
             }
@@ -63,7 +63,7 @@ impl Contender {
             (Probe::Open(open), Timer::Count) if !self.counting && open.expected.is_some() => {
                 let place = if self.is_scanning() { 1 } else { self.place() };
                 let gap = self.timing.count_every.saturating_mul(place);
-                // A stalled holder must not make all its standbys count faster at once.
+                // Keep the slow pace of a long wait. Otherwise all waiters would count faster at once when the holder stalls.
                 let gap = gap.max(self.first_waiters_gap(waiting));
                 Some(waiting.counted_at.max(open.at).saturating_add(gap))
             }

@@ -1,6 +1,7 @@
-//! A try at a crowded lock asks the holder before it joins (section 4.9). Tries that join have to answer each other.
+//! A try (an acquire that does not wait) at a crowded lock asks the holder before it joins (section 4.9). If many tries joined,
+//! each would have to answer the pings of all others.
 //!
-//! Only a holder's answer refuses it. A count is not enough, because it includes a holder whose release is on its way.
+//! Only a holder's answer makes the try fail. A count is not enough, because it includes a holder whose release is on its way.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ use crate::protocol::holder_query::HolderQuery;
 use crate::protocol::message::{Audience, Mode};
 use crate::protocol::mutant::Mutant;
 
-/// The holder's answer takes two round trips. It gets one more, and this time for its thread to wake up.
+/// A try waits for the holder's answer for three round trips (two are needed), plus this time for the holder's thread to wake.
 const WAKE: Time = Time::from_millis(5);
 
 impl Contender {
@@ -31,7 +32,7 @@ impl Contender {
         self.wants == Mode::Exclusive && self.timing.non_blocking
     }
 
-    /// Returns the token of the channel on which it expects a holder's answer.
+    /// Returns the token of the channel on which the try expects a holder's answer.
     pub fn holder_query(&self) -> Option<u128> {
         if let Stage::AskingHolder { query, .. } = self.stage {
             query.map(HolderQuery::token)
@@ -66,7 +67,7 @@ impl Contender {
         }
     }
 
-    /// Goes on like any other try, which also finds a silent holder.
+    /// Joins the lock channel, because no holder has answered. The try goes on like any other, and so can find a silent holder.
     pub(super) fn join_unrefused(&mut self, now: Time) {
         let query = self.holder_query();
         self.begun_at = now;
@@ -78,7 +79,7 @@ impl Contender {
         self.outputs.push_back(Output::MetCrowd(false));
     }
 
-    /// Tells whether this member has to answer such a query.
+    /// Tells whether this member has to answer the query. Only holders do, and of the readers among them only a sample.
     pub(super) fn answers(&self, query: HolderQuery) -> bool {
         self.is_held() && (self.wants == Mode::Exclusive || query.picks(self.jitter()))
     }

@@ -22,7 +22,7 @@ fn writer(timeout: Option<Time>) -> Bench {
     bench
 }
 
-/// A waiter whose first call has no reply yet.
+/// Returns a waiter in the line whose first call has no reply yet.
 pub(super) fn in_line(timeout: Option<Time>) -> Bench {
     let mut bench = writer(timeout);
     let leaves = [Output::MetLine(true), Output::LeaveForLine { known: false }, Output::DrawTicket];
@@ -41,12 +41,12 @@ fn calls_as(cause: Cause, seats: u32) -> Output {
     Output::Call(Call { seats, count: 1, cause, come: Come::UNCALLED })
 }
 
-/// All seats are taken.
+/// Returns the reply to a call that has found all seats taken.
 fn full(length: u32) -> Input {
     Input::Called(Some(Front { length: Some(length), seated: 4, members: 4, called: None }))
 }
 
-/// No seat is taken. The line begins with ticket 1.
+/// Returns the reply to a call that has found no seat taken, in a line that begins with ticket 1.
 fn called(first: u64, last: u64) -> Input {
     let called = Some(Called { head: Ticket(1), first: Ticket(first), last: Ticket(last) });
     Input::Called(Some(Front { length: Some(9), seated: 0, members: 0, called }))

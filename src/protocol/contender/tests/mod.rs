@@ -53,8 +53,7 @@ impl Bench {
         bench
     }
 
-    /// Returns a contender on the lock channel with `others`. Its first ping has been sent, echoed
-    /// and counted.
+    /// Returns a contender on the lock channel with `others`. Its first ping has been sent, echoed and counted.
     fn asking(wants: Mode, others: u64) -> Self {
         let mut bench = Self::new(wants);
         let outputs = bench.on(joined(others + 1, 0));
@@ -149,7 +148,6 @@ fn a_lone_member_gets_the_lock_at_once() {
     assert_eq!(bench.on(joined(1, 0)), [Output::Granted]);
 }
 
-/// A process may hold very many locks that nobody else wants.
 #[test]
 fn a_lone_member_pings_if_it_has_received_a_ping() {
     let mut bench = Bench::new(Mode::Exclusive);
@@ -197,8 +195,7 @@ fn a_pong_before_the_echo_does_not_count() {
     assert_eq!(bench.pong(0, LOW, held(Mode::Exclusive)), [Output::Queued { ahead: 0 }]);
 }
 
-/// A member that has joined since the ping receives the second copy. Its answer must not count for
-/// the holder.
+/// A member that has joined since the ping receives the second copy. Its answer must not count for the holder.
 #[test]
 fn a_second_echo_causes_a_new_ping() {
     let mut bench = Bench::asking(Mode::Exclusive, 1);
@@ -390,7 +387,7 @@ fn the_server_is_blamed_for_a_late_ping_but_not_for_a_silent_member() {
     }
 }
 
-/// Otherwise tries, or a monitor, would keep it from noticing that the holder and the first waiter have died.
+/// Otherwise the pings of tries or observers would keep a waiter from noticing that the holder and the first waiter have died.
 #[test]
 fn only_the_ping_of_a_waiter_ahead_replaces_a_count() {
     let mut bench = Bench::asking(Mode::Exclusive, 2);

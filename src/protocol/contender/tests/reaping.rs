@@ -25,8 +25,7 @@ fn calling(others: u64, listed: &[Suspect]) -> Bench {
     bench
 }
 
-/// Counts and pings again until the time of the silent members is over. Returns the number of
-/// further pings.
+/// Counts and pings again until the time of the silent members is over. Returns the number of further pings.
 fn until_judged(bench: &mut Bench, members: u64) -> u32 {
     let mut pings = 0;
     loop {
@@ -321,7 +320,7 @@ fn a_scan_without_echoes_keeps_few_channels_and_counts_from_the_next_echo() {
         bench.on(Input::Asked { number, count: Count::Beside { receivers: 2, members: 2 } });
         bench.fire_only(Timer::AskAgain);
     }
-    // This ping left before the list was made.
+    // Ping 0 was sent before the list was made, so its echo must not start the members' time to answer.
     bench.on(Input::Ping(bench.own_ping(0)));
     assert_eq!(bench.contender.due(Timer::ReapScan), None);
     bench.run_ping(100, 1);
