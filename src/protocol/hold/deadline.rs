@@ -16,14 +16,14 @@ pub struct Deadline {
 /// How certain a hold is.
 #[derive(Clone, Copy, Debug)]
 pub struct Certainty {
-    /// The time since the server last confirmed it.
+    /// The time since the server last confirmed the hold.
     pub age: Time,
-    /// How long it is still certain. `None` if the program must not believe in it any more.
+    /// How long the hold is still certain. `None` if the program must not believe in it any more.
     pub left: Option<Time>,
 }
 
 impl Certainty {
-    /// Returns the certainty of a hold that reaches its time limit after this time.
+    /// Returns this certainty for a hold that has only `limit` left until its time limit.
     pub fn within(self, limit: Time) -> Self {
         let left = if limit.is_zero() { None } else { self.left.map(|left| left.min(limit)) };
         Self { left, ..self }
@@ -37,12 +37,12 @@ impl Deadline {
         Self { timeouts, confirmed }
     }
 
-    /// Returns its time.
+    /// Returns the time of the deadline.
     pub fn at(self) -> Time {
         self.confirmed + self.timeouts.certain_for()
     }
 
-    /// Returns the end of the grace behind it.
+    /// Returns the end of the grace that follows the deadline.
     pub fn end_of_grace(self) -> Time {
         self.confirmed + self.timeouts.reap_after()
     }
@@ -52,7 +52,7 @@ impl Deadline {
         self.at().checked_sub(now.max(self.confirmed)).filter(|left| !left.is_zero())
     }
 
-    /// Tells whether it has passed.
+    /// Tells whether the deadline has passed.
     pub fn has_passed(self, now: Time) -> bool {
         self.left(now).is_none()
     }
@@ -63,7 +63,7 @@ impl Deadline {
         if self.timeouts.is_session() {
             return Certainty { age, left };
         }
-        // Only a late check ends such a hold. The checks begin with the grant.
+        // Without a session timeout, only a late health check ends a hold. The checks begin with the grant.
         let is_in_time = |limit| age.min(now.saturating_sub(granted)) <= limit + CHECK_SLACK;
         let is_believed = self.timeouts.believed_for().is_none_or(is_in_time);
         Certainty { age, left: is_believed.then(|| left.unwrap_or_default()) }

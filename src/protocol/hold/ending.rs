@@ -12,7 +12,8 @@ impl Hold {
             && reserving.reservation.remove()
         {
             self.emit(Output::Unreserve);
-            // The removal of a reader's entry does that by itself.
+            // Renewals have extended the key that also holds the period, so its expiry has to be cut back. For a reader, the
+            // removal of the entry does that by itself.
             let may_have_period = matches!(self.period, Period::Sent | Period::Inherited);
             if may_have_period && self.rules.mode == Mode::Exclusive {
                 self.emit(Output::TrimPeriod);
@@ -25,15 +26,15 @@ impl Hold {
         };
     }
 
-    /// Records that the server has refused [`Output::Unreserve`], for example because it is moving the key. A hold that still
-    /// waits may need the id of its entry again.
+    /// Records that the server has refused [`Output::Unreserve`], for example because it is moving the key. If the hold is
+    /// leaving, another connection has to remove the entry. A hold that still waits may need the entry's id again.
     pub fn not_unreserved(&mut self) {
         if matches!(self.state, State::Releasing | State::GivingUp) {
             self.emit(Output::Ended(Ending::Orphaned));
         }
     }
 
-    /// Ends the hold. Its outputs then need no connection.
+    /// Ends the hold. The outputs that follow only report the end, so the caller needs no connection for them.
     pub fn end(&mut self, end: End) {
         let is_orphan = end == End::Disconnected && self.may_have_entry();
         if let Guard::Reserves(reserving) = &mut self.guard {
@@ -46,7 +47,7 @@ impl Hold {
                 Ending::Away
             }
             State::Held | State::Returning => Ending::Lost,
-            // The removal by another connection confirms this release.
+            // Another connection will remove the entry, and its reply confirms the release.
             State::Releasing if is_orphan => Ending::Orphaned,
             State::Releasing => Ending::Unconfirmed,
             State::GivingUp => Ending::Departed,

@@ -6,7 +6,7 @@ use super::state::{Guard, Hold, Period, Proof, State};
 use crate::protocol::{Mutant, Phase, Time};
 
 impl Hold {
-    /// Takes the contender over from a hold that has left it.
+    /// Takes over the contender, and so the grant, from `before`: the hold on the same shared connection that has just released.
     pub fn succeed(&mut self, before: &Self) {
         if let (Guard::ChecksKeys(own), Guard::ChecksKeys(key_checks)) =
             (&mut self.guard, before.guard)
@@ -19,7 +19,7 @@ impl Hold {
         }
     }
 
-    /// Records that another hold by the same contender has ended, whose period may go on.
+    /// Records that another hold of the same contender has ended. Its period may go on, so the member must leave silently.
     pub fn outlast(&mut self, other: &Self) {
         self.period_ends = self.period_ends.max(other.period_ends);
     }
@@ -39,7 +39,7 @@ impl Hold {
         }
     }
 
-    /// Looks for entries, unless its own claim would meet them.
+    /// Sends a key check. A hold with a reservation needs none, because its claim finds the entries of others.
     pub(super) fn check_keys(&mut self, unless: Mutant) {
         let Guard::ChecksKeys(key_checks) = &mut self.guard else { return };
         key_checks.has_checked = true;
@@ -49,7 +49,7 @@ impl Hold {
         }
     }
 
-    /// Takes the grant of its own contender.
+    /// Takes the grant of the hold's own contender, and sends a key check if there was none since the join.
     pub(super) fn promoted(&mut self) {
         if matches!(self.guard, Guard::ChecksKeys(key_checks) if !key_checks.has_checked) {
             self.check_keys(Mutant::NoLookAtJoin);
@@ -57,7 +57,7 @@ impl Hold {
         self.promote();
     }
 
-    /// Takes a grant, also that of another reader's contender.
+    /// Takes a contender's grant. On a shared connection that may be the contender of another reader that already holds.
     pub fn promote(&mut self) {
         (self.phase, self.blocked_since) = (Phase::Held, None);
         if let Guard::Reserves(reserving) = &mut self.guard {
@@ -67,7 +67,7 @@ impl Hold {
         self.fail_if_unknown();
     }
 
-    /// Goes on towards the report, with a token that is drawn from now on.
+    /// Moves on towards reporting the grant. If the hold needs a fencing token and none is on its way, it draws one first.
     pub(super) fn resume(&mut self) {
         self.state = match self.state {
             State::Waiting { has_drawn: true } | State::Drawing => State::Drawing,
@@ -80,7 +80,8 @@ impl Hold {
         };
     }
 
-    /// Takes back a grant that is not reported. Its token is dropped: the holder that it waits for may have a higher one.
+    /// Holds back a grant that the program has not been told of. The fencing token is dropped, because the holder that this one
+    /// waits for may have a higher token.
     pub(super) fn withhold(&mut self, news: Output) {
         match self.state {
             State::Granted(Some(_), _) | State::Drawing
@@ -132,8 +133,8 @@ impl Hold {
         }
     }
 
-    /// If the token was drawn with a join that found other members, it is dropped: one of them may hold with a higher token
-    /// before this one does.
+    /// Handles the reply to `Output::DrawToken`. A token that was drawn with a join that found other members is dropped: one of
+    /// them may get the lock first, with a higher token.
     pub(super) fn take_token(&mut self, token: u64) {
         match self.state {
             State::Drawing => self.state = State::Granted(Some(token), Proof::None),
@@ -142,7 +143,8 @@ impl Hold {
         }
     }
 
-    /// Reports the grant, unless it is based on old answers. Then it asks the server for a sign of life first.
+    /// Reports the grant to the program. If the server's latest answer is old, the member may have been reaped since, so this
+    /// asks the server for a sign of life first.
     pub(super) fn report(&mut self, evidence: Evidence, now: Time) {
         let (State::Granted(token, proof), true) = (self.state, self.has_grant()) else { return };
         let of_connection = Deadline::after(evidence.confirmed, self.rules.timeouts);
@@ -156,7 +158,7 @@ impl Hold {
                 return;
             }
         }
-        // If the answer to that question was slow too, the connection is slow, and a fresher one is not possible.
+        // Ask for a sign of life only once. If that answer is slow too, so is the connection, and no fresher one is possible.
         let is_recent = of_connection.allows_grant(self.rules.unavailable, now);
         if proof == Proof::None && !(is_recent && evidence.is_master) {
             self.state = State::Granted(token, Proof::Asked);

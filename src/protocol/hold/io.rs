@@ -5,22 +5,22 @@ use std::sync::Arc;
 use crate::protocol::contender::{self, Phase};
 use crate::protocol::{HoldTimeouts, HolderId, Mode, Mutant, Mutation, Time};
 
-/// What a hold goes by.
+/// The settings of a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Rules {
-    /// The mode in which it wants the lock.
+    /// The mode in which the hold wants the lock.
     pub mode: Mode,
-    /// The times by which it holds.
+    /// The timeouts that decide when the hold is lost.
     pub timeouts: HoldTimeouts,
     /// See [`Timing::unavailable`](crate::protocol::Timing::unavailable).
     pub unavailable: Time,
     /// A member that waits for an entry learns within this time that it is gone.
     pub check_interval: Time,
-    /// Whether it has a reservation. Otherwise it looks for those of others.
+    /// Whether the hold makes a reservation. Otherwise it sends key checks, to find the entries of others.
     pub reserves: bool,
     /// Whether an exclusive grant needs a fencing token.
     pub fencing: bool,
-    /// Whether its job runs once in a period. Then it needs the server's word that there is none.
+    /// Whether the lock uses periods (`hold_at_least`). Then no grant counts if the server cannot tell whether one runs.
     pub has_periods: bool,
     /// The length of a period that begins with the grant.
     pub period: Option<Time>,
@@ -35,28 +35,29 @@ pub struct Entry {
     pub mode: Mode,
     /// How long the entry lives after a claim.
     pub life: Time,
-    /// The part of that which the member's own times and the topology need. The URL, or sentinels behind a plain one, may ask for more.
+    /// The part of `life` that the member's timeouts and the topology need. `life` is longer if the URL asks for that, or if
+    /// sentinels were found behind a plain URL.
     pub needed: Time,
     /// The key that says since when the server is the master.
     pub master_key: String,
-    /// The terms in which masters have confirmed it.
+    /// The terms in which masters have confirmed the entry.
     pub term: EntryTerm,
 }
 
-/// In which terms masters have confirmed an entry.
+/// In which terms masters have confirmed an entry. A term is the time for which one server is the master without a break.
 #[derive(Clone, Debug, Default)]
 pub enum EntryTerm {
-    /// In none yet.
+    /// No master has confirmed the entry yet.
     #[default]
     None,
-    /// In one.
+    /// The entry was confirmed only in this term since the grant.
     First(Arc<str>),
-    /// In several. This is the latest one.
+    /// The lock was granted in an earlier term, and this is the latest term in which the entry was confirmed.
     Later(Arc<str>),
 }
 
 impl Entry {
-    /// Notes that a master has confirmed it in this term. `is_held` says that the program has had the grant before.
+    /// Notes that a master has confirmed the entry in this term. `is_held` says that the program has had the grant before.
     pub fn confirm_in(&mut self, term: &str, is_held: bool) {
         self.term = match &self.term {
             EntryTerm::First(known) | EntryTerm::Later(known) if **known == *term => return,
@@ -72,8 +73,8 @@ impl Entry {
         if let (EntryTerm::Later(term), true) = (&self.term, is_alone) { Some(term) } else { None }
     }
 
-    /// Returns the only term in which another connection may remove it, if there is one. When the pause at the new master
-    /// has ended, the entry at the old one has to outlive that master's authority.
+    /// Returns the term to which a removal by another connection is limited, if there is a limit. Once this hold has ended the
+    /// pause at a new master, its entry at the old master has to stay: both masters could otherwise grant the lock.
     pub fn removable_in(&self, mutation: Mutation) -> Option<&str> {
         self.ends_pause_of(mutation).filter(|_| !mutation.is(Mutant::RemoveAtOldMaster))
     }
@@ -86,24 +87,24 @@ pub struct StoredEntry {
     pub channel: String,
     /// The mode of the hold.
     pub mode: Mode,
-    /// The id of the holder that has made it.
+    /// The id of the holder that has made the entry.
     pub holder: String,
-    /// Whether it is a period, and not a reservation.
+    /// Whether the entry is a period, and not a reservation.
     pub is_period: bool,
 }
 
 /// What has happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    /// The contender is in this phase. This comes before the inputs for its outputs.
+    /// The contender is in this phase. Give this input before those that result from the contender's outputs.
     Phase(Phase),
     /// The first join is about to be sent. A claim that goes before it costs no round trip.
     Starts,
     /// The contender has sent a join.
     Joined {
-        /// Whether it has not pinged yet.
+        /// Whether this is the first join of the acquire.
         is_first: bool,
-        /// Whether it has a seat.
+        /// Whether the contender has a seat.
         seated: bool,
     },
     /// The contender has sent a ping.
@@ -124,7 +125,7 @@ pub enum Input {
     Alive,
     /// The reply to [`Output::StorePeriod`]: whether the server has stored it.
     PeriodStored(bool),
-    /// All that has arrived is read, and the connection still stands.
+    /// The socket has been read until empty, and the connection is still open. Only this input can lead to [`Output::Granted`].
     CaughtUp(Evidence),
     /// The program wants a period of this length, unless the hold has one.
     BeginPeriod(Time),
@@ -132,21 +133,21 @@ pub enum Input {
     PeriodUnused,
     /// The program wants to know whether its reservation still stands.
     Verify,
-    /// The hold has to go by these shorter times from now on.
+    /// The hold has to use these shorter times from now on.
     Shorten(HoldTimeouts),
     /// The time of a timer has come.
     Timer(Timer),
 }
 
 impl Input {
-    /// Returns the input that goes before the commands for this output of a contender in this phase.
+    /// Returns the input that the hold needs before the commands for a contender's `output` are sent. `phase` is the contender's.
     pub fn before(output: &contender::Output, phase: Phase) -> Option<Self> {
         use contender::Output::{DropSeat, Leave, LeaveLine};
         let leaves = matches!(output, Leave | LeaveLine { .. } | DropSeat { .. });
         (leaves && phase == Phase::Leaving).then_some(Self::Leaves)
     }
 
-    /// Returns the input that follows them.
+    /// Returns the input that the hold needs after the commands for a contender's `output` are sent.
     pub fn after(output: &contender::Output) -> Option<Self> {
         match *output {
             contender::Output::Join { number, seated } => {
@@ -162,9 +163,9 @@ impl Input {
 /// What the connection knows at the end of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Evidence {
-    /// Its [confirmed time](crate::protocol::Confirmation::confirmed).
+    /// The connection's [confirmed time](crate::protocol::Confirmation::confirmed).
     pub confirmed: Time,
-    /// Whether a waiter may have decided to reap it.
+    /// Whether a waiter may have decided to reap the connection.
     pub is_reapable: bool,
     /// Whether the server has recently shown that it is the master.
     pub is_master: bool,
@@ -175,13 +176,13 @@ pub struct Evidence {
 pub enum KeyCheck {
     /// No entry excludes the member.
     Clear,
-    /// A reservation or a period does.
+    /// Another hold's reservation or period excludes the member.
     Taken,
     /// The server cannot tell now: it is loading its data, or moving the keys to another node.
     Unknown,
-    /// The server never tells this user.
+    /// This user has no permission to check the keys.
     Forbidden,
-    /// The server needs the question in another form. It is repeated at once.
+    /// The server needs the key check in another form, with one command for each key. The check is repeated at once.
     Void,
 }
 
@@ -209,7 +210,7 @@ pub enum Verdict {
     TooNew(Time),
     /// The server has done nothing, because the join will not find the lock free.
     Skipped,
-    /// The claim has gone by wrong facts about the server. It is repeated at once, which also undoes it.
+    /// The claim assumed wrong facts about the server, such as an old term. It is repeated at once, which also undoes its effect.
     Void,
     /// The server has answered with an error.
     Refused,
@@ -218,7 +219,7 @@ pub enum Verdict {
 /// The timers of a hold. If two are due, the first of this list comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// The deadline of a hold with a reservation. The health checks of the connection watch that of any other.
+    /// The deadline of a hold with a reservation. For any other hold, the connection's health checks watch the deadline.
     Deadline,
     /// Send the next claim, or the next key check.
     Ask,
@@ -229,9 +230,9 @@ pub enum Timer {
 pub enum End {
     /// The server has confirmed the leave, or nobody waits for that.
     Left,
-    /// The connection does not carry it any more. With a reservation the holder can return on another one.
+    /// The hold has lost its connection. With a reservation the holder can return on another one.
     Disconnected,
-    /// It is over for good. Its reservation stays until it expires.
+    /// The hold is over for good. Its reservation stays until it expires.
     Lost,
 }
 
@@ -250,24 +251,24 @@ pub enum Output {
     AskAlive,
     /// Store a period of this length.
     StorePeriod(Time),
-    /// Take back the time that renewals have given the key of a period.
+    /// Cut the expiry of the key back to the end of its period. Renewals of the reservation may have extended it.
     TrimPeriod,
-    /// Even a new answer was too old to tell whether a waiter reaps the connection. It has to end.
+    /// End the connection. Even a fresh answer of the server came too late to rule out that a waiter is reaping it.
     GiveUpConnection,
 
     /// The grant has to wait, because an entry excludes it.
     Blocked,
     /// The grant has to wait for a holder that has returned, or for the end of a pause.
     Withheld,
-    /// A new master makes no reservation for this time, unless it gets evidence.
+    /// The server is a new master in its pause. It makes no reservation for this time, unless the pause ends early.
     Deferred(Time),
-    /// The hold has this confirmed time.
+    /// The server has confirmed the hold as of this time, from which the deadline counts.
     Confirmed(Time),
     /// The program holds the lock, with this fencing token.
     Granted(Option<u64>),
     /// The holder is back.
     Returned,
-    /// The reservation stood after this time.
+    /// The server still had the reservation at this time or later. This answers [`Input::Verify`].
     Verified(Time),
     /// What has become of the period.
     Period(Storage),
@@ -280,11 +281,12 @@ pub enum Output {
 /// What the server has done with a period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Storage {
-    /// It keeps the period.
+    /// The server has stored the period.
     Stored,
-    /// It has stored the period, but shows none to this user. So only the membership keeps other such clients out.
+    /// The server has stored the period, but this user may not check the keys. So other clients of this user cannot see the
+    /// period, and are kept out only while the holder is a member.
     Invisible,
-    /// It has refused the command.
+    /// The server has refused the command.
     Refused,
 }
 

@@ -11,7 +11,7 @@ use crate::protocol::{Mode, Time};
 const WRITER_GAP: Time = Time::from_millis(22);
 const READER_GAP: Time = Time::from_millis(200);
 
-/// After which part of the time that it has waited for an entry a member checks the keys again, and the longest such time.
+/// The time between two key checks is the time waited so far, divided by `WAIT_PART`, but at most `LONGEST_GAP`.
 const WAIT_PART: u32 = 8;
 const LONGEST_GAP: Time = Time::from_millis(250);
 
@@ -23,7 +23,7 @@ pub(super) struct PendingKeyChecks {
     pub(super) latest: KeyCheck,
     /// When the latest answer has come.
     pub(super) answered_at: Time,
-    /// Whether it has checked the keys since its latest join.
+    /// Whether the member has checked the keys since its latest join.
     pub(super) has_checked: bool,
 }
 
@@ -46,8 +46,8 @@ impl PendingKeyChecks {
     }
 }
 
-/// Returns when a member asks again whose grant has waited for an entry from `since` until the answer at `answered`. A holder
-/// that is away is soon back or gone, but a period can last for days.
+/// Returns the time of the next key check for a grant that has waited from `since` until the latest answer, at `answered`. The
+/// gap grows with the wait: a holder that is away is soon back or gone, but a period can last for days.
 pub(super) fn next_key_check(
     mode: Mode,
     check_interval: Time,

@@ -25,17 +25,17 @@ pub(super) enum Reservation {
     Ready(Time),
     /// The contender has granted the lock, and there is no entry yet.
     Wanted(Turn),
-    /// Another entry excludes it. It waits with key checks, which cost the server a tenth of a claim.
+    /// Another hold's entry is in the way. The member waits with key checks, which cost the server a tenth of a claim.
     Blocked(Turn),
-    /// The server had the entry after this time.
+    /// The entry exists. `confirmed` is when the latest successful claim was sent.
     Kept { confirmed: Time, renewal: Turn },
     /// The entry's removal was sent.
     Removed,
-    /// The entry stays until it expires. So the program has its grace.
+    /// The hold is over. Any entry stays until it expires, which keeps others out during the program's grace.
     Ended,
 }
 
-/// The next claim or key check.
+/// When the next claim or key check is due, or when the one under way was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Turn {
     DueAt(Time),
@@ -99,7 +99,7 @@ impl Reservation {
         }
     }
 
-    /// Handles the answer to a key check. Only a claim decides, so any doubt leads to one.
+    /// Handles the answer to a key check. Only a claim can win the lock, so every answer but `Taken` leads to a claim.
     pub(super) fn keys_checked(&mut self, check: KeyCheck, again_at: Time) {
         if let Self::Blocked(Turn::SentAt(_)) = self {
             *self = match check {
@@ -121,7 +121,7 @@ impl Reservation {
         }
     }
 
-    /// Returns the time of the next question.
+    /// Returns when the next claim or key check is due.
     pub(super) fn due(self) -> Option<Time> {
         match self {
             Self::Wanted(Turn::DueAt(at))
@@ -131,7 +131,7 @@ impl Reservation {
         }
     }
 
-    /// Returns the question that is due, which the caller has to send now.
+    /// Returns the claim or key check that is due, which the caller has to send now.
     pub(super) fn ask(&mut self, now: Time) -> Option<Question> {
         let (turn, question) = match self {
             Self::Wanted(turn) => (turn, Question::Claim(Claim::New)),

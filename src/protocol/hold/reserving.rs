@@ -92,7 +92,7 @@ impl Hold {
         match verdict {
             Verdict::Kept => self.confirm(sent),
             Verdict::Skipped => self.set_reservation(Reservation::Wanted(AT_ONCE)),
-            // The script may have made an entry, so no leave may come between this claim and the next.
+            // The void claim may have made an entry. Repeat it right away, or a leave in between would not remove that entry.
             Verdict::Void => self.ask(now),
             Verdict::TooNew(wait) => {
                 let again = now + wait.min(ASK_IN_PAUSE);
@@ -128,7 +128,7 @@ impl Hold {
         }
     }
 
-    /// Records that the server had the entry after this time.
+    /// Records that the claim sent at `sent` has succeeded, and resumes a grant or a return that waited for that.
     fn confirm(&mut self, sent: Time) {
         let Guard::Reserves(reserving) = &mut self.guard else { return };
         reserving.reservation = Reservation::kept(sent, self.rules.timeouts);

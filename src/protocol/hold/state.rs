@@ -1,7 +1,6 @@
 //! The data of a [`Hold`], and what others may ask of it.
 //!
-//! ```text
-//! waiting --grant--> drawing --token--> granted --report--> held --release--> releasing --> ended
+//! ```text waiting --grant--> drawing --token--> granted --report--> held --release--> releasing --> ended
 //!                     ^   |                |                ^  |                              ^
 //!       entry is gone |   | an entry is    |   entry stands |  +---- deadline, entry lost ----+
 //!                     |   v in the way     |                |
@@ -21,10 +20,10 @@ use crate::protocol::{Mode, Mutant, Mutation, Phase, Time};
 pub struct Hold {
     pub(super) rules: Rules,
     pub(super) state: State,
-    /// That of the contender by which it waits or holds.
+    /// The phase of the contender through which the hold waits or holds.
     pub(super) phase: Phase,
     pub(super) guard: Guard,
-    /// Since when its grant has waited for an entry.
+    /// Since when the hold's grant has waited for an entry.
     pub(super) blocked_since: Option<Time>,
     pub(super) period: Period,
     /// The end of the latest period of any hold by the same contender. `None` if none has had one.
@@ -35,7 +34,7 @@ pub struct Hold {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum State {
-    /// It waits for the contender's grant.
+    /// The hold waits for the contender's grant.
     Waiting {
         /// Whether a token was drawn with the join. It is valid only if the join finds no other member.
         has_drawn: bool,
@@ -44,17 +43,17 @@ pub(super) enum State {
     Drawing,
     /// The contender has granted the lock, but an entry stands in the way.
     Withheld,
-    /// It has the grant, with this token. The program does not know it yet.
+    /// The hold has the grant, with this fencing token. The program has not been told yet.
     Granted(Option<u64>, Proof),
-    /// It has held the lock on another connection, and waits for the server to confirm that it still does.
+    /// The lock was held on another connection. The hold waits for the server to confirm that the reservation still stands.
     Returning,
     /// The program knows that it holds the lock.
     Held,
-    /// It gave up before it held the lock, and is leaving.
+    /// The acquire has given up before its grant, and the member is leaving.
     GivingUp,
-    /// It held the lock, and is leaving.
+    /// The program has released the lock, and the member is leaving.
     Releasing,
-    /// The program knows that it has ended.
+    /// The program knows that the hold has ended.
     Ended,
 }
 
@@ -66,7 +65,7 @@ pub(super) enum Proof {
     Given,
 }
 
-/// How it respects the entries of other holds.
+/// How a hold finds the entries of other holds: by key checks, or by the claims for its own reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Guard {
     ChecksKeys(PendingKeyChecks),
@@ -76,7 +75,7 @@ pub(super) enum Guard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Reserving {
     pub(super) reservation: Reservation,
-    /// A verification that waits for a renewal that is sent after this time.
+    /// When the program asked for a verification. Only a renewal that is sent after this time answers it.
     pub(super) verifying: Option<Time>,
     /// Whether the fencing token may be from before the return of an earlier holder.
     pub(super) has_early_token: bool,
@@ -84,11 +83,11 @@ pub(super) struct Reserving {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Period {
-    /// This connection has sent none for the hold.
+    /// This connection has not sent a period for the hold.
     Unsent,
-    /// The server may have one.
+    /// This connection has sent the period, so the server may have it.
     Sent,
-    /// It may have one from an earlier connection.
+    /// The holder has returned, and the server may have a period from its earlier connection.
     Inherited,
     Refused,
 }
@@ -120,7 +119,7 @@ impl Hold {
         }
     }
 
-    /// Makes it that of a holder that returns. Its reservation was last confirmed at this time.
+    /// Turns a new hold into that of a holder that returns on a new connection. Its reservation was last confirmed at this time.
     #[must_use]
     pub fn returning(self, confirmed: Time) -> Self {
         let guard = Guard::reserving(Reservation::Kept { confirmed, renewal: AT_ONCE });
@@ -151,7 +150,7 @@ impl Hold {
             (Timer::Ask, Guard::ChecksKeys(key_checks)) => {
                 let is_blocked =
                     self.phase == Phase::Held && key_checks.result() == Some(KeyCheck::Taken);
-                // An answer from before the grant is asked for again at once.
+                // Without `blocked_since` the answer is from before the grant, and may be out of date. So check again at once.
                 let at = |since| self.next_key_check(since, key_checks.answered_at);
                 is_blocked.then(|| self.blocked_since.map_or(Time::ZERO, at))
             }
@@ -187,13 +186,13 @@ impl Hold {
         self.phase == Phase::Held && !counts && !self.mutation.is(Mutant::GrantUnreserved)
     }
 
-    /// Tells whether it knows that its grant has to wait.
+    /// Tells whether the grant is known to be held back, and does not merely wait for a reply of the server.
     pub fn is_blocked(&self) -> bool {
         self.state == State::Withheld
     }
 
-    /// Tells whether its claim for a new entry has no verdict yet. The server may be in a pause, in which a member that
-    /// comes first does not hold the lock.
+    /// Tells whether the hold still waits for the server to accept or block its claim for a new entry. Until then the acquire
+    /// must not report that others come first: the server may be in a pause, in which the member ahead does not hold either.
     pub fn awaits_verdict(&self) -> bool {
         matches!(self.reservation(), Some(Reservation::Early(_) | Reservation::Wanted(_)))
             && !self.mutation.is(Mutant::RefuseUndecided)
@@ -204,47 +203,47 @@ impl Hold {
         self.state == State::Held
     }
 
-    /// Tells whether it has held the lock on another connection, and waits for the server.
+    /// Tells whether the holder has returned on a new connection, and waits for the server to confirm its reservation.
     pub fn is_returning(&self) -> bool {
         self.state == State::Returning
     }
 
-    /// Tells whether it has held the lock, and is leaving.
+    /// Tells whether the program has released the lock, and the member is leaving.
     pub fn is_releasing(&self) -> bool {
         self.state == State::Releasing
     }
 
-    /// Tells whether the program knows that it has ended.
+    /// Tells whether the program knows that the hold has ended.
     pub fn has_ended(&self) -> bool {
         self.state == State::Ended
     }
 
-    /// Tells whether it needs the token that is being drawn.
+    /// Tells whether the hold needs the fencing token that is being drawn.
     pub fn awaits_token(&self) -> bool {
         matches!(self.state, State::Waiting { has_drawn: true } | State::Drawing)
     }
 
-    /// Tells whether the server may have its reservation.
+    /// Tells whether the server may have the hold's reservation.
     pub fn may_have_entry(&self) -> bool {
         self.reservation().is_some_and(Reservation::may_exist)
     }
 
-    /// Tells whether the member must send neither a pong nor a `left` with its id, because it leaves an entry behind. Others
-    /// have to miss it, and so to ping and to check the keys again.
+    /// Tells whether the member must send neither a pong nor a `left` with its id, because it leaves an entry behind. The waiters
+    /// then count one member too few, ping again and repeat their key checks. Otherwise they would overlook the entry.
     pub fn is_silent(&self, now: Time) -> bool {
         let leaves_reservation = self.rules.reserves && self.has_ended();
         let leaves_period = self.phase != Phase::Held && Some(now) < self.period_ends;
         (leaves_reservation || leaves_period) && !self.mutation.is(Mutant::LeaveAloud)
     }
 
-    /// Tells whether this other hold can have the contender's grant too, without a key check of its own.
+    /// Tells whether `other` can share the contender's grant without a key check of its own.
     pub fn vouches_for(&self, other: &Self) -> bool {
         !matches!(self.guard, Guard::ChecksKeys(PendingKeyChecks { latest: KeyCheck::Unknown, .. }))
             || other.accepts(KeyCheck::Unknown)
     }
 
-    /// Tells whether this other hold can follow without a join. It would not see a period that has begun since the last key check.
-    /// And its own period would name the same member, so a late removal of the earlier one could hit it.
+    /// Tells whether `other` can take over the lock without a new join. After a period it cannot: its last key check has not seen
+    /// that period. And its own period would name the same member, so a late removal of the earlier period could delete it.
     pub fn can_pass_to(&self, other: &Self) -> bool {
         self.vouches_for(other)
             && (self.period_ends.is_none() || self.mutation.is(Mutant::PassInPeriod))
