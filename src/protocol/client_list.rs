@@ -3,7 +3,7 @@
 use super::contender::{KnownBy, Suspect};
 use super::names::{LINK_PREFIX, Names};
 
-/// The members of all locks in one reply. It is sorted by name, because the waiters of many locks search the same list.
+/// The members of all locks in one reply to `CLIENT LIST`. They are sorted by name, so that each lock finds its own quickly.
 #[derive(Debug, Default)]
 pub struct ClientList(Vec<Connection>);
 
@@ -24,9 +24,9 @@ pub struct Account {
 /// A connection whose name says that it is a member of a lock, or a shared connection, which may be one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its id and what its name says.
+    /// The server's id of the connection, and what the connection's name says.
     pub suspect: Suspect,
-    /// Its user and database.
+    /// The user and the database of the connection.
     pub account: Account,
 }
 
@@ -43,7 +43,7 @@ impl ClientList {
         let stem = names.legacy_client_name().unwrap_or(names.client_prefix());
         let named = self.with_prefix(stem).filter_map(|one| one.listed(names));
         let shared = self.with_prefix(LINK_PREFIX).filter_map(|one| one.listed(names));
-        // A lock's name can begin like that of a shared connection. Each connection must come only once.
+        // A lock's name can begin like that of a shared connection, so both searches may find the same connection.
         let is_shared = |one: &Listed| one.suspect.is_shared();
         named.filter(|one| !is_shared(one)).chain(shared.filter(is_shared)).collect()
     }
@@ -64,7 +64,7 @@ impl Connection {
     fn read(line: &str) -> Option<Self> {
         let field = |key| field_of(line, key);
         let name = field("name").filter(|name| Names::may_be_member(name))?;
-        // A list by id also has connections without subscriptions.
+        // A reply to `CLIENT LIST ID` can include connections without subscriptions, which are not members.
         if !is_subscribed(line) {
             return None;
         }
@@ -88,15 +88,15 @@ fn known_by(names: &Names, name: &str) -> Option<KnownBy> {
     }
 }
 
-/// Any connection in a reply.
+/// One line of a reply to `CLIENT LIST`: a connection of any program.
 pub struct Line<'a> {
     /// The server's id of the connection.
     pub client: u64,
-    /// Its address, as the server shows it.
+    /// The connection's address, as the server shows it.
     pub address: &'a str,
-    /// Its name, which is empty if it has none.
+    /// The connection's name, which is empty if it has none.
     pub name: &'a str,
-    /// Whether it is subscribed to channels. The reply does not say to which.
+    /// Whether the connection is subscribed to channels. The reply does not say to which.
     pub is_subscribed: bool,
 }
 

@@ -9,11 +9,11 @@ use std::collections::VecDeque;
 use super::Time;
 use super::mutant::{Mutant, Mutation};
 
-/// This bit marks the messages of verifications. Health checks do not have it.
+/// This bit is set in the number of a verification, to tell its message from that of a health check.
 pub(super) const VERIFIES: u32 = 1 << 31;
 
-/// The confirmed time of one connection. Feed it in the order of the stream, and call
-/// [`judge`](Self::judge) after each read.
+/// The latest time at which one connection certainly worked. Report answers and pongs in the order in which they are read, and
+/// call [`judge`](Self::judge) after each read.
 #[derive(Debug, Default)]
 pub struct Confirmation {
     /// When the latest answered command was sent.
@@ -21,7 +21,7 @@ pub struct Confirmation {
     /// The pongs that the server has not executed yet, the oldest first.
     pongs: VecDeque<OwedPong>,
     next_pong: u64,
-    /// The earliest due time of the pongs that were executed since the last judgement.
+    /// The earliest `due` of the pongs whose replies were read since the last call of `judge`.
     unjudged: Option<Time>,
     /// The health checks that have not come back: the number of each, and when it was sent.
     checks: VecDeque<(u32, Time)>,
@@ -36,7 +36,7 @@ struct OwedPong {
     number: u64,
     /// The ping was published after this time.
     asked_after: Time,
-    /// From this time on, its sender may reap the connection.
+    /// From this time on, the sender of the ping may reap the connection.
     due: Time,
 }
 
@@ -55,12 +55,12 @@ impl Confirmation {
         self.is_reapable && !self.mutation.is(Mutant::KeepReapableConnection)
     }
 
-    /// Tells whether the server has refused a pong, which is one reason for that.
+    /// Tells whether the server has refused a pong. That is one of the reasons for [`is_reapable`](Self::is_reapable).
     pub fn has_dropped_pong(&self) -> bool {
         self.has_dropped_pong
     }
 
-    /// Treats the connection as reapable, because even a new answer was too old to tell.
+    /// Treats the connection as reapable. Call this if even a fresh answer of the server came too late to rule that out.
     pub fn give_up(&mut self) {
         self.is_reapable = true;
     }
@@ -75,7 +75,7 @@ impl Confirmation {
         self.checks.front().map(|(_, sent)| *sent)
     }
 
-    /// Records an answer that has come `now`, behind all earlier messages, to a command from `sent`.
+    /// Records the server's answer to a command that was sent at `sent`. All earlier messages must have been read by `now`.
     pub fn answered(&mut self, sent: Time, now: Time) {
         let at = if self.mutation.is(Mutant::ConfirmAtArrival) { now } else { sent };
         self.answered = self.answered.max(at);
@@ -86,15 +86,15 @@ impl Confirmation {
         self.next_pong
     }
 
-    /// Records that a member that announces `reap_after` answers the ping that has just been read.
+    /// Records the pong to the ping that has just been read. `reap_after` is the silence that the answering member announces.
     pub fn pong_sent(&mut self, reap_after: Time) {
         let (number, asked_after) = (self.next_pong, self.answered);
         self.pongs.push_back(OwedPong { number, asked_after, due: asked_after + reap_after });
         self.next_pong += 1;
     }
 
-    /// Records the reply to a pong, which may have passed those of other locks.
-    /// If the server has dropped it, the ping stays unanswered.
+    /// Records the server's reply to a pong. Replies may come out of order, because a pong can overtake those of other locks. If
+    /// the server has dropped the pong, the ping stays unanswered.
     pub fn pong_ended(&mut self, number: u64, is_dropped: bool, now: Time) {
         let at = self.pongs.binary_search_by_key(&number, |pong| pong.number);
         let Some(pong) = at.ok().and_then(|at| self.pongs.remove(at)) else { return };
@@ -103,8 +103,8 @@ impl Confirmation {
         self.unjudged = Some(self.unjudged.map_or(pong.due, |due| due.min(pong.due)));
     }
 
-    /// Looks for pongs that are too late. `now` has to be from after the read, because the process
-    /// may have stood still in the middle of it.
+    /// Marks the connection as reapable if a pong is too late. `now` has to be from after the read, because the process may have
+    /// stood still in the middle of it.
     pub fn judge(&mut self, now: Time) {
         let mut due = self.pongs.iter().map(|pong| pong.due).chain(self.unjudged.take());
         self.is_reapable |= due.any(|due| due <= now);
@@ -120,7 +120,7 @@ impl Confirmation {
     /// Records a message with this number. Returns `false` if it is not that of a health check.
     pub fn check_returned(&mut self, number: u32, now: Time) -> bool {
         if let Some(&(_, sent)) = self.checks.iter().find(|(own, _)| *own == number) {
-            // Earlier ones will not come any more.
+            // Messages keep their order, so earlier health checks will not come back any more.
             self.checks.retain(|(_, at)| *at > sent);
             self.answered(sent, now);
         }
@@ -151,7 +151,7 @@ mod tests {
         Time::from_secs(seconds)
     }
 
-    /// A ping has come behind the answer to a command from second 1.
+    /// Returns a connection that got the answer to a command from second 1, and then a ping.
     fn pinged() -> Confirmation {
         let mut confirmation = Confirmation::default();
         confirmation.answered(at(1), at(2));

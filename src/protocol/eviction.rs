@@ -5,9 +5,9 @@ use super::id::HolderId;
 use super::name::Name;
 use super::names::Names;
 
-/// The request, on the presence channel of the holder.
+/// The message that asks a holder to give up its lock. It is published on the holder's presence channel.
 pub const REQUEST: &str = r#"{"message":"evict"}"#;
-/// The holder's message that its program was told, on the [`receipt_channel`].
+/// The message by which a holder confirms that its program was told of the loss. It is published on the [`receipt_channel`].
 pub const RECEIPT: &str = r#"{"message":"evicted"}"#;
 
 /// Returns the name of the witness for the connection with this id. No member has such a name.
@@ -15,8 +15,8 @@ pub fn witness_name(names: &Names, connection: u128) -> String {
     format!("{}~witness", names.client_name(HolderId(connection)))
 }
 
-/// Returns the channel for the receipt of the connection with this id. No ping has its token, which begins with a time
-/// in the far future.
+/// Returns the channel on which the connection with this id publishes its [`RECEIPT`]. The token is the inverted id. Read as a
+/// time, that is far in the future, so no ping has the same response channel.
 pub fn receipt_channel(names: &Names, connection: u128) -> Name<'_> {
     names.token_channel(!connection)
 }

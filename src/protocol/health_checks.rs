@@ -6,7 +6,7 @@ use super::hold::Deadline;
 use super::mutant::Mutant;
 use super::timeouts::{HoldTimeouts, drift_in};
 
-/// The most that a member of a connection has to lose.
+/// The most that any member on a connection would lose if the connection failed. That decides whether it sends health checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stake {
     /// No member waits on a lock channel, or holds.
@@ -33,10 +33,10 @@ pub enum Due {
 pub struct HealthChecks {
     timeouts: HoldTimeouts,
     stake: Stake,
-    /// In 1/65,536 of the interval. Connections with the same phase check together, and share a wake-up.
+    /// When in each interval the check is sent, in 1/65,536 of it. Connections with the same phase share a wake-up.
     phase: u16,
     next_check: Option<Time>,
-    /// Until when a process that has stood still past its deadline waits for a check.
+    /// The loss is put off until this time, so that a process that was stopped past its deadline can try one more check.
     reprieve: Time,
 }
 
@@ -51,7 +51,7 @@ impl HealthChecks {
         self.timeouts
     }
 
-    /// Sets the timeouts of a new member. Members that wait or hold must have the same.
+    /// Sets the timeouts when a member is added. All members that wait or hold on the connection must have the same timeouts.
     pub fn set_timeouts(&mut self, timeouts: HoldTimeouts) {
         self.timeouts = timeouts;
     }
@@ -76,13 +76,13 @@ impl HealthChecks {
         Some(last + (every - Time::from_nanos(past)).max(every / 2))
     }
 
-    /// Tells whether the deadline alone decides how long the server may take.
+    /// Tells whether a lock with a session timeout is held. Then only its deadline limits how long the server may take to reply.
     pub fn guards_hold(&self) -> bool {
         self.stake == Stake::Hold && self.timeouts.is_session()
     }
 
-    /// Returns how long the connection has to stay open after its locks are given up. Its end would
-    /// reach the server if the network fails only in the other direction, and cut the grace short.
+    /// Returns how long the socket has to stay open after the locks are lost. If the network fails only towards this client, the
+    /// server would see the socket close, and would free the locks before the grace is over.
     pub fn linger(&self, confirmation: &Confirmation) -> Option<Time> {
         let HoldTimeouts::Session { grace, .. } = self.timeouts else { return None };
         let lingers = self.guards_hold() && !confirmation.mutation().is(Mutant::CloseAtLoss);
@@ -124,8 +124,8 @@ impl HealthChecks {
         Some(Due::Check)
     }
 
-    /// A process that has stood still could not check. If no ping has come, nobody is reaping it,
-    /// and one check can show that. The wait must not use up what is left of the grace.
+    /// Returns until when the loss is put off because the process was stopped and could send no check. If no ping has come,
+    /// nobody is reaping the connection, and one check can show that. The wait must not use up the rest of the grace.
     fn reprieve_from(&self, now: Time, confirmation: &Confirmation) -> Option<Time> {
         let HoldTimeouts::Session { timeout, .. } = self.timeouts else { return None };
         let stood_still = self.next_check.is_some_and(|due| due + timeout / 4 <= now);

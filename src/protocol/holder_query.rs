@@ -3,14 +3,14 @@
 
 use super::id::HolderId;
 
-/// The bits of a token above the sample. No other ping has them, because its token begins with the time.
+/// The highest 56 bits of a query's token. No other ping has this value there, because its token begins with the time.
 const MARK: u128 = 1 << 7;
 /// Of many readers, at least this many are expected to answer.
 const SAMPLE: u64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HolderQuery {
-    /// One reader in two to this power answers.
+    /// Of 2^`sample_bits` readers that hold, about one answers.
     sample_bits: u8,
     random: u64,
 }

@@ -9,16 +9,16 @@ use super::name::{Name, hex};
 
 /// The id of a member, for one attempt to get the lock: 128 bits, 32 lower-case hex digits on the wire.
 ///
-/// It begins like a UUIDv7. So the order of the ids is the order of arrival. The second half has
-/// the [announced time](super::announced_in) and random bits.
+/// The id begins with the time, like a UUIDv7, so ids sort by arrival. The second half has the [announced
+/// time](super::announced_in) and random bits.
 // With the alignment of 16 bytes that a u128 has, the states of a member would have 50 bytes more of padding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(Rust, packed(8))]
 pub struct HolderId(pub u128);
 
 impl HolderId {
-    /// The id in the `left` of a member that must stay in the others' rosters. No member has it, and it is ahead of all. So
-    /// the event only makes waiters count or ping sooner, also those of earlier releases.
+    /// The id that a member puts in its `left` event if it has to stay in the others' rosters. No member has this id, and it
+    /// sorts before all others. So the event only makes waiters count or ping sooner, also those of earlier releases.
     ///
     /// cbindgen:ignore
     pub const NOBODY: Self = Self(0);
@@ -98,13 +98,12 @@ impl fmt::Display for SharedConnectionId {
 pub struct Ticket(pub u64);
 
 impl Ticket {
-    /// Returns what stands for this ticket's block of 16^`level` tickets in the name of a channel.
+    /// Returns the number that names the channel of this ticket's block. A block has 16^`level` consecutive tickets.
     pub fn block(self, level: u64) -> Self {
         Self(level << 56 | self.0 >> (4 * level))
     }
 
-    /// All tickets are below this limit, because scripts on the server count in floating-point
-    /// numbers.
+    /// All tickets are below this limit, because scripts on the server count in floating-point numbers.
     pub(crate) const LIMIT: u64 = 1 << 52;
 
     /// Returns the ticket after this one.

@@ -3,15 +3,15 @@
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// The average time between two lists. Two may follow each other: on a server that cannot list by id, a short attempt
-/// needs both to get past a dead host.
+/// The average time between two full lists. Two lists in quick succession are allowed: on a server that cannot list by id, a
+/// short attempt needs both to reap the members of a dead host.
 const SPACING: Duration = Duration::from_secs(1);
-/// A slow list puts the next one off by the time that it took, up to this.
+/// The time that a list took is added to the wait for the next list, up to this limit.
 const MOST_DELAY: Duration = Duration::from_secs(4);
 
-/// The limit, by a clock whose points in time have the type `T`.
+/// Limits the rate of full lists. `T` is the type of a point in time.
 pub(crate) struct ListLimit<T> {
-    /// The time up to which the lists so far have used the client's share.
+    /// Each list moves this time ahead by `SPACING`. No list is allowed while it is more than `SPACING` in the future.
     spent_until: Option<T>,
 }
 

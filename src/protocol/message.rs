@@ -27,8 +27,7 @@ pub enum State {
     Waiting,
     /// The member holds the lock.
     Held,
-    /// The member has sent its `UNSUBSCRIBE`. It still answers, because a probe may have counted
-    /// it.
+    /// The member has sent its `UNSUBSCRIBE`. It still answers, because a probe may have counted it.
     Leaving,
 }
 
@@ -41,7 +40,8 @@ pub struct Ping {
     pub asker: Asker,
     /// The members that have to answer.
     pub audience: Audience,
-    /// Whether others must not count on its sender: a reader without the time to finish its reap scan, or a visitor from the line.
+    /// Whether the sender will leave soon, so that others must not rely on it. That is true of a reader that has too little time
+    /// to finish its reap scan, and of a visitor from the line.
     pub is_brief: bool,
 }
 
@@ -145,30 +145,30 @@ pub enum Event {
     Turn,
 }
 
-/// The one step of the line: if a seat is free, the server sends [`Come`] to the first waiter.
+/// A request that the server runs in one step: if a seat is free, it sends [`Come`] to the first waiter in the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
     /// Nobody is called if so many seats are taken.
     pub seats: u32,
-    /// The most waiters to call. None behind the caller's own place is called. With 0 the first
-    /// one is only found.
+    /// The most waiters to call. None after the caller's own ticket is called. With 0 the reply only names the first waiter.
     pub count: u32,
     /// What the caller has just done.
     pub cause: Cause,
-    /// The message.
+    /// The message that the called waiters get.
     pub come: Come,
 }
 
 /// What a caller has just done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// It has entered the line. Nobody is called if more than [`Cause::NEW_LINE`] waiters are there:
-    /// the first ones have called. Otherwise each waiter that enters before the others would be called.
+    /// The caller has entered the line. Nobody is called if more than [`Cause::NEW_LINE`] waiters are there, because the earlier
+    /// ones have already sent calls.
     Entered,
-    /// It has given up in the line. Nobody is called if the ticket just before its own is there.
+    /// The caller has given up in the line. If the waiter with the previous ticket is still there, no call was meant for the
+    /// caller, and nobody is called.
     GaveUp,
-    /// It has come from the line. If no seat is free, the first waiter is told `after`: the member that
-    /// frees one may not have heard of the caller by then.
+    /// The caller has moved from the line to a seat. If no seat is free, the first waiter is sent [`Come::after`] in advance: the
+    /// member that frees the next seat may not know the caller's id by then.
     Joined,
     /// Anything else.
     Other,
@@ -183,7 +183,7 @@ impl Cause {
 /// The message that calls a waiter from the line to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Come {
-    /// The highest id that the caller knows of writers. The called waiter takes its place after it.
+    /// The highest id among the writers that the caller knows. The called waiter joins with a higher id, to keep the order.
     pub after: HolderId,
     /// The waiters that this call leaves out. The calls of the called waiter leave them out, too.
     pub passed: Option<Passed>,
@@ -191,21 +191,21 @@ pub struct Come {
 
 /// cbindgen:ignore
 impl Come {
-    /// What a waiter knows that comes without a call.
+    /// The value for a waiter that joins without a call: it has no id to follow, and no waiters to leave out.
     pub const UNCALLED: Self = Self { after: HolderId(0), passed: None };
 }
 
 /// Waiters at the head of the line that were called and have not come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Passed {
-    /// The lowest ticket in the line. If that is another one, no waiter is left out.
+    /// The lowest ticket in the line when the waiters were passed over. If that has changed, none is left out.
     pub head: Ticket,
     /// The first ticket that is not left out.
     pub until: Ticket,
 }
 
-/// Where a counter of tickets stands. The line is told if it has tickets of another counter: of one
-/// that was lost, or of one in another database.
+/// The state of the counter of tickets. It is published to the line if some waiters have tickets from another counter, which was
+/// lost or is in another database. Such waiters might never be called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Counter {
     /// The latest ticket.
@@ -223,7 +223,7 @@ pub struct Front {
     pub seated: u32,
     /// The members of the lock channel.
     pub members: u32,
-    /// The waiters that it has called.
+    /// The waiters that were called.
     pub called: Option<Called>,
 }
 
@@ -243,7 +243,7 @@ pub struct Called {
 pub enum Count {
     /// The subscribers of the lock channel at the moment of the ping.
     Exact(u64),
-    /// The results of two commands, one after the other. They may differ.
+    /// The results of two separate commands. They differ if there are pattern subscribers, or a member came or left in between.
     Beside {
         /// The result of `PUBLISH`. It includes pattern subscribers.
         receivers: u64,

@@ -17,8 +17,7 @@ pub enum Mutant {
     NeverRecheck,
     /// Uses the late acknowledgement of an earlier ping for the latest one.
     TakeOldCount,
-    /// Expects as many answers as `PUBSUB NUMSUB` counts, and not as many as clients received the
-    /// ping.
+    /// Expects as many answers as `PUBSUB NUMSUB` counts, and not as many as clients received the ping.
     ExpectMembers,
     /// Does not answer pings after sending the `UNSUBSCRIBE`.
     LeaveInSilence,
@@ -50,9 +49,9 @@ pub enum Mutant {
     IgnoreCounter,
     /// Takes another ticket without a call, although one to the former ticket may be on its way.
     MoveUnseen,
-    /// Reports a grant without looking for reservations at the join.
+    /// Reports a grant without a key check at the join.
     NoLookAtJoin,
-    /// Does not look for reservations behind a ping.
+    /// Makes no key check after a ping.
     NoLookAtPing,
     /// Reports a grant before the server has made the reservation.
     GrantUnreserved,
@@ -64,9 +63,9 @@ pub enum Mutant {
     AnyAnswerRenews,
     /// Counts the session timeout from the arrival of the answer to a renewal.
     RenewAtArrival,
-    /// Says with its id that it has left, although it keeps its reservation or its period.
+    /// Publishes `left` with its own id, although its reservation or its period stays on the server.
     LeaveAloud,
-    /// Passes the lock to the next hold of its connection, although a period has begun since the last look.
+    /// Passes the lock to the next hold of its connection, although a period has begun since the last key check.
     PassInPeriod,
     /// Takes a server that cannot show its keys for one without a period.
     UnknownIsFree,
@@ -80,17 +79,17 @@ pub enum Mutant {
     NeverReplace,
     /// Keeps a grant that waits for a reservation, although its holder has returned.
     IgnoreReturn,
-    /// Takes the result of a claim, whatever term the script has gone by.
+    /// Accepts the result of a claim even if the script assumed the wrong term (one server's time as the master).
     TermUnchecked,
-    /// Takes a server at a plain address for the master since its start.
+    /// Assumes that a server at a plain URL has been the master since it started.
     UptimeIsAge,
-    /// Takes a node of a cluster for a master since its start, although it has stood for election.
+    /// Assumes that a node of a cluster has been a master since it started, although it has stood for election.
     ElectionForgotten,
-    /// Takes a master that the sentinels name again for the same one as before.
+    /// Assumes that a server has been the master without a break when the sentinels choose it a second time.
     TermWithoutEpoch,
-    /// Goes by the time for which the sentinels have named a master, although it has restarted.
+    /// Trusts the sentinels about how long a server has been the master, although the server has restarted since.
     RestartKeepsAge,
-    /// Goes by the sentinel that has named the master for the longest time.
+    /// Takes the master's age from the one sentinel that has named it longest, and not from a majority.
     OldestVoteCounts,
     /// Lets one sentinel speak for the majority.
     OneSentinelVouches,
@@ -100,19 +99,19 @@ pub enum Mutant {
     ThreeSentinelsAreAll,
     /// Lets the answers of sentinels count for ever.
     VotesNeverAge,
-    /// Grants after a pause by answers that the sentinels gave before its end.
+    /// Grants after a pause, relying on answers that the sentinels gave before the pause ended.
     VotesFromPauseCount,
-    /// Leaves out of `max_pause` how long the votes for an old master last.
+    /// Ignores, in `max_pause`, how long the sentinels' votes for the old master stay valid.
     MaxPauseWithoutVotes,
     /// With `max_pause`, believes one sentinel if the URL names too few.
     MaxPauseByOneSentinel,
-    /// Lets a new master pause for the own time, although another member has a longer one.
+    /// Lets a new master pause only for this member's reservation time, although another member has a longer one.
     OwnTimeOnly,
-    /// Lets a new master pause for the time of a member that has no reservation.
+    /// Extends a new master's pause to the time that a member announces, although that member has no reservation.
     VisitorsCount,
-    /// Takes the first claim at a server for the age of every address that leads there.
+    /// Keeps one age of the master for all addresses, although one of them may have led to another server until recently.
     OneClockForAll,
-    /// Takes a node of a cluster that has taken over for one that has loaded a file.
+    /// Mistakes a node of a cluster that has replaced its master for one that has only loaded a data file.
     TakeoverForgotten,
     /// Takes all servers without a replication id for the same one.
     RunIdIgnored,
@@ -120,13 +119,13 @@ pub enum Mutant {
     PromotionIgnored,
     /// Tells an acquire that others come first, although the server has yet to say whether it pauses.
     RefuseUndecided,
-    /// Keeps the session of a hold, although the setting that it follows was lowered.
+    /// Keeps the session timeout of a hold, although the failover timeout from which it is derived was lowered.
     KeepLongSession,
     /// Frees the lock as soon as its hold has reached `hold_at_most`.
     ExpireWithoutGrace,
     /// Ends the pause of a lock at the release of a reader that has returned.
     ReaderEndsPause,
-    /// Lets another connection remove the entry of a writer that has ended the pause, at whichever master.
+    /// Lets another connection remove a writer's entry at the old master too, after that writer has ended the new master's pause.
     RemoveAtOldMaster,
     /// Reports no loss at the deadline.
     NoDeadline,
@@ -140,7 +139,7 @@ pub enum Mutant {
     CloseAtLoss,
     /// Gives up the lock after the process stood still, although nobody has asked.
     NoReprieve,
-    /// Reaps after the own time, whatever the member announces.
+    /// Reaps after the waiter's own `unavailable`, whatever the member announces.
     IgnoreAnnouncement,
     /// Reaps after the announced time, as if all clocks had the same speed.
     IgnoreDrift,
@@ -148,7 +147,7 @@ pub enum Mutant {
     ReapAbsent,
     /// Leaves no note about a silent member for later waiters.
     NeverNote,
-    /// Refuses a try at a crowded lock because the lock channel has a subscriber.
+    /// Fails a try at a crowded lock as soon as the lock channel has a subscriber, without asking whether that one holds.
     RefuseByCount,
     /// Does not remove the note about itself.
     KeepNote,
@@ -162,7 +161,7 @@ pub enum Mutant {
     WasteSeats,
     /// Never visits the lock channel from the line.
     NeverVisit,
-    /// Leaves with its acquire, although the next acquires of its shared connection have too little time for a scan.
+    /// Ends a reap scan with its acquire, although the next acquires on the shared connection have too little time for their own.
     LeaveScanUnfinished,
     /// Leaves the scan to readers that hold the lock.
     RelyOnHolders,
@@ -184,7 +183,7 @@ pub enum Mutant {
     NoPriorities,
     /// Lets a pong pass the earlier commands of its own lock.
     OvertakeOwnCommands,
-    /// With RESP2, gives the steps of each lock round trips of their own.
+    /// With RESP2, spends separate round trips on each lock, and does not send the commands of several locks together.
     NoWaves,
     /// With RESP2, leaves the line before the next waiter knows whom it follows.
     SuccessorUntold,
@@ -196,7 +195,7 @@ pub enum Mutant {
     DoubtAllNodes,
     /// Follows a redirect to a master that the map of the slots lacks.
     RedirectKeepsMap,
-    /// Counts only the votes that spell the master as the followed sentinel does.
+    /// Counts a sentinel's vote only if it writes the master's address exactly as the sentinel that the client follows.
     VotesBySpelling,
     /// Lets a sentinel confirm its master only if DNS answers.
     ConfirmOnlyByDns,

@@ -36,7 +36,8 @@ impl<'a> Name<'a> {
     }
 }
 
-/// An id as 32 lower-case hex digits. The loop becomes a few vector instructions, but only if the bytes come from memory.
+/// Returns an id as 32 lower-case hex digits. `black_box` makes the bytes come from memory, which the compiler needs to turn the
+/// loop into a few vector instructions.
 pub(super) fn hex(id: u128) -> [u8; 32] {
     let (bytes, mut digits) = (std::hint::black_box(id.to_be_bytes()), [0; 32]);
     for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {

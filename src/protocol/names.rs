@@ -16,8 +16,7 @@ pub const MAX_NAME_BYTES: usize = 1024;
 
 const EVENTS_SUFFIX: &str = "-lock-events";
 
-/// The suffix of the events channel if the name begins with an added hash tag. It has the same
-/// length.
+/// The suffix of the events channel if the name begins with an added hash tag. It has the same length.
 const TAGGED_EVENTS_SUFFIX: &str = "~lock-events";
 
 /// The part after the separator in both suffixes.
@@ -25,7 +24,7 @@ const EVENTS: &str = "lock-events";
 
 /// The part after the separator in the key that counts the tickets.
 const TICKETS: &str = "lock-line";
-/// The same for the key that limits the turns of foreign members.
+/// The part after the separator in the key that limits the turns of foreign members.
 const TURN: &str = "lock-turn";
 
 pub(super) const LINK_PREFIX: &str = "portalock-";
@@ -37,7 +36,8 @@ const READERS_TOKEN: u128 = 2;
 const WRITERS_TOKEN: u128 = 3;
 const TURN_TOKEN: u128 = 4;
 const TICKET_TOKENS: u128 = 1 << 64;
-/// No block of tickets has this level, and no release accepts such a channel as the name of a lock.
+/// The token of a ticket block of level 5, which does not exist. So no waiter uses it, and no release accepts its channel as the
+/// name of a lock.
 const WAITING_READERS_TOKEN: u128 = TICKET_TOKENS | 5 << 56;
 
 /// The reason why a string cannot be the name of a lock.
@@ -76,9 +76,8 @@ impl std::error::Error for NameError {}
 /// The name of a lock channel, and all names that are derived from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names {
-    /// The name of the events channel. It contains the name of the lock channel, and mostly begins
-    /// with it. The names of the members' connections mostly begin in the same way. One string for
-    /// all of them saves memory, because a client may have many locks.
+    /// The name of the events channel. The name of the lock channel is a part of this string, and so, for most locks, is the
+    /// prefix of the members' connection names. One string for all saves memory, because a client may have many locks.
     events: Box<str>,
     channel_at: u16,
     channel_len: u16,
@@ -113,8 +112,7 @@ impl Names {
     /// * If the name has a closing brace, the tag is a number in the same slot, in front of the
     ///   name.
     ///
-    /// After an added tag the separator is `~`. So these names differ from those of a lock whose
-    /// own name begins with that tag.
+    /// After an added tag the separator is `~`. So these names differ from those of a lock whose own name begins with that tag.
     pub fn in_one_slot(channel: &str) -> Result<Self, NameError> {
         check(channel)?;
         if channel.ends_with(TAGGED_EVENTS_SUFFIX) {
@@ -140,8 +138,7 @@ impl Names {
         })
     }
 
-    /// Returns the cluster slot of all the names. It is `None` if the names were not made for a
-    /// cluster.
+    /// Returns the cluster slot of all the names. It is `None` if the names were not made for a cluster.
     pub fn slot(&self) -> Option<u16> {
         self.slot
     }
@@ -185,18 +182,19 @@ impl Names {
         Self { size: other.size.clone(), ..self }
     }
 
-    /// Returns the lock that all holders of its semaphore read, if they have reservations. A member of one part has to know
-    /// the times of all.
+    /// If this lock is a part of a semaphore with reservations, returns the lock that all holders of the semaphore hold as
+    /// readers. That lock lets a member of one part learn the reservation times of the members of all parts.
     pub fn size(&self) -> Option<&Self> {
         self.size.as_deref()
     }
 
-    /// Tells whether it is that lock itself.
+    /// Tells whether this lock is the one that [`size`](Self::size) returns.
     pub fn is_size(&self) -> bool {
         self.size().is_some_and(|size| size.events == self.events)
     }
 
-    /// Returns a key without an expiry, which the ACL pattern for the fencing counter allows.
+    /// Returns a key in the lock's slot that never has an expiry, so that `PERSIST` can test the master with it and change
+    /// nothing. The ACL pattern for the fencing counter also allows this key.
     pub fn lasting_key(&self) -> String {
         let stem = self.stem();
         match self.has_expiring_counter {
@@ -239,14 +237,13 @@ impl Names {
         format!("{stem}{{{id:032x}}}{}{TICKETS}", &stem[stem.len() - 1..])
     }
 
-    /// Returns the channel of the line. All waiters in the line subscribe to it, so that observers
-    /// and members can count them.
+    /// Returns the channel of the line. All waiters in the line subscribe to it, so that observers and members can count them.
     pub fn line(&self) -> Name<'_> {
         self.token_channel(LINE_TOKEN)
     }
 
-    /// Returns the channel of the waiters that leave the lock channel to foreign members for a turn.
-    /// So others can tell that there is a turn.
+    /// Returns the channel that waiters subscribe to while they back off for the turn of foreign members. A newcomer counts its
+    /// subscribers to learn whether such a turn is going on.
     pub fn turn(&self) -> Name<'_> {
         self.token_channel(TURN_TOKEN)
     }
@@ -315,8 +312,7 @@ impl Names {
         Name::with_id(self.client_prefix(), id.0)
     }
 
-    /// Returns the name of a shared connection. The channel for its health checks has the same
-    /// name.
+    /// Returns the name of a shared connection. The channel for its health checks has the same name.
     pub fn library_connection_name(shared_id: SharedConnectionId) -> Name<'static> {
         Name::with_id(LINK_PREFIX, shared_id.0)
     }
@@ -358,12 +354,11 @@ impl Names {
     /// Returns the connection name that all members of portalocker 3.2.0 and older share. Returns
     /// `None` if they cannot lock this channel.
     pub fn legacy_client_name(&self) -> Option<&str> {
-        // These versions do not support clusters.
+        // portalocker 3.2.0 and older do not support clusters.
         self.client_prefix().strip_suffix('-').filter(|_| self.slot.is_none())
     }
 
-    /// Returns the id of the member whose connection has exactly this name. Members of other locks
-    /// have other names.
+    /// Returns the id of the member whose connection has exactly this name. Members of other locks have other names.
     pub fn member_of(&self, client_name: &str) -> Option<HolderId> {
         HolderId::parse(client_name.strip_prefix(self.client_prefix())?)
     }
@@ -401,7 +396,7 @@ fn check(channel: &str) -> Result<(), NameError> {
     if channel.ends_with(EVENTS_SUFFIX) {
         return Err(NameError::Reserved);
     }
-    // These are the channels of the line, the readers, the writers and the tickets of another lock.
+    // Refuse a name that could be the channel of another lock's line, readers, writers, turn or tickets.
     let token = channel.len().checked_sub(33).and_then(|at| channel.get(at..));
     let token = token.and_then(|token| HolderId::parse(token.strip_prefix(['-', '~'])?));
     let is_taken = |token: HolderId| {
@@ -416,8 +411,7 @@ fn check(channel: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// Returns the slot of a key in a cluster. The rule is in the Redis cluster specification, "Key
-/// distribution model".
+/// Returns the slot of a key in a cluster. The rule is in the Redis cluster specification, "Key distribution model".
 fn slot_of(key: &str) -> u16 {
     State::<XMODEM>::calculate(tag_of(key).unwrap_or(key).as_bytes()) % 16_384
 }
@@ -431,7 +425,8 @@ fn tag_of(name: &str) -> Option<&str> {
 
 /// Returns the lowest number whose decimal form is in this slot.
 fn number_in(slot: u16) -> u32 {
-    /// One more than the result for each slot that a search has passed. A client can have locks in thousands of slots.
+    /// For each slot, the result plus 1, or 0 if it is not known yet. Without this cache, a client with locks in thousands of
+    /// slots would repeat the search for each.
     static FOUND: [AtomicU32; 1 << 14] = [const { AtomicU32::new(0) }; 1 << 14];
     let mut numbers = 0..;
     loop {

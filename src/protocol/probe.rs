@@ -9,8 +9,7 @@ use super::message::Audience;
 /// The state of the latest ping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Probe {
-    /// Answers may be missing. The value is boxed, because a holder has none, and there may be many
-    /// holders.
+    /// Answers may be missing. The box keeps the enum small.
     Open(Box<Open>),
     /// All members that were counted at the ping have answered.
     Resolved {
@@ -77,8 +76,8 @@ impl Open {
         members + (self.left.len() as u64) < self.members
     }
 
-    /// Tells whether only members that have left since have not answered. Their answers may be late:
-    /// a member that has released its lock reads the ping with its next acquire, or after a while.
+    /// Tells whether all missing answers are those of members that have sent `left` since the ping. Such answers can take long: a
+    /// member that has released its lock reads the ping only with its next acquire, or after a while.
     pub(super) fn awaits_only_leavers(&self) -> bool {
         let silent = self.left.iter().filter(|id| self.answered.binary_search(id).is_err()).count();
         let heard = (self.answered.len() + silent) as u64;
@@ -96,7 +95,7 @@ impl Open {
     }
 }
 
-/// The times are left out, as in the hash of the contender.
+/// The hash is for the explorer (`tests/model`), which treats states that differ only in their times as the same state.
 impl Hash for Probe {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         match self {

@@ -10,8 +10,7 @@ pub(super) enum Blocked {
     No,
     /// A member is ahead. The waiter may stay on the lock channel.
     Yes,
-    /// A foreign writer is ahead. It cannot take the lock while the waiter is on the lock channel.
-    /// So the waiter has to back off.
+    /// A foreign writer is ahead. It cannot take the lock while the waiter is on the lock channel. So the waiter has to back off.
     ByForeign,
 }
 
@@ -19,8 +18,8 @@ pub(super) enum Blocked {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Roster {
     entries: Vec<(MemberId, Standing)>,
-    /// The members whose clocks are ahead of the own clock. The second id has the time at which the
-    /// member arrived by the own clock.
+    /// The members whose clocks are ahead of this host's. Each pair has the member's id, and an id with its time of arrival by
+    /// this host's clock.
     early: Vec<(MemberId, MemberId)>,
     /// The foreign readers that do not hold.
     refused: Vec<MemberId>,
@@ -61,7 +60,7 @@ impl Roster {
         }
     }
 
-    /// Returns the id that decides the member's place.
+    /// Returns the member's id, or the corrected one if the member's clock is ahead of this host's.
     fn stamp<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
         self.early.iter().find(|(known, _)| known == id).map_or(id, |(_, stamp)| stamp)
     }
@@ -88,8 +87,7 @@ impl Roster {
         }
     }
 
-    /// Records a member and replaces what is known of it. This is a fault, which the explorer has
-    /// to find.
+    /// Records a member, even if the known record is newer. Only `Mutant::PingOverwritesPong` uses this.
     pub(super) fn overwrite(&mut self, id: MemberId, standing: Standing) {
         self.remove(&id);
         self.note(id, standing);
@@ -120,9 +118,8 @@ impl Roster {
         self.blocked_by(|id| id, me, mode)
     }
 
-    /// Tells the same for a waiter that has not joined yet. Its id comes from the own clock, and no
-    /// other member knows it. So members whose clocks are ahead count from the time of their
-    /// arrival.
+    /// Tells whether a waiter that has not joined yet has to wait. Its id comes from this host's clock, and no other member knows
+    /// it. So a member whose clock is ahead counts from its time of arrival, or the waiter would overtake it.
     pub(super) fn blocks_successor(&self, me: &MemberId, mode: Mode) -> bool {
         self.blocked_by(|id| self.stamp(id), me, mode) != Blocked::No
     }
@@ -171,7 +168,7 @@ fn is_held(standing: &Standing) -> bool {
     matches!(standing, Standing::Queue { state: State::Held, .. })
 }
 
-/// Applies rule 4 to queue members, and rule 7 to foreign members.
+/// Tells whether the member `id` keeps `me` from holding in `mode` (rule 4, and rule 7 for foreign members).
 fn stands_before(id: &MemberId, standing: &Standing, me: &MemberId, mode: Mode) -> Blocked {
     let (before, blocked) = match *standing {
         Standing::Queue { wants, .. } if wants.admits(mode) => (false, Blocked::No),

@@ -1,4 +1,4 @@
-//! What a name stands for, and of which ordinary locks it consists. Both those who acquire and those who observe go by this file.
+//! What a name stands for, and of which ordinary locks it consists. Acquires and observers both use this file, so they agree.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub enum Shape {
     Lock,
     /// A semaphore with this number of permits.
     Semaphore(u32),
-    /// This number of places of a job.
+    /// A job that may run this many times at once. Each run holds one of its places.
     Places(u32),
 }
 
@@ -29,9 +29,9 @@ pub enum Role {
     Plain,
     /// The lock of one permit or place. These locks alone limit the holders.
     Slot(u32),
-    /// The lock that all holders of this shape read, so that others see their number.
+    /// The lock that all holders of this shape hold as readers. Its name tells others the number of slots.
     Size(Shape),
-    /// The lock that clients read while they look for a slot. Nobody holds anything by it.
+    /// The lock that clients hold as readers while they look for a free slot. It gives them no permit.
     Lobby,
 }
 
@@ -58,7 +58,7 @@ impl Shape {
         }
     }
 
-    /// Returns the number of its slots.
+    /// Returns the number of permits or places. A plain lock has none.
     pub fn slots(self) -> u32 {
         match self {
             Self::Lock => 0,
@@ -66,7 +66,7 @@ impl Shape {
         }
     }
 
-    /// Returns the lock that its holders read. A single place has none, because users see it as a plain lock.
+    /// Returns the [`Role::Size`] of this shape. A job with a single place has none, because users see it as a plain lock.
     pub fn size(self) -> Option<Role> {
         (!matches!(self, Self::Lock | Self::Places(1))).then_some(Role::Size(self))
     }
@@ -112,7 +112,7 @@ impl Role {
         channel
     }
 
-    /// Appends that channel to `out`.
+    /// Appends the channel of [`channel_under`](Self::channel_under) to `out`.
     pub fn write_channel(self, plain: &Names, out: &mut String) {
         let name = plain.channel();
         let Some((ending, number)) = self.ending() else { return out.push_str(name) };
@@ -122,7 +122,7 @@ impl Role {
         }
     }
 
-    /// Returns the key with the entries of an inner lock's writer. Its channel has a hash tag if it needs one.
+    /// Returns the key with the writer's entries for this inner lock. No hash tag is added: in a cluster the channel has one.
     pub fn key_under(self, plain: &Names) -> String {
         self.channel_under(plain) + "-lock-hold"
     }
@@ -156,12 +156,12 @@ impl Role {
     }
 }
 
-/// Returns the locks of the first so many slots.
+/// Returns the locks of the slots from 0 to `slots` - 1.
 pub fn slots_under(plain: &Names, slots: u32) -> Result<Vec<Names>, InnerNameError> {
     (0..slots).map(|slot| Role::Slot(slot).under(plain)).collect()
 }
 
-/// Makes the names of another lock in the same topology.
+/// Makes the names of the lock `channel`. They are made for a cluster if those of `other` are.
 fn like(other: &Names, channel: &str) -> Result<Names, NameError> {
     if other.slot().is_some() { Names::in_one_slot(channel) } else { Names::new(channel) }
 }

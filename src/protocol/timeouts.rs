@@ -29,7 +29,7 @@ impl HoldTimeouts {
         Self::Session { timeout, grace, every: timeout / 4 }
     }
 
-    /// Returns these timeouts with a session timeout that is so much shorter.
+    /// Returns these timeouts with the session timeout shortened by `span`.
     #[must_use]
     pub fn shorter_by(mut self, span: Time) -> Self {
         if let Self::Session { timeout, .. } = &mut self {
@@ -57,7 +57,7 @@ impl HoldTimeouts {
         }
     }
 
-    /// Returns how long a holder believes in its lock after a confirmation. `None` without a limit.
+    /// Returns the longest time after a confirmation for which a lock still counts as held. `None` if health checks are off.
     pub fn believed_for(self) -> Option<Time> {
         match self {
             Self::Session { timeout, .. } => Some(timeout),
@@ -67,7 +67,7 @@ impl HoldTimeouts {
         }
     }
 
-    /// Returns the silence that waiters have to allow.
+    /// Returns how long the member may be silent before a waiter may reap it.
     pub fn reap_after(self) -> Time {
         match self {
             Self::Session { timeout, grace, .. } => timeout + grace,
@@ -81,7 +81,8 @@ impl HoldTimeouts {
         self.write(id, 0, DIGITS)
     }
 
-    /// Does the same for a member that never has a reservation. It writes one digit less, which no other member does.
+    /// Like [`announce_in`](Self::announce_in), for a member that never has a reservation. The time is written with one digit
+    /// less than would fit, which is how [`reserved_in`] tells such members from others.
     pub fn announce_unreserved_in(self, id: u128) -> u128 {
         self.write(id, 1, FEW_DIGITS)
     }
@@ -99,11 +100,11 @@ impl HoldTimeouts {
 /// The announcement has 20 bits: the mark, a decimal exponent, and the digits of the milliseconds.
 const FIELD: u128 = 0xf_ffff;
 const FIELD_AT: u32 = 44;
-/// A UUID has its variant here, which is 8 to b in the ids of all members that announce nothing.
+/// The hex digit that marks an id with an announcement. Ids without one are UUIDs, whose variant digit in this place is 8 to b.
 const MARK: u128 = 0xe;
 const EXPONENT: u128 = 0x7;
 const DIGITS: u128 = 0x1fff;
-/// The most digits that a lower exponent could have held.
+/// A value up to this would also fit with the next lower exponent. Only `announce_unreserved_in` leaves that room unused.
 const FEW_DIGITS: u128 = DIGITS / 10;
 
 /// Returns the silence that the member or shared connection with this id announces.
@@ -111,13 +112,14 @@ pub fn announced_in(id: u128) -> Option<Time> {
     announced_by(id >> FIELD_AT & FIELD)
 }
 
-/// Does the same, unless the id says that it has no reservation. Those of earlier versions never say so.
+/// Like [`announced_in`], but `None` if the id says that its member has no reservation. Ids of earlier versions never say so.
 pub fn reserved_in(id: u128) -> Option<Time> {
     let field = id >> FIELD_AT & FIELD;
     announced_by(field).filter(|_| field >> 13 & EXPONENT == 0 || field & DIGITS > FEW_DIGITS)
 }
 
-/// Reads the hex digits 17 to 21 of an id. For members with a reservation, that number grows with the time.
+/// Returns the time that `field`, the hex digits 17 to 21 of an id, announces. Among members with a reservation, a greater
+/// `field` means a longer time.
 pub fn announced_by(field: u128) -> Option<Time> {
     let millis = (field & DIGITS) as u64 * 10_u64.pow((field >> 13 & EXPONENT) as u32);
     (field >> 16 == MARK).then(|| Time::from_millis(millis))

@@ -9,7 +9,7 @@ pub enum Tokens {
     Counted,
     /// From the counter and the server's clock.
     Timed {
-        /// How long the counter stays after its latest token. Zero for ever.
+        /// How long the server keeps the counter after its latest token. With zero the counter never expires.
         expiry: Time,
     },
 }

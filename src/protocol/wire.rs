@@ -29,7 +29,7 @@ pub struct HolderInfo {
     pub label: Option<String>,
     /// The start of the present state, in milliseconds since the Unix epoch.
     pub since_ms: Option<u64>,
-    /// The database of its counters.
+    /// The number of the database in which the member keeps the lock's counters.
     pub db: Option<i64>,
 }
 
@@ -173,8 +173,8 @@ pub fn write_pong_in_line(
     fields.to_string().into_bytes()
 }
 
-/// Writes the answer of a member that has the contender's grant, and still waits for a reservation.
-/// For other members it holds.
+/// Writes the answer of a member that is next, but whose grant is withheld, for example by another hold's reservation. Other
+/// members have to treat it as the holder.
 pub fn write_pong_withheld(
     sender: (HolderId, Mode, Option<SharedConnectionId>, Option<Ticket>),
     answer: Answer,
@@ -185,7 +185,7 @@ pub fn write_pong_withheld(
     fields.to_string().into_bytes()
 }
 
-/// Writes the ping of a holder that has returned. It is that of an observer, with one more field.
+/// Writes the ping of a holder that has returned on a new connection: an observer's ping with the field `returned`.
 pub fn write_return(names: &Names, reply_to: ReplyTo) -> Vec<u8> {
     let mut ping = write_ping(names, &Ping::new(reply_to, Asker::Observer, Audience::All));
     ping.pop();
@@ -199,7 +199,7 @@ pub fn is_return(payload: &[u8]) -> bool {
 
 const RETURNED: &[u8] = br#","returned":true}"#;
 
-/// Marks the answer of a holder as that in the entry of its period.
+/// Adds the field `period` to a holder's pong. The result is what the server stores as the entry of the holder's period.
 pub fn as_period(mut pong: Vec<u8>) -> Vec<u8> {
     pong.pop();
     [&pong, PERIOD].concat()
@@ -219,7 +219,8 @@ pub fn with_client(mut message: Vec<u8>, client: Option<u64>) -> Vec<u8> {
     [&message, CLIENT, itoa::Buffer::new().format(client).as_bytes(), b"}"].concat()
 }
 
-/// Reads the id of [`with_client`]. Redis refuses a whole list for one id that is not a positive, signed number.
+/// Reads the id that [`with_client`] has added. Only a positive `i64` is accepted, because Redis refuses a whole `CLIENT LIST ID`
+/// if one id is anything else.
 pub fn read_client(payload: &[u8]) -> Option<u64> {
     let field = &payload[memchr::memrchr(b',', payload)?..];
     let digits = field.strip_prefix(CLIENT)?.strip_suffix(b"}")?;
@@ -287,8 +288,7 @@ fn read_current_pong(fields: &Map<String, Value>) -> Option<Pong> {
     Some(Pong { record, holds, elected, in_line, holder_info: read_holder_info(fields) })
 }
 
-/// Reads the fields of a queue member. Returns `None` if they are incomplete or contradict the
-/// mode.
+/// Reads the fields of a queue member. Returns `None` if they are incomplete or contradict the mode.
 fn read_queue_standing(fields: &Map<String, Value>, holds: Option<Mode>) -> Option<Standing> {
     if !is_version(fields, "queue", QUEUE) {
         return None;
@@ -371,7 +371,7 @@ pub fn write_wait(after: HolderId) -> Vec<u8> {
     json!({"line": "wait", "after": after.to_string()}).to_string().into_bytes()
 }
 
-/// Reads that message. Returns `None` for any other.
+/// Reads a message of [`write_wait`]. Returns `None` for any other.
 pub fn read_wait(payload: &[u8]) -> Option<HolderId> {
     let fields = object(payload).filter(|fields| text(fields, "line") == Some("wait"))?;
     text(&fields, "after").and_then(HolderId::parse)

@@ -266,7 +266,7 @@ fn a_pong_that_is_not_a_record_counts_as_a_holder() {
     }
 }
 
-/// Such a member counts as a foreign one. So it blocks others as its `mode` says.
+/// A member with such fields counts as a foreign member. So it blocks others as its `mode` says.
 #[test]
 fn incomplete_or_contradictory_queue_fields_are_ignored() {
     let pending = ForeignStanding::Pending { elected: Some(false) };
