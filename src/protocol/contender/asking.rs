@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::io::Output;
-use super::stage::{Return, Stage, Waiting};
+use super::stage::{Comeback, Stage, Waiting};
 use super::state::{Contender, Precision};
 use crate::protocol::Time;
 use crate::protocol::id::{MemberId, ReplyTo};
@@ -43,7 +43,7 @@ impl Contender {
     /// server that is far away needs a few round trips, so this is false until `unavailable` has passed.
     pub fn awaits_server(&self, now: Time) -> bool {
         let owes_reply = match &self.stage {
-            Stage::Joining { .. } | Stage::BackingOff(Return::As(_)) => true,
+            Stage::Joining { .. } | Stage::BackingOff(Comeback::As(_)) => true,
             Stage::Waiting(waiting) => {
                 self.awaits_delivery() && waiting.late_since.is_none() && !self.is_scanning()
             }
@@ -225,7 +225,7 @@ impl Contender {
             // Valkey 9 miscounts while it resizes a table, and each leave and join advances that work. So readers that come
             // together can repair the count. If each pinged all others instead, the pongs would starve their health checks.
             Count::Unknown if number == 0 && self.wants == Mode::Shared => {
-                return self.back_off(Return::As(self.id));
+                return self.back_off(Comeback::As(self.id));
             }
             Count::Unknown => {
                 // Ask all members from now on. The reply to `PUBLISH` then says how many have to answer, without a further count.
@@ -270,7 +270,7 @@ impl Contender {
         let later = self.behind_earlier(now);
         self.waiting_mut().into_iter().for_each(|waiting| waiting.resolve(now));
         self.refuse_late_readers();
-        later.into_iter().for_each(|id| self.back_off(Return::As(id)));
+        later.into_iter().for_each(|id| self.back_off(Comeback::As(id)));
         later.is_none()
     }
 }

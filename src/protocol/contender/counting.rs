@@ -89,7 +89,7 @@ impl Contender {
             }
             Stage::Waiting(waiting) => {
                 waiting.counted_at = now;
-                if !self.goes_on_judging(now) {
+                if !self.relists_after_count(now) {
                     self.note_silent(now);
                     self.compare(now, members, audience);
                 }

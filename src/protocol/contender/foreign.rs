@@ -10,7 +10,7 @@
 //! a turn to the foreign members. The server allows that only every few seconds.
 
 use super::io::Output;
-use super::stage::{Guests, Return, Stage, Turn};
+use super::stage::{Comeback, ForeignMembers, ForeignTurn, Stage};
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::id::ReplyTo;
@@ -38,7 +38,7 @@ impl Contender {
     /// Handles the ping of a foreign member: the contender backs off if it is the member's turn.
     pub(super) fn heard_foreign(&mut self, now: Time, reply_to: &ReplyTo) {
         if Self::is_turn(reply_to) {
-            return self.give_turn(now, Guests::OffChannel { was_empty: false });
+            return self.give_turn(now, ForeignMembers::OffChannel { was_empty: false });
         }
         if let (ReplyTo::Token(_), Stage::Held(holding)) = (reply_to, &mut self.stage)
             && !std::mem::replace(&mut holding.offered_turn, true)
@@ -79,8 +79,8 @@ impl Contender {
     /// Tells whether the contender is leaving the lock channel for a turn of foreign members. The caller then has to subscribe to
     /// [`Names::turn`](crate::protocol::Names::turn) until the next join, so that newcomers see the turn.
     pub fn gives_turn(&self) -> bool {
-        let of = |turn: &Turn| turn.of == Guests::OnChannel;
-        matches!(&self.stage, Stage::BackingOff(Return::Later(Some(turn))) if of(turn))
+        let of = |turn: &ForeignTurn| turn.of == ForeignMembers::OnChannel;
+        matches!(&self.stage, Stage::BackingOff(Comeback::Later(Some(turn))) if of(turn))
     }
 
     /// Joins the lock channel, for the first time or again.
@@ -95,14 +95,14 @@ impl Contender {
     }
 
     /// Leaves the lock channel to the foreign members for a while.
-    pub(super) fn give_turn(&mut self, now: Time, of: Guests) {
+    pub(super) fn give_turn(&mut self, now: Time, of: ForeignMembers) {
         if self.timing.non_blocking {
             return;
         }
         let until = now.saturating_add(self.turn_lasts());
         match self.stage {
             Stage::Waiting(_) => {
-                self.back_off(Return::Later(Some(Turn { until, of })));
+                self.back_off(Comeback::Later(Some(ForeignTurn { until, of })));
                 self.outputs.push_back(Output::BackOff { until });
             }
             Stage::Held(_) => self.outputs.push_back(Output::BackOff { until }),

@@ -1,7 +1,7 @@
 //! What a holder does by itself. Health checks and the deadline belong to its connection.
 
 use super::io::{Output, Timer};
-use super::stage::{Holding, Return, Stage};
+use super::stage::{Comeback, Holding, Stage};
 use super::state::Contender;
 use crate::protocol::Time;
 use crate::protocol::confirmation::VERIFIES;
@@ -21,7 +21,7 @@ impl Contender {
     pub fn meet_returned(&mut self, is_withheld: bool) {
         match &mut self.stage {
             Stage::Waiting(waiting) => waiting.needs_new_ping = true,
-            Stage::Held(_) if is_withheld => self.back_off(Return::As(self.id)),
+            Stage::Held(_) if is_withheld => self.back_off(Comeback::As(self.id)),
             _ => {}
         }
     }

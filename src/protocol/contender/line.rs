@@ -74,7 +74,7 @@ enum Place {
     /// See [`Line::is_overdue`].
     Overdue,
     /// In the line. The value is boxed, because a holder has none, and there may be many holders.
-    Standing(Box<Standing>),
+    Standing(Box<LineWait>),
     /// The waiter has left the line because its timeout is near. It still follows a call that was under way when it left.
     OutOfTime { ahead: usize },
     /// The waiter looks for silent members on the lock channel, without a seat.
@@ -94,23 +94,25 @@ pub(super) struct Waiter {
 }
 
 #[derive(Clone, Debug)]
-struct Standing {
+struct LineWait {
     waiter: Waiter,
     since: Time,
     /// The number of waiters ahead, as last reported by `Output::Queued`. The acquire does not time out before the first report.
     told: Option<usize>,
-    /// The seats that are taken, and how many of them have waiters, by the latest reply.
-    seated: (u32, u32),
+    /// The seats that are taken, by the latest reply.
+    seats_taken: u32,
+    /// How many of those seats have a waiter, and not the holder.
+    seated_waiters: u32,
     /// The number of members of the lock channel, by the latest reply.
     members: u32,
-    question: Question,
+    question: CheckState,
     /// Whether the waiter will visit the lock channel, unless a holder answers its first liveness check.
     may_visit: bool,
 }
 
 /// The state of the waiter's liveness check, which asks the members on the lock channel for a sign of life.
 #[derive(Clone, Copy, Debug)]
-enum Question {
+enum CheckState {
     Unasked,
     Open { since: Time },
     Closed { at: Time, is_answered: bool },
@@ -175,13 +177,14 @@ impl Line {
     pub(super) fn enter(&mut self, now: Time, waiter: Waiter, out: &mut Outputs) {
         // A visitor may have missed its call. With `Cause::Entered` the server would not repeat that call in a long line.
         let cause = if self.is_visiting() { Cause::Other } else { Cause::Entered };
-        let standing = Standing {
+        let standing = LineWait {
             waiter,
             since: now,
             told: None,
-            seated: (0, 0),
+            seats_taken: 0,
+            seated_waiters: 0,
             members: 0,
-            question: Question::Unasked,
+            question: CheckState::Unasked,
             may_visit: !self.is_visiting(),
         };
         self.place = Place::Standing(Box::new(standing));
@@ -312,17 +315,19 @@ impl Line {
                 && standing.waiter.jitter < (VISITORS << 16) / self.length;
         }
         let asks_at_once = standing.first_question(crowding) <= PATIENCE;
-        standing.seated = (front.seated, front.seated.min(front.members.saturating_sub(1)));
+        standing.seats_taken = front.seated;
+        standing.seated_waiters = front.seated.min(front.members.saturating_sub(1));
         standing.members = front.members;
-        if let (true, Question::Closed { is_answered, .. }) = (has_moved, &mut standing.question) {
+        if let (true, CheckState::Closed { is_answered, .. }) = (has_moved, &mut standing.question)
+        {
             *is_answered = true;
         }
         match standing.question {
             _ if has_moved || standing.told.is_some() => self.tell(out),
-            Question::Unasked if standing.waiter.is_hasty() && asks_at_once => self.ask(now, out),
+            CheckState::Unasked if standing.waiter.is_hasty() && asks_at_once => self.ask(now, out),
             // The liveness check may have reached only members that were leaving.
-            Question::Open { .. } => out.push_back(Output::AskAlive),
-            Question::Unasked | Question::Closed { .. } => self.tell(out),
+            CheckState::Open { .. } => out.push_back(Output::AskAlive),
+            CheckState::Unasked | CheckState::Closed { .. } => self.tell(out),
         }
         None
     }
@@ -377,7 +382,7 @@ impl Line {
     pub(super) fn on_alive(&mut self, now: Time, is_holder: bool, out: &mut Outputs) {
         if let Place::Standing(standing) = &mut self.place {
             standing.may_visit &= !is_holder;
-            standing.question = Question::Closed { at: now, is_answered: true };
+            standing.question = CheckState::Closed { at: now, is_answered: true };
             self.tell(out);
         }
     }
@@ -385,7 +390,7 @@ impl Line {
     /// Reports an upper limit for the number of waiters ahead. The limit never rises again, so a guess must not lower it.
     fn tell(&mut self, out: &mut Outputs) {
         let Place::Standing(standing) = &mut self.place else { return };
-        let ahead = self.length.saturating_sub(1).saturating_add(standing.seated.1) as usize;
+        let ahead = self.length.saturating_sub(1).saturating_add(standing.seated_waiters) as usize;
         if standing.told.is_none_or(|told| ahead < told && !self.is_length_guessed) {
             standing.told = Some(ahead);
             out.push_back(Output::Queued { ahead });
@@ -394,7 +399,7 @@ impl Line {
 
     fn ask(&mut self, now: Time, out: &mut Outputs) {
         if let Place::Standing(standing) = &mut self.place {
-            standing.question = Question::Open { since: now };
+            standing.question = CheckState::Open { since: now };
             out.push_back(Output::AskAlive);
         }
     }
@@ -406,11 +411,11 @@ impl Line {
     pub(super) fn question(&self) -> Option<(Audience, Ticket)> {
         let own = self.ticket?;
         Some(match self.standing() {
-            Some(&Standing {
+            Some(&LineWait {
                 waiter,
                 since,
                 members,
-                question: Question::Open { since: asked },
+                question: CheckState::Open { since: asked },
                 ..
             }) if asked.saturating_sub(since) >= waiter.unavailable => {
                 let is_crowded = members > self.seats.saturating_mul(2);
@@ -423,7 +428,7 @@ impl Line {
     /// Sets the time from which the members' answers to the open liveness check are awaited.
     pub(super) fn time_question_from(&mut self, time: Time) {
         if let Place::Standing(standing) = &mut self.place
-            && let Question::Open { since } = &mut standing.question
+            && let CheckState::Open { since } = &mut standing.question
         {
             *since = time;
         }
@@ -446,12 +451,12 @@ impl Line {
             (Timer::Look, _) => self.send(now, self.one_for(self.call.seats), out),
             (Timer::LivenessCheck, Place::Standing(standing)) => match standing.question {
                 // No member has answered. Call one waiter even if all seats are taken, so that it reaps the silent members.
-                Question::Open { .. } => {
-                    standing.question = Question::Closed { at: now, is_answered: false };
-                    let seats = standing.seated.0.saturating_add(1).max(self.seats);
+                CheckState::Open { .. } => {
+                    standing.question = CheckState::Closed { at: now, is_answered: false };
+                    let seats = standing.seats_taken.saturating_add(1).max(self.seats);
                     self.send(now, self.one_for(seats), out);
                 }
-                Question::Unasked | Question::Closed { .. } => self.ask(now, out),
+                CheckState::Unasked | CheckState::Closed { .. } => self.ask(now, out),
             },
             (Timer::OutOfTime, Place::Standing(standing)) => {
                 let ahead = standing.told.unwrap_or_default();
@@ -478,7 +483,7 @@ impl Line {
             return Some(self.awaited?.since?.saturating_add(patience));
         }
         let standing = self.standing()?;
-        let Standing { waiter, since, told, question, .. } = *standing;
+        let LineWait { waiter, since, told, question, .. } = *standing;
         let first_question = PATIENCE / 4 + standing.first_question(self.crowding());
         // The waiters' times between liveness checks are spread out, from `unavailable` upwards. So one of them checks soon, and
         // they do not all check at once if they have come together.
@@ -487,14 +492,14 @@ impl Line {
         let seldom = waiter.unavailable.saturating_add(waiter.share_of(spread).min(longest));
         let (from, wait) = match (timer, question) {
             (Timer::Look, _) => (self.called_at, self.look_gap(waiter, since, told.is_some())),
-            (Timer::LivenessCheck, Question::Unasked) if !waiter.is_hasty() => {
+            (Timer::LivenessCheck, CheckState::Unasked) if !waiter.is_hasty() => {
                 (since, first_question.min(seldom))
             }
             (Timer::Visit, _) if standing.may_visit && told.is_some() => {
                 (since + first_question, least_patience)
             }
-            (Timer::LivenessCheck, Question::Open { since }) => (since, patience),
-            (Timer::LivenessCheck, Question::Closed { at, .. }) => (at, seldom),
+            (Timer::LivenessCheck, CheckState::Open { since }) => (since, patience),
+            (Timer::LivenessCheck, CheckState::Closed { at, .. }) => (at, seldom),
             // Under overload each waiter would have given up by the time its call arrives, and nobody would be served. So a
             // waiter leaves the line once a new call could no longer lead to a grant in time. A call under way still counts.
             (Timer::OutOfTime, _) => {
@@ -526,10 +531,10 @@ impl Line {
     /// Tells whether the latest liveness check had no answer, and the line has not moved since.
     fn is_among_silent(&self) -> bool {
         self.standing()
-            .is_some_and(|it| matches!(it.question, Question::Closed { is_answered: false, .. }))
+            .is_some_and(|it| matches!(it.question, CheckState::Closed { is_answered: false, .. }))
     }
 
-    fn standing(&self) -> Option<&Standing> {
+    fn standing(&self) -> Option<&LineWait> {
         match &self.place {
             Place::Standing(standing) => Some(standing),
             _ => None,
@@ -537,7 +542,7 @@ impl Line {
     }
 }
 
-impl Standing {
+impl LineWait {
     /// Returns how long a newcomer puts off its first liveness check.
     fn first_question(&self, crowding: Time) -> Time {
         if self.may_visit { Time::ZERO } else { self.waiter.share_of(crowding) }
@@ -565,9 +570,9 @@ impl Hash for Line {
         let Call { seats, count, come, .. } = self.call;
         (seats, count, come.passed, self.unanswered).hash(hasher);
         self.awaited.map(|it| (it.called, it.count, it.since.is_some())).hash(hasher);
-        if let Some(Standing { told, seated, question, may_visit, .. }) = self.standing() {
-            let is_open = matches!(question, Question::Open { .. });
-            let seated = seated.0.max(self.seats - 1);
+        if let Some(LineWait { told, seats_taken, question, may_visit, .. }) = self.standing() {
+            let is_open = matches!(question, CheckState::Open { .. });
+            let seated = (*seats_taken).max(self.seats - 1);
             (told.is_some(), seated, is_open, may_visit, self.is_among_silent()).hash(hasher);
         }
     }

@@ -28,7 +28,7 @@ use super::message::{Answer, Asker, Audience, Event, Mode, Ping, Standing, State
 use super::mutant::Mutant;
 use super::names::Names;
 use super::roster::Blocked;
-use stage::{Absence, Guests, Holding, Return, Stage};
+use stage::{Absence, Comeback, ForeignMembers, Holding, Stage};
 
 pub use io::{Input, KnownBy, Output, Phase, Stop, Suspect, Timer, Timing};
 pub use state::Contender;
@@ -52,7 +52,7 @@ impl Contender {
 
     /// Handles an input that happened at `now`.
     pub fn handle(&mut self, now: Time, input: Input) {
-        let late = self.late.take_if(|_| matches!(input, Input::Pong { .. }));
+        let delayed = self.delayed_asker.take_if(|_| matches!(input, Input::Pong { .. }));
         match input {
             Input::Joined { members, writers, line } => self.on_joined(now, members, writers, line),
             Input::Drawn(ticket) => self.on_drawn(now, ticket),
@@ -75,7 +75,7 @@ impl Contender {
             }
             Input::Ping(ping) => self.on_ping(now, ping),
             Input::Pong { number, record } => self.on_pong(now, number, record),
-            Input::Event(Event::Turn) => self.give_turn(now, Guests::OnChannel),
+            Input::Event(Event::Turn) => self.give_turn(now, ForeignMembers::OnChannel),
             Input::Event(Event::Left(id)) => {
                 let id = MemberId::Hex(id);
                 let is_ahead = self.roster.is_ahead(&id, &MemberId::Hex(self.id));
@@ -99,7 +99,7 @@ impl Contender {
             Input::Stop(_) => self.leave(now),
             Input::Unsubscribed => self.on_unsubscribed(now),
         }
-        if let Some((id, wants)) = late.map(|late| *late) {
+        if let Some((id, wants)) = delayed.map(|asker| *asker) {
             self.roster.overwrite(MemberId::Hex(id), waiting(wants));
         }
         self.decide(now);
@@ -203,7 +203,7 @@ impl Contender {
             return;
         }
         if self.is_mutant(Mutant::PingOverwritesPong) {
-            self.late = Some(Box::new((id, wants)));
+            self.delayed_asker = Some(Box::new((id, wants)));
             return;
         }
         self.roster.note(MemberId::Hex(id), waiting(wants));
@@ -284,7 +284,7 @@ impl Contender {
         }
         self.tell_place(self.waiters_ahead());
         if blocked == Blocked::ByForeign {
-            self.back_off(Return::Later(None));
+            self.back_off(Comeback::Later(None));
         }
     }
 
@@ -361,7 +361,7 @@ impl Contender {
 
     /// Leaves the lock channel and comes back later (rule 7). A foreign writer probes again before
     /// it holds. While a waiter stays on the channel, that probe never succeeds.
-    fn back_off(&mut self, back: Return) {
+    fn back_off(&mut self, back: Comeback) {
         self.stage = Stage::BackingOff(back);
         self.outputs.push_back(Output::Leave);
     }
@@ -369,11 +369,11 @@ impl Contender {
     fn on_unsubscribed(&mut self, now: Time) {
         match self.stage {
             Stage::Leaving { .. } => self.gone(),
-            Stage::BackingOff(Return::As(id)) => {
+            Stage::BackingOff(Comeback::As(id)) => {
                 self.id = id;
                 self.join();
             }
-            Stage::BackingOff(Return::Later(turn)) => {
+            Stage::BackingOff(Comeback::Later(turn)) => {
                 self.stage = Stage::BackedOff(Absence { since: now, counted_at: now, turn });
             }
             Stage::EnteringLine { has_drawn: true } => self.enter_line(now),

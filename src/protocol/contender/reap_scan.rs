@@ -32,7 +32,7 @@ pub(super) struct ReapScan {
     pub(super) overdue: Vec<Suspect>,
     /// When the contender asked for the second list.
     pub(super) relisted_at: Time,
-    pub(super) trial: Trial,
+    pub(super) step: ScanStep,
     /// How many scans in a row have ended because more members were found.
     pub(super) restarts: u8,
     /// `None` once the time of a member has run out. Members are then taken off `listed`, so it no longer matches the first ping.
@@ -63,7 +63,7 @@ impl Coverage {
 
 /// The steps at the end of a reap scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) enum Trial {
+pub(super) enum ScanStep {
     /// The members still have time to answer.
     #[default]
     Waiting,
@@ -146,8 +146,8 @@ impl ReapScan {
     }
 
     /// Takes connections off the first list, so that this scan does not reap them.
-    pub(super) fn acquit(&mut self, is_acquitted: impl Fn(&Suspect) -> bool) {
-        self.listed.iter_mut().for_each(|listed| listed.retain(|suspect| !is_acquitted(suspect)));
+    pub(super) fn spare(&mut self, is_spared: impl Fn(&Suspect) -> bool) {
+        self.listed.iter_mut().for_each(|listed| listed.retain(|suspect| !is_spared(suspect)));
     }
 
     fn is_alive(&self, suspect: &Suspect) -> bool {
@@ -164,8 +164,7 @@ impl ReapScan {
 /// The hash is for the explorer (`tests/model`), which treats scans that differ only in times and ping numbers as the same.
 impl Hash for ReapScan {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (self.since.is_some(), &self.listed, &self.heard, &self.shared_ids, self.trial)
-            .hash(hasher);
+        (self.since.is_some(), &self.listed, &self.heard, &self.shared_ids, self.step).hash(hasher);
         (&self.coverage, self.restarts).hash(hasher);
     }
 }

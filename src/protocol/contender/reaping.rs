@@ -12,7 +12,7 @@
 //! time of a member is also over when such a note is old enough.
 
 use super::io::{KnownBy, Output, Suspect, Timer};
-use super::reap_scan::{ReapScan, Trial};
+use super::reap_scan::{ReapScan, ScanStep};
 use super::stage::Waiting;
 use super::state::Contender;
 use crate::protocol::Time;
@@ -33,7 +33,7 @@ impl Contender {
         match &waiting.reap_scan {
             None if !open.is_delivered() => None,
             None => Some(self.scan_begins_at(waiting, open)),
-            Some(scan) if scan.trial == Trial::Waiting => {
+            Some(scan) if scan.step == ScanStep::Waiting => {
                 scan.since.map(|since| since.saturating_add(self.shortest_limit(scan)))
             }
             Some(_) => None,
@@ -64,7 +64,7 @@ impl Contender {
             Some(scan) if !overslept && scan.listed.is_some() => {
                 let over = self.shortest_limit(scan);
                 let overdue = scan.silent().filter(|suspect| self.limit_of(suspect) <= over);
-                self.begin_trial(overdue.collect());
+                self.prepare_reap(overdue.collect());
             }
             _ => self.begin_scan(now),
         }
@@ -72,11 +72,11 @@ impl Contender {
 
     /// Begins the last steps before the `overdue` members are reaped. The first is a count: their answers may be held up by a
     /// stalled server, and a reply shows that the server works.
-    fn begin_trial(&mut self, overdue: Vec<Suspect>) {
+    fn prepare_reap(&mut self, overdue: Vec<Suspect>) {
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.overdue.extend(overdue);
-        if scan.trial == Trial::Waiting {
-            (scan.trial, scan.coverage) = (Trial::Counting, None);
+        if scan.step == ScanStep::Waiting {
+            (scan.step, scan.coverage) = (ScanStep::Counting, None);
             self.count();
         }
     }
@@ -132,7 +132,7 @@ impl Contender {
 
     /// Returns the members that the second list has to confirm, if the contender waits for that list.
     pub fn suspects_on_trial(&self) -> Option<Vec<Suspect>> {
-        let scan = self.reap_scan().filter(|scan| scan.trial == Trial::Listing)?;
+        let scan = self.reap_scan().filter(|scan| scan.step == ScanStep::Listing)?;
         Some(scan.silent().collect())
     }
 
@@ -169,10 +169,10 @@ impl Contender {
     }
 
     /// Handles a count of the server. Returns `true` if the reap scan was waiting for it.
-    pub(super) fn goes_on_judging(&mut self, now: Time) -> bool {
+    pub(super) fn relists_after_count(&mut self, now: Time) -> bool {
         match self.reap_scan_mut() {
-            Some(scan) if scan.trial == Trial::Counting => {
-                (scan.trial, scan.relisted_at) = (Trial::Listing, now);
+            Some(scan) if scan.step == ScanStep::Counting => {
+                (scan.step, scan.relisted_at) = (ScanStep::Listing, now);
                 self.outputs.push_back(Output::ListMembers);
                 true
             }
@@ -199,22 +199,24 @@ impl Contender {
 
     pub(super) fn on_long_silent(&mut self, suspect: Suspect) {
         if self.reap_scan().is_some_and(|scan| scan.silent().any(|silent| silent == suspect)) {
-            self.begin_trial(vec![suspect]);
+            self.prepare_reap(vec![suspect]);
         }
     }
 
     /// Handles a count of presence channels, which has not found the `absent` connections. If that count was delayed, a
     /// connection that it found may have rejoined only just before. So the time to answer begins again.
     pub(super) fn on_absent(&mut self, now: Time, absent: &[Suspect]) {
-        let acquits = !self.is_mutant(Mutant::ReapAbsent);
+        let spares = !self.is_mutant(Mutant::ReapAbsent);
         let Some(scan) = self.reap_scan_mut() else { return };
-        scan.acquit(|one| acquits && absent.contains(one));
+        scan.spare(|one| spares && absent.contains(one));
         scan.since = scan.since.map(|since| since.max(now));
     }
 
     pub(super) fn on_members_listed(&mut self, now: Time, list: Option<Vec<Suspect>>) {
         match self.reap_scan() {
-            Some(scan) if scan.trial == Trial::Listing => self.reap(now, &list.unwrap_or_default()),
+            Some(scan) if scan.step == ScanStep::Listing => {
+                self.reap(now, &list.unwrap_or_default())
+            }
             Some(scan) if scan.listed.is_none() => self.take_first_list(now, list),
             _ => {}
         }
@@ -225,7 +227,7 @@ impl Contender {
         let next = self.number + 1;
         let Some(scan) = self.reap_scan_mut() else { return };
         scan.listed = list;
-        scan.acquit(|suspect| own.contains(&Some(suspect.known_by)));
+        scan.spare(|suspect| own.contains(&Some(suspect.known_by)));
         // A member may have gone into the line between the list and the ping, and owes no answer. Check who is still present.
         let watched: Vec<_> = scan.silent().filter(Suspect::has_presence).collect();
         if !watched.iter().any(Suspect::is_shared) {
@@ -252,7 +254,7 @@ impl Contender {
         let listed = scan.silent().filter(|suspect| list.contains(suspect));
         let (ended, others): (Vec<_>, Vec<_>) = listed.partition(|one| overdue.contains(one));
         let goes_on = !others.is_empty();
-        (scan.listed, scan.trial) = (Some(others), Trial::Waiting);
+        (scan.listed, scan.step) = (Some(others), ScanStep::Waiting);
         self.outputs.extend(ended.into_iter().map(Output::Reap));
         if goes_on { self.ask_again(now) } else { self.begin_scan(now) }
     }

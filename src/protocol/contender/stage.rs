@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 
 use super::io::Phase;
-use super::reap_scan::{ReapScan, Trial};
+use super::reap_scan::{ReapScan, ScanStep};
 use crate::protocol::Time;
 use crate::protocol::holder_query::HolderQuery;
 use crate::protocol::id::{HolderId, MemberId};
@@ -37,7 +37,7 @@ pub(super) enum Stage {
     /// The contender is off the lock channel, until the line lets it come.
     InLine,
     /// The leave pipeline is under way. The contender will come back to the lock channel.
-    BackingOff(Return),
+    BackingOff(Comeback),
     /// The contender is off the lock channel, because it backs off for a foreign member.
     BackedOff(Absence),
     /// The contender is on the lock channel, and holds the lock.
@@ -105,8 +105,8 @@ impl Waiting {
     }
 
     /// Tells whether the reap scan waits for a reply of the server.
-    pub(super) fn is_judging(&self) -> bool {
-        self.reap_scan.as_ref().is_some_and(|call| call.trial != Trial::Waiting)
+    pub(super) fn is_about_to_reap(&self) -> bool {
+        self.reap_scan.as_ref().is_some_and(|scan| scan.step != ScanStep::Waiting)
     }
 
     pub(super) fn is_resolved(&self) -> bool {
@@ -116,11 +116,11 @@ impl Waiting {
 
 /// How a contender comes back to the lock channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Return {
+pub(super) enum Comeback {
     /// At once, with this id. A higher id than before puts the contender after the members that came before it.
     As(HolderId),
     /// After a foreign member has had time to take the lock.
-    Later(Option<Turn>),
+    Later(Option<ForeignTurn>),
 }
 
 /// A contender that backs off: it is off the lock channel for a foreign member.
@@ -128,32 +128,32 @@ pub(super) enum Return {
 pub(super) struct Absence {
     pub(super) since: Time,
     pub(super) counted_at: Time,
-    pub(super) turn: Option<Turn>,
+    pub(super) turn: Option<ForeignTurn>,
 }
 
 impl Absence {
     /// The contender has not joined the lock channel yet, and has begun to count who is there.
     pub(super) fn before_join() -> Self {
-        let turn = Turn { until: Time::MAX, of: Guests::BeforeJoin };
+        let turn = ForeignTurn { until: Time::MAX, of: ForeignMembers::BeforeJoin };
         Self { since: Time::ZERO, counted_at: Time::ZERO, turn: Some(turn) }
     }
 
     pub(super) fn is_before_join(&self) -> bool {
-        self.turn.is_some_and(|turn| turn.of == Guests::BeforeJoin)
+        self.turn.is_some_and(|turn| turn.of == ForeignMembers::BeforeJoin)
     }
 }
 
 /// The turn of foreign members: the time for which the lock channel is left to them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Turn {
+pub(super) struct ForeignTurn {
     /// The time at which the turn ends at the latest.
     pub(super) until: Time,
-    pub(super) of: Guests,
+    pub(super) of: ForeignMembers,
 }
 
 /// The foreign members whose turn it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Guests {
+pub(super) enum ForeignMembers {
     /// Members of a portalocker newer than 3.2 come to the lock channel again and again, and leave it between two attempts.
     OnChannel,
     /// A member of portalocker 3.2 or older waits off the lock channel. Once the channel `was_empty`, the next member on it is
@@ -163,16 +163,18 @@ pub(super) enum Guests {
     BeforeJoin,
 }
 
-impl Turn {
+impl ForeignTurn {
     /// Tells whether the turn goes on, now that the lock channel has `members` subscribers.
     pub(super) fn lasts(&mut self, now: Time, members: u64) -> bool {
         if now >= self.until {
             return false;
         }
         match &mut self.of {
-            Guests::OffChannel { was_empty } if members == 0 => *was_empty = true,
-            Guests::OffChannel { was_empty: true } => self.until = now,
-            Guests::OffChannel { .. } | Guests::OnChannel | Guests::BeforeJoin => {}
+            ForeignMembers::OffChannel { was_empty } if members == 0 => *was_empty = true,
+            ForeignMembers::OffChannel { was_empty: true } => self.until = now,
+            ForeignMembers::OffChannel { .. }
+            | ForeignMembers::OnChannel
+            | ForeignMembers::BeforeJoin => {}
         }
         true
     }
@@ -217,10 +219,10 @@ impl Hash for Stage {
                 (&waiting.foreign_readers, waiting.hurries, waiting.has_met_all).hash(hasher);
             }
             Self::EnteringLine { has_drawn } => has_drawn.hash(hasher),
-            Self::BackingOff(Return::As(id)) => id.hash(hasher),
+            Self::BackingOff(Comeback::As(id)) => id.hash(hasher),
             Self::Leaving { held } => held.hash(hasher),
             Self::BackedOff(absence) => absence.is_before_join().hash(hasher),
-            Self::BackingOff(Return::Later(_))
+            Self::BackingOff(Comeback::Later(_))
             | Self::DrawingTicket
             | Self::InLine
             | Self::Held(_)

@@ -50,7 +50,7 @@ pub struct Contender {
     pub(super) reported_place: Option<usize>,
     pub(super) outputs: VecDeque<Output>,
     pub(super) mutation: Mutation,
-    pub(super) late: Option<Box<(HolderId, Mode)>>,
+    pub(super) delayed_asker: Option<Box<(HolderId, Mode)>>,
 }
 
 /// How the receivers of a ping are counted.
@@ -90,7 +90,7 @@ impl Contender {
             reported_place: None,
             outputs: VecDeque::from([Output::Join { number: 0, seated: false }]),
             mutation: Mutation::default(),
-            late: None,
+            delayed_asker: None,
         }
     }
 
@@ -291,13 +291,13 @@ impl Hash for Contender {
         (self.id, self.wants, &self.stage, &self.outputs, &self.line, self.is_abandoned)
             .hash(hasher);
         match &self.stage {
-            Stage::Joining { .. } => (&self.roster, &self.late).hash(hasher),
+            Stage::Joining { .. } => (&self.roster, &self.delayed_asker).hash(hasher),
             Stage::Waiting(waiting) => {
-                (&self.roster, &self.late, self.latest_passed).hash(hasher);
+                (&self.roster, &self.delayed_asker, self.latest_passed).hash(hasher);
                 // An answer to the ping before still shows that a member is alive. If that ping was the scan's first,
                 // it also shows who is missing on the list.
-                let call = waiting.reap_scan.as_ref();
-                call.map(|call| ((self.number - call.first()).min(2), call.timed < self.number))
+                let scan = waiting.reap_scan.as_ref();
+                scan.map(|scan| ((self.number - scan.first()).min(2), scan.timed < self.number))
                     .hash(hasher);
             }
             Stage::Held(_) | Stage::Leaving { .. } | Stage::Gone => return,

@@ -55,7 +55,7 @@ impl Contender {
             {
                 None
             }
-            (Probe::Open(open), Timer::AskAgain) if !waiting.is_judging() => {
+            (Probe::Open(open), Timer::AskAgain) if !waiting.is_about_to_reap() => {
                 Some(open.at.saturating_add(open.patience))
             }
             (Probe::Open(open), Timer::Recheck) => self.due_hurry(waiting, open),
