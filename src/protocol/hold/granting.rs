@@ -2,7 +2,7 @@
 
 use super::deadline::Deadline;
 use super::io::{End, Evidence, Failure, KeyCheck, Output, Storage};
-use super::state::{Guard, Hold, Period, Proof, State};
+use super::state::{Guard, Hold, Period, SignOfLife, State};
 use crate::protocol::{Mutant, Phase, Time};
 
 impl Hold {
@@ -76,7 +76,7 @@ impl Hold {
                 State::Drawing
             }
             granted @ State::Granted(..) => granted,
-            _ => State::Granted(None, Proof::None),
+            _ => State::Granted(None, SignOfLife::None),
         };
     }
 
@@ -137,7 +137,7 @@ impl Hold {
     /// them may get the lock first, with a higher token.
     pub(super) fn take_token(&mut self, token: u64) {
         match self.state {
-            State::Drawing => self.state = State::Granted(Some(token), Proof::None),
+            State::Drawing => self.state = State::Granted(Some(token), SignOfLife::None),
             State::Waiting { .. } => self.state = State::Waiting { has_drawn: false },
             _ => {}
         }
@@ -146,10 +146,10 @@ impl Hold {
     /// Reports the grant to the program. If the server's latest answer is old, the member may have been reaped since, so this
     /// asks the server for a sign of life first.
     pub(super) fn report(&mut self, evidence: Evidence, now: Time) {
-        let (State::Granted(token, proof), true) = (self.state, self.has_grant()) else { return };
+        let (State::Granted(token, sign), true) = (self.state, self.has_grant()) else { return };
         let of_connection = Deadline::after(evidence.confirmed, self.rules.timeouts);
         if self.rules.timeouts.is_session() {
-            let is_late = proof == Proof::Given && of_connection.has_passed(now);
+            let is_late = sign == SignOfLife::Given && of_connection.has_passed(now);
             if is_late {
                 self.emit(Output::GiveUpConnection);
             }
@@ -160,8 +160,8 @@ impl Hold {
         }
         // Ask for a sign of life only once. If that answer is slow too, so is the connection, and no fresher one is possible.
         let is_recent = of_connection.allows_grant(self.rules.unavailable, now);
-        if proof == Proof::None && !(is_recent && evidence.is_master) {
-            self.state = State::Granted(token, Proof::Asked);
+        if sign == SignOfLife::None && !(is_recent && evidence.is_master) {
+            self.state = State::Granted(token, SignOfLife::Asked);
             return self.emit(Output::AskAlive);
         }
         let confirmed = self.reservation().map_or(Some(evidence.confirmed), |own| own.confirmed());

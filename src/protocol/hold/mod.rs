@@ -26,7 +26,7 @@ pub use state::Hold;
 /// The name under which earlier releases export this type.
 pub use io::KeyCheck as Look;
 
-use self::state::{Proof, State};
+use self::state::{SignOfLife, State};
 use super::{Mutant, Time};
 
 impl Hold {
@@ -47,8 +47,8 @@ impl Hold {
             Input::Claimed(verdict) => self.claimed(verdict, now),
             Input::Token(token) => self.take_token(token),
             Input::Alive => {
-                if let State::Granted(token, Proof::Asked) = self.state {
-                    self.state = State::Granted(token, Proof::Given);
+                if let State::Granted(token, SignOfLife::Asked) = self.state {
+                    self.state = State::Granted(token, SignOfLife::Given);
                 }
             }
             Input::PeriodStored(is_stored) => self.period_answered(is_stored),

@@ -24,11 +24,11 @@ pub(super) enum Reservation {
     /// The early claim from this time has made the entry. The contender has not decided yet.
     Ready(Time),
     /// The contender has granted the lock, and there is no entry yet.
-    Wanted(Turn),
+    Wanted(Schedule),
     /// Another hold's entry is in the way. The member waits with key checks, which cost the server a tenth of a claim.
-    Blocked(Turn),
+    Blocked(Schedule),
     /// The entry exists. `confirmed` is when the latest successful claim was sent.
-    Kept { confirmed: Time, renewal: Turn },
+    Kept { confirmed: Time, renewal: Schedule },
     /// The entry's removal was sent.
     Removed,
     /// The hold is over. Any entry stays until it expires, which keeps others out during the program's grace.
@@ -37,15 +37,15 @@ pub(super) enum Reservation {
 
 /// When the next claim or key check is due, or when the one under way was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Turn {
+pub(super) enum Schedule {
     DueAt(Time),
     SentAt(Time),
 }
 
-pub(super) const AT_ONCE: Turn = Turn::DueAt(Time::ZERO);
+pub(super) const AT_ONCE: Schedule = Schedule::DueAt(Time::ZERO);
 
 /// What a reservation asks of the server.
-pub(super) enum Question {
+pub(super) enum ClaimOrCheck {
     Claim(Claim),
     CheckKeys,
 }
@@ -53,7 +53,7 @@ pub(super) enum Question {
 impl Reservation {
     /// Returns the state after a claim from this time has succeeded.
     pub(super) fn kept(sent: Time, timeouts: HoldTimeouts) -> Self {
-        Self::Kept { confirmed: sent, renewal: Turn::DueAt(sent + renew_every(timeouts)) }
+        Self::Kept { confirmed: sent, renewal: Schedule::DueAt(sent + renew_every(timeouts)) }
     }
 
     /// Returns the time at which the latest successful claim was sent, if the entry protects a grant.
@@ -63,14 +63,17 @@ impl Reservation {
 
     /// Tells whether the server may have an entry that its holder can remove.
     pub(super) fn may_exist(self) -> bool {
-        !matches!(self, Self::Idle | Self::Wanted(Turn::DueAt(_)) | Self::Blocked(_) | Self::Ended)
+        !matches!(
+            self,
+            Self::Idle | Self::Wanted(Schedule::DueAt(_)) | Self::Blocked(_) | Self::Ended
+        )
     }
 
     /// Records the contender's grant.
     pub(super) fn promote(&mut self, timeouts: HoldTimeouts) {
         *self = match *self {
             Self::Idle | Self::Removed => Self::Wanted(AT_ONCE),
-            Self::Early(sent) => Self::Wanted(Turn::SentAt(sent)),
+            Self::Early(sent) => Self::Wanted(Schedule::SentAt(sent)),
             Self::Ready(sent) => Self::kept(sent, timeouts),
             other => other,
         };
@@ -79,8 +82,8 @@ impl Reservation {
     /// Records that the contender has no grant. Returns `true` if the entry has to be removed.
     pub(super) fn demote(&mut self) -> bool {
         match self {
-            Self::Ready(_) | Self::Wanted(Turn::SentAt(_)) => return self.remove(),
-            Self::Wanted(Turn::DueAt(_)) | Self::Blocked(_) => *self = Self::Idle,
+            Self::Ready(_) | Self::Wanted(Schedule::SentAt(_)) => return self.remove(),
+            Self::Wanted(Schedule::DueAt(_)) | Self::Blocked(_) => *self = Self::Idle,
             _ => {}
         }
         false
@@ -94,16 +97,16 @@ impl Reservation {
 
     /// Brings the next renewal forward.
     pub(super) fn hurry(&mut self) {
-        if let Self::Kept { renewal: renewal @ Turn::DueAt(_), .. } = self {
+        if let Self::Kept { renewal: renewal @ Schedule::DueAt(_), .. } = self {
             *renewal = AT_ONCE;
         }
     }
 
     /// Handles the answer to a key check. Only a claim can win the lock, so every answer but `Taken` leads to a claim.
     pub(super) fn keys_checked(&mut self, check: KeyCheck, again_at: Time) {
-        if let Self::Blocked(Turn::SentAt(_)) = self {
+        if let Self::Blocked(Schedule::SentAt(_)) = self {
             *self = match check {
-                KeyCheck::Taken => Self::Blocked(Turn::DueAt(again_at)),
+                KeyCheck::Taken => Self::Blocked(Schedule::DueAt(again_at)),
                 KeyCheck::Clear | KeyCheck::Unknown | KeyCheck::Forbidden | KeyCheck::Void => {
                     Self::Wanted(AT_ONCE)
                 }
@@ -117,29 +120,29 @@ impl Reservation {
             // A server that refuses may be loading its data, or moving the key.
             let pause =
                 if verdict == Verdict::Refused { renew_every(timeouts) / 8 } else { Time::ZERO };
-            *renewal = Turn::DueAt(now + pause);
+            *renewal = Schedule::DueAt(now + pause);
         }
     }
 
     /// Returns when the next claim or key check is due.
     pub(super) fn due(self) -> Option<Time> {
         match self {
-            Self::Wanted(Turn::DueAt(at))
-            | Self::Blocked(Turn::DueAt(at))
-            | Self::Kept { renewal: Turn::DueAt(at), .. } => Some(at),
+            Self::Wanted(Schedule::DueAt(at))
+            | Self::Blocked(Schedule::DueAt(at))
+            | Self::Kept { renewal: Schedule::DueAt(at), .. } => Some(at),
             _ => None,
         }
     }
 
     /// Returns the claim or key check that is due, which the caller has to send now.
-    pub(super) fn ask(&mut self, now: Time) -> Option<Question> {
-        let (turn, question) = match self {
-            Self::Wanted(turn) => (turn, Question::Claim(Claim::New)),
-            Self::Blocked(turn) => (turn, Question::CheckKeys),
-            Self::Kept { renewal, .. } => (renewal, Question::Claim(Claim::Renewal)),
+    pub(super) fn ask(&mut self, now: Time) -> Option<ClaimOrCheck> {
+        let (schedule, question) = match self {
+            Self::Wanted(schedule) => (schedule, ClaimOrCheck::Claim(Claim::New)),
+            Self::Blocked(schedule) => (schedule, ClaimOrCheck::CheckKeys),
+            Self::Kept { renewal, .. } => (renewal, ClaimOrCheck::Claim(Claim::Renewal)),
             _ => return None,
         };
-        *turn = Turn::SentAt(now);
+        *schedule = Schedule::SentAt(now);
         Some(question)
     }
 }

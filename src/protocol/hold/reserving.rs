@@ -1,7 +1,7 @@
 //! What a hold makes of the answers to its claims (section 6).
 
 use super::io::{Claim, End, Failure, Output, Verdict};
-use super::reservation::{ASK_IN_PAUSE, AT_ONCE, Question, Reservation, Turn};
+use super::reservation::{ASK_IN_PAUSE, AT_ONCE, ClaimOrCheck, Reservation, Schedule};
 use super::state::{Guard, Hold, State};
 use crate::protocol::{HoldTimeouts, Mutant, Phase, Time};
 
@@ -36,12 +36,12 @@ impl Hold {
             Guard::Reserves(reserving) => reserving.reservation.ask(now),
             Guard::ChecksKeys(key_checks) => {
                 key_checks.sent();
-                Some(Question::CheckKeys)
+                Some(ClaimOrCheck::CheckKeys)
             }
         };
         self.outputs.extend(question.map(|question| match question {
-            Question::Claim(claim) => Output::Claim(claim),
-            Question::CheckKeys => Output::CheckKeys,
+            ClaimOrCheck::Claim(claim) => Output::Claim(claim),
+            ClaimOrCheck::CheckKeys => Output::CheckKeys,
         }));
     }
 
@@ -67,8 +67,8 @@ impl Hold {
             && reserving.reservation.confirmed().is_none();
         match reserving.reservation {
             Reservation::Early(sent) => self.claimed_early(verdict, sent, now),
-            Reservation::Wanted(Turn::SentAt(sent)) => self.claimed_new(verdict, sent, now),
-            Reservation::Kept { renewal: Turn::SentAt(sent), .. } => {
+            Reservation::Wanted(Schedule::SentAt(sent)) => self.claimed_new(verdict, sent, now),
+            Reservation::Kept { renewal: Schedule::SentAt(sent), .. } => {
                 self.renewed(verdict, sent, now)
             }
             _ => {}
@@ -96,13 +96,13 @@ impl Hold {
             Verdict::Void => self.ask(now),
             Verdict::TooNew(wait) => {
                 let again = now + wait.min(ASK_IN_PAUSE);
-                self.set_reservation(Reservation::Wanted(Turn::DueAt(again)));
+                self.set_reservation(Reservation::Wanted(Schedule::DueAt(again)));
                 self.emit(Output::Deferred(wait));
                 self.withhold(Output::Withheld);
             }
             Verdict::Taken | Verdict::Gone | Verdict::Refused => {
                 let since = *self.blocked_since.get_or_insert(now);
-                self.set_reservation(Reservation::Blocked(Turn::DueAt(
+                self.set_reservation(Reservation::Blocked(Schedule::DueAt(
                     self.next_key_check(since, now),
                 )));
                 self.withhold(Output::Blocked);

@@ -44,7 +44,7 @@ pub(super) enum State {
     /// The contender has granted the lock, but an entry stands in the way.
     Withheld,
     /// The hold has the grant, with this fencing token. The program has not been told yet.
-    Granted(Option<u64>, Proof),
+    Granted(Option<u64>, SignOfLife),
     /// The lock was held on another connection. The hold waits for the server to confirm that the reservation still stands.
     Returning,
     /// The program knows that it holds the lock.
@@ -59,7 +59,7 @@ pub(super) enum State {
 
 /// Whether the server has confirmed after the grant that the member is still there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Proof {
+pub(super) enum SignOfLife {
     None,
     Asked,
     Given,
@@ -170,7 +170,7 @@ impl Hold {
 
     /// Tells whether [`Input::CaughtUp`](super::Input::CaughtUp) may report a grant.
     pub fn has_grant(&self) -> bool {
-        matches!(self.state, State::Granted(_, Proof::None | Proof::Given))
+        matches!(self.state, State::Granted(_, SignOfLife::None | SignOfLife::Given))
             && self.phase == Phase::Held
             && !self.is_withheld()
     }
