@@ -1,7 +1,7 @@
 //! Reads a reply to `CLIENT LIST`, above all the subscribed connections that have a member's name.
 
 use super::contender::{KnownBy, Suspect};
-use super::names::{LINK_PREFIX, Names};
+use super::names::{Names, SHARED_PREFIX};
 
 /// The members of all locks in one reply to `CLIENT LIST`. They are sorted by name, so that each lock finds its own quickly.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl ClientList {
     pub fn candidates(&self, names: &Names) -> Vec<Listed> {
         let stem = names.legacy_client_name().unwrap_or(names.client_prefix());
         let named = self.with_prefix(stem).filter_map(|one| one.listed(names));
-        let shared = self.with_prefix(LINK_PREFIX).filter_map(|one| one.listed(names));
+        let shared = self.with_prefix(SHARED_PREFIX).filter_map(|one| one.listed(names));
         // A lock's name can begin like that of a shared connection, so both searches may find the same connection.
         let is_shared = |one: &Listed| one.suspect.is_shared();
         named.filter(|one| !is_shared(one)).chain(shared.filter(is_shared)).collect()

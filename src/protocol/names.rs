@@ -27,7 +27,7 @@ const TICKETS: &str = "lock-line";
 /// The part after the separator in the key that limits the turns of foreign members.
 const TURN: &str = "lock-turn";
 
-pub(super) const LINK_PREFIX: &str = "portalock-";
+pub(super) const SHARED_PREFIX: &str = "portalock-";
 
 /// The channels of the line, the readers, the writers and the tickets have the form of response
 /// channels. No ping uses these tokens, because the token of a ping begins with the time.
@@ -314,7 +314,7 @@ impl Names {
 
     /// Returns the name of a shared connection. The channel for its health checks has the same name.
     pub fn library_connection_name(shared_id: SharedConnectionId) -> Name<'static> {
-        Name::with_id(LINK_PREFIX, shared_id.0)
+        Name::with_id(SHARED_PREFIX, shared_id.0)
     }
 
     /// Tells whether a connection with this name may be a member of some lock.
@@ -326,7 +326,7 @@ impl Names {
 
     /// Returns the id of the shared connection that has exactly this name.
     pub fn link_of(client_name: &str) -> Option<SharedConnectionId> {
-        SharedConnectionId::parse(client_name.strip_prefix(LINK_PREFIX)?)
+        SharedConnectionId::parse(client_name.strip_prefix(SHARED_PREFIX)?)
     }
 
     /// Returns the presence channel of a shared connection for this lock. The connection subscribes

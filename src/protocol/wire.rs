@@ -106,14 +106,14 @@ fn read_asker(fields: &Map<String, Value>) -> Asker {
     let wants = text(fields, "wants").and_then(read_mode);
     match (id, wants) {
         (Some(id), Some(wants)) => {
-            let (shared_id, ticket) = (read_link(fields), read_ticket(fields, "ticket"));
+            let (shared_id, ticket) = (read_shared_id(fields), read_ticket(fields, "ticket"));
             Asker::Member { id, wants, shared_id, ticket }
         }
         _ => Asker::Foreign,
     }
 }
 
-fn read_link(fields: &Map<String, Value>) -> Option<SharedConnectionId> {
+fn read_shared_id(fields: &Map<String, Value>) -> Option<SharedConnectionId> {
     text(fields, "link").and_then(SharedConnectionId::parse)
 }
 
@@ -282,7 +282,7 @@ fn read_current_pong(fields: &Map<String, Value>) -> Option<Pong> {
         Some(Mode::Shared) => ForeignStanding::Shared,
         None => ForeignStanding::Pending { elected },
     }));
-    let (shared_id, ticket) = (read_link(fields), read_ticket(fields, "ticket"));
+    let (shared_id, ticket) = (read_shared_id(fields), read_ticket(fields, "ticket"));
     let record = Record { id, shared_id, ticket, standing };
     let in_line = text(fields, "place") == Some(IN_LINE);
     Some(Pong { record, holds, elected, in_line, holder_info: read_holder_info(fields) })
