@@ -12,7 +12,8 @@ pub trait ScriptHost {
     fn draw(&mut self, key: &[u8]) -> u64;
 }
 
-/// The level of the largest blocks of tickets, and how many of them are searched on each side of the own one.
+/// Tickets are grouped in blocks of 16, those again in blocks of 16, and so on up to the level `TOP`. Each block has a channel. A
+/// call searches `REACH` blocks of that level on each side of the caller's ticket.
 const TOP: u64 = 4;
 const REACH: u64 = 4;
 
@@ -69,7 +70,8 @@ pub fn run_call(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<Vec<u64>>
     Some(reply)
 }
 
-/// Runs `call_strays.lua` with the words that follow it in `EVAL`. Returns whether it has told the line.
+/// Runs `call_strays.lua` with the words that follow it in `EVAL`. Returns whether it has told the line where the counter of
+/// tickets stands, which it does if some waiters have tickets of another counter.
 pub fn run_call_strays(host: &mut impl ScriptHost, words: &[&[u8]]) -> Option<bool> {
     let &[b"1", key, line, seats, drawn] = words else { return None };
     let (drawn, waiters, name) = (number(drawn)?, host.subscribers(line), block_names(seats)?);
@@ -100,7 +102,7 @@ fn block_names(seats: &[u8]) -> Option<impl Fn(u64, u64) -> Vec<u8>> {
     Some(move |level, block| [stem, format!("{level:02x}{block:014x}").as_bytes()].concat())
 }
 
-/// Returns the lowest ticket of a block that has a waiter, from the ticket `from` on.
+/// Returns the lowest ticket in a block that belongs to a waiter and is not below `from`.
 fn lowest(has_waiter: &dyn Fn(u64, u64) -> bool, level: u64, block: u64, from: u64) -> Option<u64> {
     if block < from >> (4 * level) || !has_waiter(level, block) {
         return None;

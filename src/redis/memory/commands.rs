@@ -28,7 +28,7 @@ impl State {
         }
     }
 
-    /// Executes a command that is about reservations. This server never forgets one.
+    /// Executes a command that is about reservations. Returns `None` for any other command.
     fn reserve(&mut self, words: &[&[u8]]) -> Option<Frame> {
         let count = |channel: &[u8]| self.channels.get(channel).map_or(0, |all| all.len());
         self.reservations.serve(words, unix_time().as_millis() as u64, count)
@@ -36,7 +36,7 @@ impl State {
 
     fn reply(&mut self, id: u64, name: &[u8], arguments: &[&[u8]]) -> Frame {
         match (name, arguments) {
-            // A program under test may set credentials.
+            // Any login is accepted, because the program under test may set credentials.
             (b"HELLO", [b"3"] | [b"3", b"AUTH", _, _]) => hello(id),
             (b"AUTH", _) => Frame::Simple("OK"),
             (b"PING", []) => Frame::Simple("PONG"),
@@ -114,7 +114,8 @@ impl State {
 
     fn unsubscribe(&mut self, id: u64, channels: &[&[u8]]) {
         if self.sessions.get(&id).is_some_and(|session| session.channels.is_empty()) {
-            // Valkey 8.0 refuses this, and the other servers do not. So no client of this library may need it.
+            // Valkey 8.0 refuses `UNSUBSCRIBE` on a connection without subscriptions. Refusing it here too makes tests fail if
+            // the library ever sends one.
             return self.write(id, &Frame::Error("NOSUB the connection has no subscriptions"));
         }
         for channel in channels {

@@ -18,10 +18,10 @@ pub(super) enum Frame {
     Map(Vec<(&'static str, Frame)>),
 }
 
-/// The words of a command.
 type Words = Vec<Vec<u8>>;
 
-/// Received bytes. Their end is not the end of the stream.
+/// Feeds received bytes to the parser. At their end it reports `WouldBlock` and not the end of the stream, because the rest of a
+/// command may still come.
 struct Received<'a> {
     bytes: &'a [u8],
     is_read: bool,
@@ -50,7 +50,6 @@ pub(super) fn read_command(parser: &mut Parser, bytes: &mut &[u8]) -> Result<Opt
     words.into_iter().map(word).collect::<Result<_, _>>().map(Some)
 }
 
-/// Appends a frame.
 pub(super) fn write(out: &mut Vec<u8>, frame: &Frame) {
     match frame {
         Frame::Bulk(bytes) => writer::bulk(out, bytes),

@@ -14,7 +14,7 @@ struct Known {
 
 static LAST: AtomicPtr<Known> = AtomicPtr::new(ptr::null_mut());
 
-/// Adds the name of a server of this process.
+/// Records that this process has a memory server with this name.
 pub(super) fn add(name: &str) {
     let name = name.to_owned();
     let generation = Generation::now();

@@ -87,7 +87,7 @@ impl LocalServer for Memory {
 }
 
 impl LocalSession for MemorySession {
-    /// Executes commands and takes all bytes. An incomplete command waits for its rest.
+    /// Executes the complete commands among the bytes. An incomplete one is kept until its rest arrives.
     fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         match lock(&self.state).hear(self.id, bytes) {
             true => Ok(bytes.len()),
@@ -137,7 +137,7 @@ mod tests {
         (session, near)
     }
 
-    /// Reads until nothing more comes. The result is `true` if the connection has ended.
+    /// Reads until nothing more comes. Returns the bytes, and whether the connection has ended.
     fn read(session: &MemorySession, socket: &OwnSocket) -> (Vec<u8>, bool) {
         let (mut all, mut buffer) = (Vec::new(), vec![0; 4096]);
         let mut socket: &socket2::Socket = socket;

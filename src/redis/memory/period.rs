@@ -4,7 +4,7 @@ use super::reservations::{Reservations, parts};
 use crate::redis::reservations::PERIOD_FIELD;
 
 impl Reservations {
-    /// Keeps the lock of this key taken until `expiry`.
+    /// Stores a period in the hash `key`, which keeps the lock taken until `expiry`. A period that ends later is left as it is.
     pub(super) fn begin_period(&mut self, key: &[u8], now: u64, expiry: u64, pong: &[u8]) {
         let fields = &mut self.hash_until(key, now, expiry).fields;
         let entry = fields.entry(PERIOD_FIELD.into()).or_default();

@@ -5,7 +5,7 @@ use super::reservations::Reply;
 use crate::redis::resp::reply::COUNT_LIMIT;
 use crate::redis::resp::{EXACT_PING, WRITERS_PING};
 
-/// Runs a script with the words that follow it in `EVAL`. Returns `None` if it is not one of these.
+/// Runs a ping script with the words that follow it in `EVAL`. Returns `None` for any other script.
 pub fn run_ping(host: &mut impl ScriptHost, script: &[u8], words: &[&[u8]]) -> Option<Reply> {
     let counted: &[&[u8]] = match *words {
         [b"0", channel, ping] if EXACT_PING.is(script) => {

@@ -1,20 +1,21 @@
-//! The reservations at a server that is not Redis: what their scripts in `src/redis/scripts` do, in Rust. The
-//! simulator compares the two.
+//! The Lua scripts for reservations (`src/redis/scripts`), written in Rust for servers without Lua. The simulator checks that
+//! both versions do the same.
 
 use std::collections::BTreeMap;
 
 use super::frame::{Frame, bulk};
 use crate::redis::reservations::{REMOVE_FIELD, RESERVE};
 
-/// The reply to `INFO replication` of a server that is its only master for ever, and its master's key.
+/// The reply to `INFO replication`, and the key that says since when the server is the master. A memory server has always been
+/// the master, in the term `1`, so it never pauses.
 const REPLICATION: &str = "master_replid:1\r\n";
 const MASTER_KEY: (&[u8], &[u8]) = (b"portalock-master", b"1 0");
 
 const PERIOD: &[u8] = b"period";
 const PAUSE: &[u8] = b"pause";
-/// The term in the fields that are not holders.
+/// Stands in place of the term in a period or a stored pause, which are valid at every master.
 const NO_TERM: &str = "0";
-/// The end of the key of a record.
+/// The suffix of the key in which claims record a lock's pause.
 const RECORD: &[u8] = b"lock-hold-pause";
 const MOST_VISITED: usize = 64;
 
@@ -23,23 +24,24 @@ const MOST_VISITED: usize = 64;
 pub struct Reservations {
     /// The entries, by their keys.
     pub hashes: BTreeMap<Vec<u8>, Hash>,
-    /// The master's keys.
+    /// The keys that say since when the server is the master. Each value is `<term> <since>`.
     pub texts: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The records of pauses, each with its last moment.
+    /// The records of pauses by their keys, each with the time after which it expires.
     pub records: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
 }
 
-/// A key with entries.
+/// A Redis hash with the entries of one lock in one mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hash {
-    /// The last moment of the key.
+    /// The time after which the key expires.
     pub expires: u64,
     /// `<term> <expiry> <pong>`, by the id of the holder.
     pub fields: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Hash {
-    /// The highest of the digits with which the ids announce their times, or 0.
+    /// Each holder's id has five hex digits that announce its session timeout and grace. Returns the highest of these numbers, or
+    /// 0 if there is no holder.
     fn announcement(&self) -> u64 {
         let of = |id: &[u8]| u64::from_str_radix(str::from_utf8(id.get(16..21)?).ok()?, 16).ok();
         self.fields.keys().filter_map(|id| of(id)).max().unwrap_or(0)
@@ -57,7 +59,7 @@ pub enum Reply {
     List(Vec<Reply>),
 }
 
-/// The arguments of a claim, and what the script finds out.
+/// The arguments of one claim, and the values that `reserve.lua` computes from them.
 struct Claim<'a> {
     own: &'a [u8],
     other: &'a [u8],
@@ -68,13 +70,14 @@ struct Claim<'a> {
     is_size: bool,
     is_proven: bool,
     age: u64,
-    /// By the record: the end of the pause by the members' own times, and that of the stored one.
+    /// When the pause ends by the members' own times, and when the stored pause ends. Both come from the lock's record of its
+    /// pause.
     ends: (u64, u64),
     life: u64,
     pause: u64,
-    /// The age at which the pause of this lock ends.
+    /// How old the master's term has to be for this lock's pause to be over.
     needed: u64,
-    /// The age that the term had when the sentinels were asked, and for how long their votes count.
+    /// The age that the term had when the sentinels were asked. `votes_last` says for how long their votes count.
     vouched: u64,
     votes_last: u64,
     term: String,
@@ -90,7 +93,8 @@ impl<'a> Claim<'a> {
 }
 
 impl Reservations {
-    /// Executes a command at a server in memory, if it is about reservations. That server never forgets one.
+    /// Executes a command for a `memory://` server, which has always been the master. Returns `None` if the command is not about
+    /// reservations.
     pub(super) fn serve(
         &mut self,
         words: &[&[u8]],
@@ -150,7 +154,7 @@ impl Reservations {
         })
     }
 
-    /// Returns a key, unless it has expired or is empty.
+    /// Returns the hash with this name. One that has expired or is empty is deleted instead, as in Redis.
     pub fn hash(&mut self, name: &[u8], now: u64) -> Option<&mut Hash> {
         if self.hashes.get(name).is_some_and(|hash| hash.expires < now || hash.fields.is_empty()) {
             self.hashes.remove(name);
@@ -164,7 +168,7 @@ impl Reservations {
         record.and_then(|(text, _)| str::from_utf8(text).ok()).unwrap_or_default()
     }
 
-    /// Returns a key that lives at least until this time.
+    /// Returns the hash with this name, creating it if needed, and makes it live at least until `expires`.
     pub(super) fn hash_until(&mut self, name: &[u8], now: u64, expires: u64) -> &mut Hash {
         self.hash(name, now);
         let hash = self.hashes.entry(name.to_vec()).or_default();
@@ -397,7 +401,7 @@ impl Reservations {
     }
 }
 
-/// Splits an entry or a master's key into its term, its time and the rest.
+/// Splits the value of an entry (`<term> <expiry> <pong>`) or of a master's key (`<term> <since>`) into term, time and rest.
 pub(super) fn parts(entry: &[u8]) -> Option<(&str, u64, &[u8])> {
     let mut words = entry.splitn(3, |byte| *byte == b' ');
     let (term, time) = (words.next()?, words.next()?);

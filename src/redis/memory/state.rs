@@ -15,21 +15,19 @@ use crate::redis::transport::OwnSocket;
 /// A connection with more unsent bytes than this is ended. Redis has the same limit for subscribers.
 const MAX_BACKLOG: usize = 32 * 1024 * 1024;
 
-/// One connection.
 pub(super) struct Session {
     end: OwnSocket,
     pub(super) name: Vec<u8>,
     pub(super) channels: BTreeSet<Vec<u8>>,
-    /// Has the received bytes that are not a complete command yet. `None` while its commands are executed.
+    /// Keeps the beginning of an incomplete command. `None` while the connection's commands are being executed.
     parser: Option<Parser>,
     /// Replies and messages that are not sent yet.
     out: Vec<u8>,
-    /// Whether `out` has bytes. It is set before the socket is written to, so that a client that then empties the
-    /// socket sees it.
+    /// Whether `out` has bytes, so that the client has to ask for them after reading. The flag is set before the socket is
+    /// written to. Otherwise a client could empty the socket, miss the flag, and never get the rest.
     behind: Arc<AtomicBool>,
 }
 
-/// The state of a memory server.
 #[derive(Default)]
 pub(super) struct State {
     last: u64,
