@@ -2,9 +2,9 @@
 
 use crate::protocol::{Mutant, Mutation};
 
-/// Returns the key for a client whose URL leads to the server by this way. `common` is the key of earlier versions.
-///
-/// A claim proves an age only for its own way. Another one may still have led to another server at that time.
+/// Returns the name of the key for clients that reach the server by `way`: one address, or sentinels. `common` is the one key
+/// that earlier versions use for all clients. Each way needs its own key, because another address may still have led to the old
+/// master when this one already led to the new. A common key would end the pause too early for the clients of that address.
 pub fn clock_key(way: &str, common: &str, mutation: Mutation) -> String {
     if mutation.is(Mutant::OneClockForAll) { common.to_owned() } else { format!("{way}:{common}") }
 }

@@ -1,4 +1,4 @@
-//! The parameter `max_pause` of a Sentinel URL: a reservation time that is given, and the times of holds that follow from it.
+//! The parameter `max_pause` of a Sentinel URL. It sets the reservation time, and so limits the session timeout and the grace.
 //!
 //! A holder's last renewal at an old master needs votes from before the failover. So the holder has stopped after
 //! [`VOUCHES_FOR`], its session timeout and its grace, and these three have to fit into the pause.
@@ -10,7 +10,8 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::options::{GRACE, SESSION_TIMEOUT};
 use crate::protocol::{HoldTimeouts, Mutant, Mutation, drift_in};
 
-/// A default session timeout below this would end holds at every short stall, without the program having asked for that.
+/// The default session timeout is never shorter. Otherwise every short stall would end holds, although the program has not asked
+/// for so short a timeout.
 const LEAST_DEFAULT_SESSION: Duration = Duration::from_secs(1);
 
 /// The reservation time of all locks with `reconnect` at one URL.
@@ -21,7 +22,7 @@ pub struct MaxPause {
 }
 
 impl MaxPause {
-    /// For a URL whose parameter has this value.
+    /// `span` is the value of the URL parameter.
     pub fn new(span: Duration, mutation: Mutation) -> Self {
         Self { span, mutation }
     }
@@ -35,18 +36,20 @@ impl MaxPause {
         };
         let with_drift = Duration::from_secs(1) + drift_in(Duration::from_secs(1));
         let millis = self.span.div_f64(with_drift.as_secs_f64()).saturating_sub(votes).as_millis();
-        // An id announces three digits exactly. It rounds a finer time up, and other members would extend the pause for that.
+        // Round down to three digits, which is all that a member's id can announce. The id would round a finer time up, and other
+        // members would then pause for longer than `max_pause`.
         let step = 10_u128.pow(millis.max(1).ilog10().saturating_sub(2));
         Duration::from_millis((millis / step * step) as u64)
     }
 
-    /// The longest session timeout that fits beside this grace. If none does, the result fails [`check`](Self::check).
+    /// The longest session timeout that fits into the pause together with this grace. If none fits, the result fails
+    /// [`check`](Self::check).
     pub fn default_session(self, grace: Duration) -> Duration {
         self.room().saturating_sub(grace).max(LEAST_DEFAULT_SESSION)
     }
 
-    /// Shortens a default grace that is longer than the library's. Unless the session timeout is set, the grace leaves it half of
-    /// the time, and at least its usual length.
+    /// Shortens the default grace `usual` to fit into the pause, but not below the library's default. If no session timeout is
+    /// set, half of the available time is left for it, and at least its normal default.
     pub(crate) fn default_grace(self, usual: Duration, session: Option<Duration>) -> Duration {
         let session = session.unwrap_or(SESSION_TIMEOUT.max(self.room() / 2));
         self.room().saturating_sub(session).max(GRACE).min(usual)

@@ -1,4 +1,5 @@
-//! The reservation times of a client's own lock objects. They need not meet on the lock channel.
+//! The reservation times of a client's own lock objects. A pause has to cover the longest one, even if the objects have never
+//! been on the lock channel together, and so have not seen each other's times.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -6,10 +7,10 @@ use std::time::Duration;
 
 use crate::base::pruning::prune_if_full;
 
-/// The reservation time of one or more lock objects. It counts as long as one of them has it.
+/// The reservation time of one or more lock objects. [`OwnTimes`] forgets it when the last of them drops this value.
 pub type OwnTime = Arc<Duration>;
 
-/// The times by the name of their lock.
+/// The reservation times of the lock objects that exist, by lock name.
 #[derive(Debug, Default)]
 pub(super) struct OwnTimes {
     by_name: HashMap<String, Vec<Weak<Duration>>>,

@@ -1,4 +1,4 @@
-//! The scripts, as they travel to the server.
+//! The Lua scripts for reservations and periods.
 //! For a free lock, one `EXISTS` replaces the other reads of `reserve.lua`. That needs `redis.acl_check_cmd`, and so Redis 7.
 
 use crate::base::lua::{Script, lua};
@@ -8,7 +8,7 @@ pub(crate) static ANCHOR: Script = Script::new(lua!(named_errors, "term.lua", "a
 pub(crate) static PERIOD: Script = Script::new(lua!(named_errors, "period.lua"));
 pub(crate) static REMOVE_FIELD: Script = Script::new(lua!("remove_field.lua"));
 
-/// The field of a period among the reservations.
+/// The name of the hash field that stores a period. The hash is the one with the lock's reservations.
 pub(crate) const PERIOD_FIELD: &str = "period";
-/// The field of a pause that a member has stored for the others.
+/// The name of the hash field for a stored pause. A member that knows of longer times writes it, so that all others wait too.
 pub(crate) const PAUSE_FIELD: &str = "pause";

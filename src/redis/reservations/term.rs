@@ -1,8 +1,8 @@
-//! What one connection knows of its master's term, and of the age of that term.
+//! What one connection knows of its master's *term*, one unbroken time as the master, and of how long that term has lasted.
 //!
-//! The term is the replication id, or else the run id, and with sentinels also their epoch. A script may not ask for it. So a claim goes by the
-//! term that was right last time, and counts only if the `INFO` after it shows the same. Its age runs from the first claim,
-//! unless the topology proves more.
+//! A term is named by the replication id, or else the run id, and with sentinels also by their epoch. A script may not call
+//! `INFO` to learn the name. So a claim assumes the term that was right last time, and counts only if the `INFO` after it shows
+//! the same. The term's age is counted from its first claim, unless the topology proves that it began earlier.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -16,46 +16,49 @@ const SURE_FOR: Duration = Duration::from_secs(1);
 
 const MOST_CHANGES: u8 = 4;
 
-/// The least time between two claims that wait for new votes. The old ones expire, which ends the attempt.
+/// The least time between two claims while the sentinels' votes are too old for a grant. If no new votes come, the old ones
+/// expire, and the attempt fails.
 const AWAIT_VOTES: Duration = Duration::from_millis(100);
 
 /// What can prove that a term is older than its first claim.
 #[derive(Debug)]
 pub(crate) enum AgeSource {
-    /// At a plain address, the server may have run for long before the address led to it.
+    /// The URL is a plain address. The uptime proves nothing: the server may have run for long before the address led to it.
     Nothing,
-    /// The user has stated that only one process answers at the address, and never as a replica.
+    /// The server's uptime. With `fixed_server=yes`, only one process answers at the address, and never as a replica.
     Uptime,
-    /// The sentinels say since when they name the master, if a majority does. Its uptime shows a restart since then.
+    /// The time for which a majority of the sentinels has named the master, or its uptime if that is shorter. `None` while there
+    /// is no majority.
     Sentinels(Option<Quorum>),
-    /// A node that was never promoted has been a master since its start. For any other, the master's keys in these slots
-    /// keep the time, also while other slots come and go.
+    /// For a cluster node that was never promoted, its uptime. For any other node, the master's keys in these slots, which it is
+    /// likely to keep: a slot that has just moved to it has no such key for this term.
     Node(Vec<u16>),
 }
 
-/// What a claim tells the script.
+/// What a claim tells `reserve.lua` about the master's term.
 pub(crate) struct AssumedTerm {
-    /// Empty if it is not known.
+    /// Empty if the client does not know the term. The script then uses the one that the server has stored.
     pub(crate) term: String,
     pub(crate) is_sure: bool,
-    /// `None` if the server has not been asked.
+    /// The least age that the term is known to have. `None` if the server has not been asked yet.
     pub(crate) proven_age: Option<Duration>,
-    /// Whether the questions for the age have to follow the claim.
+    /// Whether the claim has to be followed by the commands whose replies go into [`AgeReplies`].
     pub(crate) asks_age: bool,
-    /// An age at which the sentinels still named this term.
+    /// The age that the term had when the sentinels last were known to name it.
     pub(crate) vouched_age: Duration,
-    /// For how long their votes count. Zero if the claim does not depend on recent votes.
+    /// For how long the sentinels' votes count. Zero if the claim does not depend on recent votes.
     pub(crate) votes_last: Duration,
 }
 
-/// What a script has returned.
+/// What `reserve.lua` has returned for a claim.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) verdict: Verdict,
     pub(crate) term: String,
     pub(crate) age: Duration,
     pub(crate) is_in_pause: bool,
-    /// The pause is over, but the votes may be from before its end. The verdict has the time until all such votes have expired.
+    /// The pause is over, but the sentinels' votes may be from before its end, and so do not rule out a later master. The verdict
+    /// has the time until all such votes have expired.
     pub(crate) is_unvouched: bool,
 }
 
@@ -67,27 +70,27 @@ pub(crate) struct Replication<'a> {
 
 /// Why no claim at this server counts.
 pub(crate) enum Unusable {
-    /// It tells neither its replication id nor its run id.
+    /// The server reports neither its replication id nor its run id.
     NoReplicationId,
-    /// The replies come from changing servers, so that no claim can go by the right term.
+    /// Reply after reply has a new replication id, so no claim can assume the right term.
     Unsteady,
-    /// No majority of the sentinels has named it recently.
+    /// No majority of the sentinels has recently named this server as the master.
     NoQuorum,
 }
 
-/// The answers to the questions for the age.
+/// What the server has replied when asked for how long it has been the master.
 #[derive(Debug, Default)]
 pub(crate) struct AgeReplies {
     pub(crate) uptime: Duration,
-    /// Whether the node is known never to have stood for election.
+    /// Whether the cluster node is known never to have asked for votes to replace its master.
     pub(crate) never_stood: bool,
-    /// Whether its statistics show that it has been neither a replica nor told to take over.
+    /// Whether the server's statistics show that it has been neither a replica nor told to take over.
     pub(crate) never_followed: bool,
-    /// The term and the age in the master's keys of other slots.
+    /// The term and its age according to the master's keys in the slots of [`AgeSource::Node`].
     pub(crate) anchors: Vec<(String, Duration)>,
 }
 
-/// One claim takes the questions for the age along, however many locks share the connection.
+/// Whether the server has to be asked for the age of its term. Only one claim asks, however many locks share the connection.
 #[derive(Debug, PartialEq, Eq)]
 enum AgeQuestions {
     None,
@@ -98,10 +101,10 @@ enum AgeQuestions {
 #[derive(Debug)]
 struct Known {
     replication_id: String,
-    /// The first and the latest reply with this id.
+    /// When the first reply with this id came. `at` is the time of the latest.
     since: Instant,
     at: Instant,
-    /// The age that the replies have shown, and when.
+    /// The age of the term that the server's replies have proved, and when they came.
     proof: Option<(Duration, Instant)>,
 }
 
@@ -113,7 +116,7 @@ pub(crate) struct MasterTerm {
     questions: AgeQuestions,
     /// How many replies in a row have had a new replication id.
     changes: u8,
-    /// The replies to the latest claim, until its last one.
+    /// The script's result for the latest claim. It is kept until the claim's last reply shows whether its term was right.
     outcome: Option<Outcome>,
     replies: Option<AgeReplies>,
     confirmed: String,
@@ -141,7 +144,7 @@ impl MasterTerm {
         &self.source
     }
 
-    /// Takes the latest count of the sentinels.
+    /// Stores what a majority of the sentinels says of this master now. `None` if no majority names it.
     pub(crate) fn set_quorum(&mut self, quorum: Option<Quorum>) {
         if let AgeSource::Sentinels(known) = &mut self.source {
             *known = quorum;
@@ -157,10 +160,10 @@ impl MasterTerm {
         matches!(self.source, AgeSource::Sentinels(_)) && self.quorum(now).is_none()
     }
 
-    /// The term for a claim that is sent now.
+    /// Returns what a claim that is sent now should assume about the term.
     pub(crate) fn assume(&mut self, now: Instant) -> AssumedTerm {
         let epoch = self.epoch(now);
-        // Without a quorum the epoch is not known.
+        // The sentinels' epoch is part of the term. Without a majority, the epoch and so the term are unknown.
         let known = self.known.as_ref().filter(|_| !self.lacks_quorum(now));
         let is_sure = known.is_some_and(|known| now < known.at + SURE_FOR);
         let term = known.map(|known| term(&known.replication_id, epoch)).unwrap_or_default();
@@ -169,7 +172,7 @@ impl MasterTerm {
             self.questions = AgeQuestions::Sent;
         }
         let vouched_age = self.vouched_age(&term);
-        // A quorum that comes before the reply lets the claim count.
+        // Even without a quorum the script has to check the votes: if one forms before the reply, the claim counts.
         let needs_votes = self.lacks_quorum(now) || self.age_of_votes(now).is_some();
         let votes_last = if needs_votes { VOUCHES_FOR } else { Duration::ZERO };
         AssumedTerm {
@@ -199,7 +202,7 @@ impl MasterTerm {
         quorum.map_or(0, |quorum| quorum.epoch)
     }
 
-    /// `None` if the server has not been asked.
+    /// The least age that the term has by now. `None` if the server has not been asked yet.
     fn proven_age(&self, now: Instant) -> Option<Duration> {
         if matches!(self.source, AgeSource::Nothing) && !self.mutation.is(Mutant::UptimeIsAge) {
             return Some(Duration::ZERO);
@@ -213,13 +216,14 @@ impl MasterTerm {
         })
     }
 
-    /// The term of the latest claim that has counted.
+    /// The term in which the latest successful claim made or renewed its entry.
     pub(crate) fn confirmed(&self) -> &str {
         &self.confirmed
     }
 
-    /// The replication id, and the part of the time from `since` on in which the master has shown it. `None` if the address is
-    /// fixed, or if sentinels or the cluster would report a failover.
+    /// Returns the master's replication id, and from when to when it has reported that id, beginning no earlier than `since`. The
+    /// caller uses them to find out whether the address leads to another master by now. `None` with `fixed_server=yes`, and if
+    /// sentinels or the cluster would report a failover.
     pub(crate) fn id_at_plain_url(
         &self,
         since: Instant,
@@ -228,17 +232,17 @@ impl MasterTerm {
         Some((&known.replication_id, since.max(known.since)..=known.at))
     }
 
-    /// Takes the first reply to a claim.
+    /// Keeps the script's result until [`conclude`](Self::conclude) can check its term.
     pub(crate) fn script_returned(&mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
     }
 
-    /// The place for the replies between the first and the last one.
+    /// Where to collect the replies about the term's age, until [`conclude`](Self::conclude) uses them.
     pub(crate) fn age_replies(&mut self) -> &mut AgeReplies {
         self.replies.get_or_insert_default()
     }
 
-    /// Takes the last reply to a claim that has to be repeated with other questions.
+    /// Ends a claim whose replies cannot show the term, so that it is repeated. `None` if the server has refused the script.
     pub(crate) fn discard(&mut self) -> Option<Verdict> {
         if self.replies.take().is_some() {
             self.questions = AgeQuestions::Due;
@@ -246,7 +250,8 @@ impl MasterTerm {
         self.outcome.take().map(|_| Verdict::Void)
     }
 
-    /// Takes the last reply to a claim, and returns what the claim is worth. `None` if the server has refused the script.
+    /// Ends a claim with its last reply, that to `INFO replication`, and returns the verdict. `None` if the server has refused
+    /// the script.
     pub(crate) fn conclude(
         &mut self,
         replication: Option<Replication<'_>>,
@@ -285,10 +290,10 @@ impl MasterTerm {
         self.changes = if earlier.is_some() { 0 } else { self.changes.saturating_add(1) };
         let shown = replies.map(|replies| match self.source {
             AgeSource::Node(_) => {
-                // Redis forgets a promotion if the replica had never synchronised. The election stays on record.
+                // `INFO` shows no promotion if the replica had never synchronised. `CLUSTER INFO` still shows its election.
                 let never_stood =
                     replies.never_stood || self.mutation.is(Mutant::ElectionForgotten);
-                // A master that loads a file takes a new replication id, as if it were promoted.
+                // A master that loads a data file looks promoted in `INFO replication`. Its statistics show that it was not.
                 let has_loaded =
                     replies.never_followed || self.mutation.is(Mutant::TakeoverForgotten);
                 let is_first = never_stood && (has_loaded || !replication.was_promoted);
@@ -314,7 +319,8 @@ impl MasterTerm {
             }
             (Verdict::TooNew(wait), Some(proven)) => {
                 match wait.checked_sub(proven.saturating_sub(outcome.age)) {
-                    // A single attempt sets its deadline by this time, so it has to include the votes after the pause.
+                    // After the pause, a grant also needs new votes. A single attempt sets its deadline by this time, and would
+                    // give up before they come.
                     Some(wait) if self.age_of_votes(now).is_some() => {
                         Verdict::TooNew(wait + VOTE_EVERY)
                     }
@@ -331,7 +337,8 @@ impl MasterTerm {
         verdict
     }
 
-    /// Repeats the claim at once if the votes are from after the pause, and otherwise when the next ones are due.
+    /// Judges a claim that the script has refused because the votes might be from within the pause. The claim is repeated at once
+    /// if the client has later votes, and otherwise when the next ones are due.
     fn judge_votes(
         &mut self,
         outcome: &Outcome,
@@ -351,7 +358,7 @@ impl MasterTerm {
     }
 }
 
-/// Before the first failover it is the replication id alone, as for a client without sentinels.
+/// Names a term. Before the first failover the name is the replication id alone, as for a client without sentinels.
 fn term(replication_id: &str, epoch: u64) -> String {
     if epoch == 0 { replication_id.to_owned() } else { format!("{replication_id}{epoch:016x}") }
 }

@@ -11,15 +11,15 @@ use crate::base::first_time::FirstTime;
 use crate::base::mutex::lock;
 use crate::protocol::{Entry, HolderId, Names, announced_in, drift_in};
 
-/// For how many locks a client remembers a longer time.
+/// For at most so many locks, a client remembers that another member has a longer time. The shortest time is forgotten first.
 const MOST_REMEMBERED: usize = 4_096;
 
-/// The time in the URL of a client, those of its lock objects, and those of the other members that it has met.
+/// The reservation times from three sources: the client's URL, its own lock objects, and the other members that it has met.
 #[derive(Debug, Default)]
 pub struct ReservationTimes {
     /// The longer one of the parameters `reservation_time` and `max_pause` of the URL.
     least: OnceBox<Duration>,
-    /// By the name of a lock, the longest time that its members announce, if that is not the own one.
+    /// By lock name, the longest time that another member has announced, if that is longer than the own.
     longest: Mutex<BTreeMap<String, Duration>>,
     warning: FirstTime,
     own: Mutex<OwnTimes>,
@@ -34,7 +34,7 @@ impl ReservationTimes {
         self.least.get_or_init(|| Box::new(span));
     }
 
-    /// Notes the time of a lock object before its first claim. The object has to keep the result.
+    /// Records the reservation time of a lock object, before its first claim. The time is forgotten when the result is dropped.
     pub fn add_own(&self, names: &Names, life: Duration) -> OwnTime {
         lock(&self.own).add(name_of(names), life)
     }
@@ -57,19 +57,19 @@ impl ReservationTimes {
         longest.insert(name_of(names).to_owned(), announced);
     }
 
-    /// For how long a new master must not make this entry.
+    /// For how long a new master must refuse this entry: the longest reservation time that a holder of the lock is known to have.
     pub(crate) fn pause(&self, names: &Names, own: &Entry) -> Duration {
         let of_objects = lock(&self.own).longest(name_of(names)).unwrap_or_default();
         self.longest_met(names, own).unwrap_or(own.life).max(of_objects + self.extension(own))
     }
 
-    /// What sentinels behind a plain URL have added to this entry. They add the same to those of all other members.
-    /// The parameter of the URL is meant to cover all members, so nothing is added to it.
+    /// The time that was added to this entry's life because sentinels watch the server of a plain URL. Other members add as much,
+    /// so the pause has to include it. Zero if the URL sets a reservation time, which is meant to cover all members.
     fn extension(&self, own: &Entry) -> Duration {
         if self.least().is_zero() { own.life.saturating_sub(own.needed) } else { Duration::ZERO }
     }
 
-    /// The reservation time of the members that it has met, if that is longer than the life of this entry.
+    /// The longest reservation time among the members that the client has met, if that is longer than the life of this entry.
     fn longest_met(&self, names: &Names, own: &Entry) -> Option<Duration> {
         let announced = *lock(&self.longest).get(name_of(names))?;
         let more = announced.checked_sub(announced_in(own.id.0)?)?;
@@ -87,7 +87,7 @@ impl ReservationTimes {
     }
 }
 
-/// The parts of a semaphore have their times in common.
+/// The name under which a lock's times are kept. All locks that make up one semaphore share a name, and so their times.
 fn name_of(names: &Names) -> &str {
     names.size().unwrap_or(names).channel()
 }

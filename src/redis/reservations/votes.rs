@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::protocol::{Mutant, Mutation};
 
-/// How long an answer lets the master make and renew reservations.
+/// For how long after a sentinel was asked its answer lets the master make and renew reservations.
 pub const VOUCHES_FOR: Duration = Duration::from_millis(2_500);
 
 /// The time between two questions to a sentinel, while a majority names the master.
@@ -15,19 +15,20 @@ pub(crate) const VOTE_EVERY: Duration = Duration::from_secs(1);
 /// The latest answer of one sentinel.
 #[derive(Clone, Debug)]
 pub struct Vote {
-    /// The same for all addresses of a sentinel.
+    /// Identifies the sentinel, so that it counts once even if the URL has several of its addresses.
     pub sentinel: String,
-    /// The number of all sentinels, if it tells.
+    /// How many sentinels there are according to this one, including itself. `None` if it does not tell.
     pub sentinels: Option<usize>,
     /// The locations of the master: by its name, and by each address.
     pub master: Vec<String>,
-    /// Rises with each failover.
+    /// The sentinel's epoch for the master, which rises with each failover.
     pub epoch: u64,
     /// When the sentinel was asked.
     pub asked: Instant,
-    /// When it answered, and for how long it had named this master by then.
+    /// When the sentinel answered, and for how long it had named this master by then.
     pub named_for: (Instant, Duration),
-    /// After how much silence it replaces the master, if it tells.
+    /// The sentinel's `down-after-milliseconds`: for how long a master may be silent before it is replaced. `None` if it does not
+    /// tell.
     pub down_after: Option<Duration>,
 }
 
@@ -35,9 +36,9 @@ pub struct Vote {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quorum {
     pub(crate) epoch: u64,
-    /// `None` without a limit.
+    /// When the votes become too old to count. `None` if they count for ever.
     pub(crate) until: Option<Instant>,
-    /// For how long they have named it, at least, when the votes were counted.
+    /// For how long the majority had named this master, at least, at the time `counted`.
     age: Duration,
     counted: Instant,
 }
@@ -60,9 +61,10 @@ impl Quorum {
 /// The answers of the sentinels of a URL.
 #[derive(Debug, Default)]
 pub struct SentinelVotes {
-    /// One for each address in the URL.
+    /// The latest answer from each address in the URL.
     votes: Vec<Option<Vote>>,
-    /// The answer by which the client has found the master. It decides if the URL names too few for a majority.
+    /// The answer by which the client has found the master. This answer alone decides if the URL lists too few sentinels for a
+    /// majority.
     believed: Option<Vote>,
     accepts_minority: bool,
     /// Whether a majority is needed even if the URL names too few for one.
@@ -76,12 +78,13 @@ impl SentinelVotes {
         Self { votes: vec![None; named], accepts_minority, mutation, ..Self::default() }
     }
 
-    /// Never lets one answer stand in for a majority. `max_pause` leaves no time for a sentinel to notice that it is cut off.
+    /// Requires a majority even if the URL lists too few sentinels. One sentinel that is cut off goes on naming the old master
+    /// for a while, and `max_pause` leaves no time for that.
     pub fn insist_on_majority(&mut self) {
         self.insists_on_majority = !self.mutation.is(Mutant::MaxPauseByOneSentinel);
     }
 
-    /// Records the answer from the address with this index, unless a later one has overtaken it.
+    /// Records the answer from the URL's address with the index `at`, unless the answer to a later question is already there.
     pub fn record(&mut self, at: usize, vote: Vote) {
         if self.votes[at].as_ref().is_none_or(|known| known.asked <= vote.asked) {
             self.votes[at] = Some(vote);
@@ -93,7 +96,8 @@ impl SentinelVotes {
         self.believed = Some(vote);
     }
 
-    /// Makes all answers too old to count.
+    /// Makes all answers too old to count. After the machine was suspended they would seem recent, because an `Instant` stands
+    /// still meanwhile.
     pub(crate) fn outdate(&mut self) {
         for vote in self.votes.iter_mut().chain([&mut self.believed]).flatten() {
             vote.asked = vote.asked.checked_sub(VOUCHES_FOR).unwrap_or(vote.asked);
@@ -108,12 +112,13 @@ impl SentinelVotes {
         votes
     }
 
-    /// How many sentinels have to agree. `None` if one decides, because the loss of one that the URL names would leave too few.
+    /// How many sentinels have to agree. `None` if one answer decides: the URL allows that, or it lists so few of the sentinels
+    /// that the loss of one would leave no majority.
     pub(crate) fn majority(&self) -> Option<usize> {
         let named = self.distinct().len() + self.unheard();
         let told = self.votes.iter().chain([&self.believed]).flatten();
         let told = told.filter_map(|vote| vote.sentinels).max().unwrap_or(named);
-        // Sentinels that were reset or set up anew know only of those that they can reach.
+        // A sentinel that was reset or set up anew knows only the others that it can reach, so the URL may list more.
         let mut all = told.max(named);
         if self.mutation.is(Mutant::SentinelMayBeAlone) {
             all = told;
@@ -125,12 +130,13 @@ impl SentinelVotes {
         (self.insists_on_majority || has_enough && !self.accepts_minority).then_some(needed)
     }
 
-    /// Whether all sentinels of the URL together are no majority, although one is needed.
+    /// Whether a majority is needed, but the URL lists too few sentinels ever to form one.
     pub(crate) fn is_majority_unlisted(&self) -> bool {
         self.majority().is_some_and(|needed| self.distinct().len() + self.unheard() < needed)
     }
 
-    /// The lowest `down-after-milliseconds` in a recent answer. A new client may go by that sentinel.
+    /// The lowest `down-after-milliseconds` in a recent answer. The lowest counts, because a new client may ask just that
+    /// sentinel.
     pub(crate) fn lowest_down_after(&self, now: Instant) -> Option<Duration> {
         let votes = self.votes.iter().chain([&self.believed]).flatten();
         votes.filter(|vote| now < vote.asked + VOUCHES_FOR).filter_map(|vote| vote.down_after).min()
@@ -141,7 +147,8 @@ impl SentinelVotes {
         self.votes.iter().filter(|vote| vote.is_none()).count()
     }
 
-    /// What the sentinels say of the master, which they may name by any of these locations. `None` if they do not vouch for it now.
+    /// What the sentinels say of the master that has these locations. `None` unless enough of them have recently named it, by any
+    /// of the locations, with the same epoch.
     pub(crate) fn quorum(&self, master: &[String], now: Instant) -> Option<Quorum> {
         let (mut votes, needed) = match self.majority() {
             Some(needed) => (self.distinct(), needed),
@@ -171,7 +178,7 @@ impl SentinelVotes {
     }
 }
 
-/// The highest value that this number of the values reach.
+/// The `number`-th highest of the values. `None` if there are fewer.
 fn reached_by<T: Ord>(number: usize, values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<_> = values.collect();
     values.sort();
@@ -182,7 +189,8 @@ fn reached_by<T: Ord>(number: usize, values: impl Iterator<Item = T>) -> Option<
 mod tests {
     use super::*;
 
-    /// Each answer has the sentinel, the number of all, the master and the epoch. Returns the epoch of master `a`.
+    /// Returns the epoch with which the sentinels vouch for the master `a`, if they do. An answer consists of the sentinel's
+    /// name, how many sentinels it knows of, the master that it names, and the epoch.
     fn epoch_of_a(named: usize, answers: &[(&str, usize, &str, u64)]) -> Option<u64> {
         let (mut votes, now) =
             (SentinelVotes::new(named, false, Mutation::default()), Instant::now());
