@@ -7,41 +7,43 @@ use crate::base::lua::Script;
 use crate::protocol::hold::KeyCheck;
 use crate::protocol::{Count, Front, HolderId, Ticket, Time, Verdict};
 
-/// The reply that the server owes next.
+/// The reply that the server owes next. A variant says which command the reply belongs to, and so how to read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expect {
-    /// To the handshake: protocol and login.
+    /// The reply to `HELLO 3`, which chooses the protocol and logs in.
     Hello,
-    /// To another command of the login, for example the choice of the database.
+    /// The reply to another command of the login: `SELECT`, or `AUTH` with RESP2.
     Login,
-    /// To a later login. After a refusal, the connection keeps the login that it has.
+    /// The reply to `AUTH` with changed credentials. After a refusal, the connection keeps the login that it has.
     LoginAgain,
-    /// To a command that only shows whether the server refuses the connection. Its other errors mean nothing.
+    /// The reply to the `PING` in a RESP2 login. Only two errors count: the server wants a password, or has too many clients.
     ConnectionCheck,
     /// Whether the server is a master.
     Role(RoleQuestion),
     /// The state of the cluster, if the server is a node of one.
     ClusterInfo,
-    /// To a command that shows whether another node of a cluster has a key, or the server is a replica.
+    /// The reply to a harmless write to a key of the lock. An error can show that the server is a replica, or that another node
+    /// of a cluster has the key.
     Touched,
-    /// To a command whose failure changes nothing.
+    /// The reply to a command whose failure is ignored.
     BestEffort,
-    /// To an answer on a channel that another client has chosen. In a cluster, another node may serve that channel.
+    /// The reply to a pong on a channel that another client has chosen. A refusal is ignored: in a cluster, another node may
+    /// serve that channel.
     PongElsewhere,
-    /// To the name of a member's connection.
+    /// The reply to the `CLIENT SETNAME` before a join.
     Named,
     /// The number of sentinels that watch the server.
     Sentinels,
     /// The id of the node of a cluster.
     NodeId,
-    /// To a pong, or to a message that has to come back. A server that is busy with a script may refuse it. That ends
-    /// nothing: the client that sent the ping repeats it, and a timeout detects a health check that does not come back.
+    /// The reply to a health check, or to a pong whose absence gets nobody reaped. A server that is busy with a script may refuse
+    /// these. That is ignored: the ping's sender repeats it, and a timeout detects a missing health check.
     Publish,
-    /// To a pong without which a waiter may reap the connection.
+    /// The reply to a pong without which a waiter may reap the connection.
     Pong,
-    /// To the removal of the note that this connection is silent.
+    /// The reply to removing the note that says that this connection is silent.
     NoteRemoved,
-    /// Whether the note about a silent connection is old enough.
+    /// Whether the note about a silent member is old enough for a reap.
     Noted,
     /// This number of confirmations of one `SUBSCRIBE`.
     Subscribed(usize),
@@ -49,14 +51,14 @@ pub(crate) enum Expect {
     Dropped(usize),
     /// This number of confirmations of the `UNSUBSCRIBE` that leaves the lock channel.
     Left(usize),
-    /// To the `PING` behind a `SUNSUBSCRIBE`.
+    /// The reply to the `PING` that follows each `SUNSUBSCRIBE`, and marks the end of its confirmations.
     AfterLeave {
         /// Whether a contender waits for the confirmation that it has left the lock channel.
         confirm: bool,
     },
     /// The number of members of a channel.
     Members(Members),
-    /// The numbers of members for several waiters.
+    /// The reply to one `PUBSUB NUMSUB` that counts the members for several waiters.
     Counts,
     /// The number of clients that received ping `number`.
     Receivers(u32),
@@ -64,23 +66,23 @@ pub(crate) enum Expect {
     ExactMembers(u32),
     /// The number of members of a channel, and how many of them are readers.
     Writers(Members),
-    /// The same, counted in one atomic step with ping `number`.
+    /// Like `Writers`, but counted in one atomic step with ping `number`.
     ExactWriters(u32),
     /// The next fencing token.
     Token,
-    /// The same, from the script that reads the clock.
+    /// The next fencing token, from the script that keeps tokens above the server's time.
     TimedToken,
-    /// To a part of a claim for the reservation with this id.
+    /// The reply to one of the commands of a claim for the reservation with this id.
     Claimed { id: HolderId, is_renewal: bool, part: ClaimPart },
-    /// To the removal of the reservation with this id.
+    /// The reply to removing the reservation with this id.
     Unreserved(HolderId),
-    /// To the beginning of the period of the hold with this number.
+    /// The reply to storing the period of the hold with this number.
     Period(u64),
-    /// To `INFO memory`.
+    /// The reply to `INFO memory`, which shows whether the server evicts keys.
     MemoryPolicy,
-    /// Whether a reservation excludes the member.
+    /// The reply to a key check: whether another hold's entry excludes the member.
     KeysChecked(KeyCheckPart),
-    /// The reservations of one mode.
+    /// The entries of a lock in one mode.
     Entries,
     /// The list of connections.
     Clients,
@@ -88,27 +90,27 @@ pub(crate) enum Expect {
     ClientsById,
     /// With RESP2, the reply to `HELLO` on the connection for channels, which has that connection's id.
     ClientId,
-    /// To `CLIENT KILL`.
+    /// The reply to `CLIENT KILL`.
     Killed,
-    /// To `PING`.
+    /// The reply to `PING`.
     Alive,
     /// Which of several channels have subscribers.
     Followed,
-    /// To any question. Every reply is accepted.
+    /// A reply that the caller reads itself, as a [`Reply`]. An error is passed on too, and does not end the connection.
     Question,
-    /// To a step in the queue of a semaphore. It is read like the reply to a question.
+    /// The reply of `offers.lua` to a step in the queue of a semaphore. The caller reads it itself, as for `Question`.
     Offers,
-    /// To the message by which a connection tests whether its own messages come back intact.
+    /// The reply to the `PUBLISH` by which a connection tests whether its own messages come back intact.
     EchoTest,
-    /// To a write that only the master of a slot executes.
+    /// The reply to a write that only the master of a slot executes.
     MasterCheck,
     /// The next ticket of the line.
     Ticket,
-    /// The number of waiters that leave the lock channel to foreign members.
+    /// The number of waiters that are backing off, so that a foreign member can get the lock.
     Turn,
     /// The number of waiters in the line that received ping `number` of an observer.
     InLine(u32),
-    /// What a call to the line has found.
+    /// The result of `call.lua`, which calls the first waiter in the line to a free seat.
     Called,
 }
 
@@ -138,10 +140,10 @@ impl Expect {
     }
 }
 
-/// One command of a key check.
+/// Which command of a key check a reply belongs to. The check takes two commands if its keys are in different slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyCheckPart {
-    /// It is the only one.
+    /// The check has only this command.
     Whole,
     First,
     Second,
@@ -152,29 +154,29 @@ pub(crate) enum KeyCheckPart {
 pub(crate) enum ClaimPart {
     /// The number of sentinels that watch a server at a plain URL.
     Sentinels,
-    /// `is_extended` says that the entry lives longer than the member's own times and its topology need.
+    /// `reserve.lua`. `is_extended` says that the entry lives longer than the member's own times and its topology need.
     Script {
         is_extended: bool,
     },
     Uptime,
-    /// Whether the node has stood for election.
+    /// `CLUSTER INFO`, which shows whether the node has ever asked for votes to replace its master.
     Elections,
-    /// The master's key of another slot.
+    /// Reads the key in another slot that says since when the node is a master.
     Anchor,
     /// `cluster-node-timeout`.
     NodeTimeout,
-    /// What stands for the replication id of a server that has none.
+    /// `INFO server`. Its run id names the term if the server has no replication id.
     RunId,
-    /// The replication id, which shows whether the script has gone by the right term.
+    /// `INFO replication`. Its replication id shows whether the script has assumed the right term.
     Term,
 }
 
 /// A command whose reply has the role of the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RoleQuestion {
-    /// `HELLO 3`. The same version changes nothing.
+    /// `HELLO 3`, which changes nothing on a connection that already speaks RESP3.
     Hello3,
-    /// The same for RESP2.
+    /// `HELLO 2`, which changes nothing on a connection that speaks RESP2.
     Hello2,
     /// `ROLE`, for servers without `HELLO`.
     Role,
@@ -198,14 +200,14 @@ impl Side {
     }
 }
 
-/// One command of a packed series.
+/// What is noted about each command in a [`Commands`](super::Commands).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asked {
     pub(crate) expect: Expect,
     pub(crate) side: Side,
-    /// The offset at which its bytes end.
+    /// The offset in the buffer at which the command's bytes end.
     pub(crate) end: usize,
-    /// The script that it names by its hash.
+    /// The script, if the command is an `EVALSHA`.
     pub(crate) hashed: Option<&'static Script>,
 }
 
@@ -216,7 +218,7 @@ pub(crate) enum Members {
     AtJoin,
     /// The count follows ping `number`.
     BesidePing(u32),
-    /// The contender looks whether a member has left.
+    /// A waiter checks whether a member has left, or an observer counts.
     Now,
 }
 
@@ -234,7 +236,7 @@ pub(crate) enum Answer {
         /// Waiters in the line.
         line: u64,
     },
-    /// A ticket of the line. `None` if the server refuses to count.
+    /// A ticket of the line. `None` if the server refuses to draw one, or its counter has an unusable value.
     Ticket(Option<Ticket>),
     /// This number of waiters in the line received ping `number` of an observer.
     InLine(u32, u64),
@@ -246,15 +248,15 @@ pub(crate) enum Answer {
     Counted(u64),
     /// The number of members of the lock channel, without readers other than this one.
     CountedWriters(u64),
-    /// The number of waiters that leave the lock channel to foreign members.
+    /// The number of waiters that are backing off, so that a foreign member can get the lock.
     Turn(u64),
     /// The server has executed ping `number`.
     Pinged(u32, Count),
     /// The server has executed a reader's ping to the writers. `other_readers` is an estimate of those that wait.
     PingedWriters { number: u32, count: Count, other_readers: u32 },
-    /// The server refused the exact form of ping `number`, with this error.
+    /// The server has refused, with this error, the script that publishes ping `number` and counts the members in one step.
     ExactRefused(u32, String),
-    /// The server has sent ping `number` in its exact form, but its scripts are not atomic.
+    /// The script has published ping `number`, but its count cannot be trusted: this server's scripts are not atomic.
     NotAtomic(u32),
     /// The connections, in the format of `CLIENT LIST`, or the server's error.
     Clients(Result<String, String>),
@@ -272,13 +274,13 @@ pub(crate) enum Answer {
     Period { hold: u64, is_stored: bool },
     /// Whether an entry excludes the member, or why the server cannot tell now.
     KeysChecked(Result<KeyCheck, Box<Error>>),
-    /// The connection has joined, and is alone. The key check behind the join has found no reservation.
+    /// The connection has joined, and is alone. The key check after the join has found no entry.
     Free { writers: u64 },
-    /// The reservations and the period of one mode, or why the server cannot tell now. None if the user may not ask.
+    /// The entries of one mode, or why the server cannot tell now. The list is empty if the user may not ask.
     Entries(Result<Vec<ListedEntry>, Box<Error>>),
     /// How many connections were ended, or the server's error.
     Killed(Result<u64, String>),
-    /// Whether the note about a silent connection is old enough. Not if the server refuses it.
+    /// Whether the note about a silent member is old enough for a reap. `false` if the server has refused the script.
     Noted { is_old: bool },
     /// The connection has left the lock channel.
     Left,
@@ -293,9 +295,9 @@ pub(crate) enum Answer {
 /// A reservation, a period, or a stored pause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListedEntry {
-    /// What its holder says of itself.
+    /// The pong in which the holder describes itself. Empty for a stored pause.
     pub(crate) pong: String,
-    /// Its end, in milliseconds since 1970 by the server's clock.
+    /// When the entry ends, in milliseconds since 1970 by the server's clock.
     pub(crate) expiry_ms: u64,
 }
 
@@ -308,13 +310,9 @@ impl ListedEntry {
 /// A reply of any kind, reduced to the parts that callers read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// A text.
     Text(String),
-    /// A number.
     Number(i64),
-    /// A map.
     Pairs(Vec<(Reply, Reply)>),
-    /// A list.
     Items(Vec<Reply>),
     /// The server refuses.
     Refused {
@@ -323,7 +321,6 @@ pub(crate) enum Reply {
         /// The rest of the error.
         words: String,
     },
-    /// Anything else.
     Other,
 }
 
@@ -354,7 +351,6 @@ impl Reply {
         }
     }
 
-    /// A text or a number, as a text.
     pub(crate) fn text(self) -> Option<String> {
         match self {
             Self::Text(text) => Some(text),

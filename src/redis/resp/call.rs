@@ -6,23 +6,22 @@ use super::writer::Word;
 use crate::base::lua::{Script, lua};
 use crate::protocol::{Call, Cause, Come, HolderId, Names, Ticket, wire};
 
-/// Draws a ticket, and lets the counter expire.
+/// Draws a ticket, and sets the expiry of the counter of tickets.
 pub(crate) static DRAW_TICKET: Script = Script::new(lua!("tickets.lua", "draw_ticket.lua"));
 /// Carries out a [`Call`].
 pub(crate) static CALL: Script = Script::new(lua!("tickets.lua", "call.lua"));
-/// Tells the line the [`Counter`](crate::protocol::Counter), if it has tickets of another one.
+/// Tells the line where the [`Counter`](crate::protocol::Counter) stands, if some waiters have tickets of another counter.
 pub(crate) static CALL_STRAYS: Script = Script::new(lua!("tickets.lua", "call_strays.lua"));
 
-/// The first ticket is a reason to look for strays, and then one ticket in this many.
+/// Only the first ticket, and then one in this many, makes its waiter run [`CALL_STRAYS`].
 const TEND_EVERY: u64 = 16;
 
 impl Commands {
-    /// Draws a ticket.
     pub(crate) fn draw_ticket(&mut self, names: &Names) {
         self.eval(Expect::Ticket, &DRAW_TICKET, words![names.ticket_key()], &[]);
     }
 
-    /// Looks for waiters with tickets of another counter, which calls would never reach.
+    /// After some draws, looks for waiters whose tickets are from a lost counter or another database. No call would reach them.
     pub(crate) fn keep_counter(&mut self, names: &Names, drawn: Ticket) {
         if drawn.0 % TEND_EVERY != 1 {
             return;
@@ -36,7 +35,7 @@ impl Commands {
         self.push_call(Expect::Called, names, own, call);
     }
 
-    /// Tells the next waiter after this ticket that it follows this id. Calls nobody.
+    /// Tells the next waiter after the ticket `own` that it comes after the member `id`. Calls nobody to a seat.
     pub(crate) fn tell_successor(&mut self, names: &Names, own: Ticket, id: HolderId) {
         let come = Come { after: id, passed: None };
         let call = Call { seats: 0, count: 1, cause: Cause::Joined, come };
@@ -53,10 +52,11 @@ impl Commands {
             Vec::new()
         };
         let longest = if call.cause == Cause::Entered { Cause::NEW_LINE } else { Ticket::LIMIT };
-        // No waiter has the last ticket.
+        // The script calls nobody if the ticket `before` still waits. Nobody has `Ticket::LIMIT`, so that turns the check off.
         let before =
             Ticket(if call.cause == Cause::GaveUp && own > 1 { own - 1 } else { Ticket::LIMIT });
-        // A cluster refuses a script whose key has left a moving slot, and waiters that are refused leave the line.
+        // Name the counter's key only if the script has to draw a ticket. A cluster refuses a script whose key has left a moving
+        // slot, and waiters that are refused leave the line.
         let keys: &[_] = if own == 0 { words![names.ticket_key()] } else { &[] };
         let arguments: [&[_]; 4] = [
             words![names.line(), names.seats(), names.channel(), names.ticket_channel(before)],

@@ -1,8 +1,8 @@
-//! The channels of one count.
+//! The channels that one `PUBSUB NUMSUB` asks about.
 
 use crate::protocol::Name;
 
-/// Names of channels in one buffer. A semaphore counts hundreds for each permit.
+/// Names of channels in one buffer. A semaphore asks about hundreds of channels at a time, and this saves an allocation for each.
 #[derive(Default)]
 pub struct ChannelList {
     text: String,

@@ -21,15 +21,16 @@ pub(crate) static WRITERS_PING: Script = Script::new(lua!("writers_ping.lua"));
 pub(super) static OFFER_TURN: Script = Script::new(lua!("offer_turn.lua"));
 pub(super) static NOTE: Script = Script::new(lua!("note.lua"));
 
-/// The least time in seconds between two turns of foreign members.
+/// The least time in seconds between two turns. In a turn the waiters back off, so that a foreign member can get the lock.
 const TURNS_EVERY: u64 = 2;
-/// How often a turn is offered. A member that joins at that moment misses an offer, gets the lock, and repeats it.
+/// How often one turn may be offered. A member that joins just then misses the offer and gets the lock, so it has to offer again.
 const OFFERS_PER_TURN: u64 = 4;
 
 /// The time in seconds after which the server deletes an unused counter of tickets, as in `tickets.lua`.
 const TICKETS_EXPIRE_AFTER: u64 = 7 * 24 * 3600;
 
-/// The time in seconds after which the server deletes a note. A weekly job still finds it.
+/// The time in seconds after which the server deletes a note. It is over a week, so that a weekly job finds the note of its last
+/// run.
 const NOTES_EXPIRE_AFTER: u64 = 8 * 24 * 3600;
 
 /// All sentinels subscribe to this channel at the servers that they watch.
@@ -54,26 +55,27 @@ pub(crate) enum NodeQuestions {
 pub(crate) struct Commands {
     pub(crate) bytes: Vec<u8>,
     pub(crate) asked: Vec<Asked>,
-    /// The replies if the lock is free and no other client waits.
+    /// The exact replies that the commands get if the lock is free and no other client waits.
     pub(crate) expected: ExpectedReplies,
-    /// How many of them are health checks.
+    /// How many of the commands are health checks.
     pub(crate) checks: u64,
-    /// For each [`Expect::Pong`] and [`Expect::NoteRemoved`], the silence that the member announces.
+    /// For each [`Expect::Pong`] and [`Expect::NoteRemoved`], after how much silence a waiter may reap the connection.
     pub(crate) owed: Vec<Duration>,
-    /// In a cluster, a key in the slot of the lock.
+    /// In a cluster, a key in the slot of the lock, for the write that checks for the slot's master. `None` without a cluster.
     guard: Option<String>,
-    /// Whether their replies count only if the server is a master.
+    /// Whether the replies count only if the server is a master.
     pub(crate) need_master: bool,
-    /// How old the latest question for the role may be then. Zero if a grant or a confirmation can follow from them.
+    /// With `need_master`, the server is not asked for its role again if it was asked within this time. Zero if a grant or a
+    /// confirmation can follow from the commands.
     pub(crate) role_age: Duration,
-    /// Whether their replies must not overtake messages, which they could on the second connection of RESP2.
+    /// Whether the replies must not overtake earlier messages, which they could on the second connection of RESP2.
     pub(crate) follow_messages: bool,
-    /// The kind of server that they are for.
+    /// The kind of server that the commands are for.
     pub(crate) product: Product,
 }
 
 impl Commands {
-    /// Commands for a lock. In a cluster, they use sharded channels.
+    /// Begins an empty list of commands for a lock. In a cluster, they will use sharded channels.
     pub(crate) fn of(names: &Names) -> Self {
         let mut commands = Self::default();
         commands.restart(Some(names));
@@ -90,7 +92,7 @@ impl Commands {
         self.guard = names.filter(|names| names.slot().is_some()).map(Names::lasting_key);
     }
 
-    /// Frees the usual replies, because many commands may have to wait.
+    /// Frees the memory of the expected replies before the commands go into the send queue, where many may be waiting.
     pub(crate) fn without_expected(self) -> Self {
         Self { expected: ExpectedReplies::default(), ..self }
     }
@@ -100,14 +102,14 @@ impl Commands {
         if self.guard.is_some() { sharded } else { plain }
     }
 
-    /// In a cluster, a script uses sharded channels, as the commands do.
+    /// Returns the form of a script that fits the topology: in a cluster, the one that uses sharded channels.
     pub(super) fn in_topology(&self, script: &'static Script) -> &'static Script {
         if self.guard.is_some() { script.sharded() } else { script }
     }
 
-    /// In a cluster, requests a write to the slot. Only the slot's master executes it, and only if it sees a majority
-    /// of the other masters. Replicas and isolated masters serve subscriptions too, so those prove nothing. The write
-    /// changes nothing, because the key has no expiry. Without a cluster, the stream asks for the role.
+    /// Makes the replies count only at a master. In a cluster this adds a write, which only the slot's master executes, and only
+    /// if it sees a majority of the masters. Replicas and isolated masters serve subscriptions too, so those prove nothing.
+    /// `PERSIST` changes nothing, because the key has no expiry. Without a cluster, the stream asks for the role.
     fn guard(&mut self) {
         self.need_master = true;
         if let Some(key) = self.guard.take() {
@@ -130,8 +132,8 @@ impl Commands {
         self.asked.is_empty() && !self.need_master
     }
 
-    /// Splits them wherever RESP2 changes the connection. The role is asked with the first step for the second connection,
-    /// where that costs no round trip.
+    /// For RESP2, splits the commands into steps that each go to one of the two connections. The question for the role goes with
+    /// the first step for [`Side::Rest`], where it costs no extra round trip.
     pub(crate) fn steps(&self) -> Vec<(Side, Self)> {
         let (mut steps, mut from, mut need_master) = (Vec::new(), 0, self.need_master);
         for run in self.asked.chunk_by(|one, next| one.side == next.side) {
@@ -155,7 +157,7 @@ impl Commands {
     /// Logs in: protocol, user, database and the name of the library.
     pub(crate) fn login(&mut self, login: &Login, of_node: NodeQuestions) {
         if login.user.is_some() || login.password.is_some() {
-            // Users without a password are let in with any password. Users with one are refused without it.
+            // Without a password, send an empty one. A user that needs none accepts any, and every other user refuses it.
             let password = login.password.as_deref().unwrap_or_default();
             self.push(Expect::Hello, words!["HELLO", "3", "AUTH", login.user(), password]);
         } else {
@@ -183,11 +185,11 @@ impl Commands {
         self.ask_cluster(of_node);
         self.authenticate(Side::Channels, Expect::Login, login);
         self.push_to(Side::Channels, Expect::ConnectionCheck, words!["PING"], &[]);
-        // Waiters read the database of a member from this connection.
+        // Subscriptions ignore the database, but waiters read a member's database from this connection's line in `CLIENT LIST`.
         self.select(Side::Channels, login);
-        // The documented ACL rules do not allow `CLIENT ID`.
+        // `HELLO` reports the connection's id. `CLIENT ID` would too, but the documented ACL rules do not allow it.
         self.push_to(Side::Channels, Expect::ClientId, words!["HELLO", "2"], &[]);
-        // An endpoint may lead the two connections to different nodes.
+        // One address may lead the two connections to different nodes, so check the second one too.
         if of_node == NodeQuestions::Id {
             self.ask_node_id(Side::Channels);
         }
@@ -230,7 +232,6 @@ impl Commands {
         self.client_setname(Expect::BestEffort, client_name);
     }
 
-    /// Removes the connection's name.
     pub(crate) fn clear_name(&mut self) {
         self.client_setname(Expect::BestEffort, "".into());
     }
@@ -259,7 +260,7 @@ impl Commands {
         self.count_all(Expect::Writers(why), &[channel, readers]);
     }
 
-    /// Counts the waiters that leave the lock channel to foreign members.
+    /// Counts the waiters that are backing off, so that a foreign member can get the lock.
     pub(crate) fn look_for_turn(&mut self, names: &Names) {
         self.count_all(Expect::Turn, &[names.turn()]);
     }
@@ -291,8 +292,8 @@ impl Commands {
         self.publish(Expect::BestEffort, channel.into(), payload);
     }
 
-    /// Offers foreign members a turn, unless that has happened several times just now. If the server refuses, they get
-    /// none.
+    /// Asks the waiters to back off for foreign members, unless that has happened several times just now. If the server refuses
+    /// the script, nobody backs off.
     pub(crate) fn offer_turn(&mut self, key: Name<'_>, events: &str, turn: &[u8]) {
         let arguments = words![events, turn, TURNS_EVERY, OFFERS_PER_TURN];
         self.eval(Expect::BestEffort, &OFFER_TURN, words![key], arguments);
@@ -304,12 +305,11 @@ impl Commands {
         self.expected.unheard();
     }
 
-    /// Leaves these channels. `confirm` says whether that ends a membership.
+    /// Unsubscribes from these channels. With `confirm` the reply is reported as `Answer::Left`, which ends a membership.
     pub(crate) fn leave_line(&mut self, channels: &[Name<'_>], confirm: bool) {
         self.unsubscribe(confirm, channels);
     }
 
-    /// Subscribes to channels.
     pub(crate) fn subscribe(&mut self, channels: &[Name<'_>]) {
         let count = channels.len();
         let subscribe = self.plain_or_sharded("SUBSCRIBE", "SSUBSCRIBE");
@@ -322,9 +322,9 @@ impl Commands {
         self.expected.unsubscribed(channels);
     }
 
-    /// Unsubscribes from channels. A node of a cluster also ends subscriptions by itself and reports that with the same
-    /// message. It refuses to end one in a slot that it does not have. So a `PING` follows: its reply always comes, and
-    /// in order.
+    /// Unsubscribes from channels. In a cluster the confirmations do not show when the command is answered: a node sends the same
+    /// message when it ends a subscription by itself, and sends an error for a slot that it does not have. So a `PING` follows,
+    /// whose reply always comes, and in order.
     fn unsubscribe(&mut self, confirm: bool, channels: &[Name<'_>]) {
         if self.guard.is_none() {
             let count = channels.len();
@@ -345,19 +345,17 @@ impl Commands {
         self.expected.ok();
     }
 
-    /// Counts the members of a channel.
     pub(crate) fn count(&mut self, why: Members, channel: &str) {
         self.need_master = true;
         self.count_all(Expect::Members(why), &[channel.into()]);
     }
 
-    /// Does the same for an observer. In a cluster only the slot's master answers.
+    /// Counts the members of a channel for an observer. In a cluster, a node that is not the slot's master refuses.
     pub(crate) fn count_at_master(&mut self, channel: &str) {
         self.guard();
         self.count(Members::Now, channel);
     }
 
-    /// Subscribes to a response channel.
     pub(crate) fn open_response(&mut self, response: Name<'_>) {
         self.subscribe(&[response]);
     }
@@ -367,13 +365,12 @@ impl Commands {
         self.count_all(Expect::Followed, channels);
     }
 
-    /// Does the same for channels that usually have none.
+    /// Like [`which`](Self::which), for channels that usually have no subscribers. That reply is then recognised without parsing.
     pub(crate) fn which_of_unused(&mut self, channels: &[Name<'_>]) {
         self.which(channels);
         self.expected.unfollowed(channels);
     }
 
-    /// Leaves a response channel.
     pub(crate) fn drop_response(&mut self, response: Name<'_>) {
         self.unsubscribe(false, &[response]);
     }
@@ -397,7 +394,7 @@ impl Commands {
         self.for_subscribers(Expect::Clients, words!["CLIENT", "LIST"]);
     }
 
-    /// Whether this kind of server is worth asking for a list by id.
+    /// Whether this kind of server may know `CLIENT LIST ID`. Only Redis and its forks are asked.
     pub(crate) fn can_list_by_id(&self) -> bool {
         self.product == Product::Redis
     }
@@ -420,7 +417,7 @@ impl Commands {
         self.for_subscribers(Expect::Killed, words!["CLIENT", "KILL", "ID", client]);
     }
 
-    /// Limits a command to connections with subscriptions, if the server can do that.
+    /// Adds `TYPE pubsub` to a `CLIENT` command, to limit it to connections with subscriptions. Dragonfly would refuse that.
     fn for_subscribers(&mut self, expect: Expect, words: &[Word<'_>]) {
         match self.product {
             Product::Dragonfly => self.push(expect, words),
@@ -444,14 +441,16 @@ impl Commands {
         self.publish(reap_after.map_or(Expect::Publish, |_| Expect::Pong), response, payload);
     }
 
-    /// Notes that a connection is silent, and asks whether the note is older than `limit`. `id` is that in its name.
+    /// Stores a note that a member is silent, and asks whether the note is older than `limit`. `id` is the id in the name of the
+    /// member's connection.
     pub(crate) fn note(&mut self, names: &Names, id: u128, limit: Duration) {
         let left = NOTES_EXPIRE_AFTER.saturating_sub(limit.as_secs() + 1);
         let arguments = words![names.token_channel(id), wire::NOTED, NOTES_EXPIRE_AFTER, left];
         self.eval(Expect::Noted, &NOTE, words![names.note_key(id).as_str()], arguments);
     }
 
-    /// Removes the note about a connection. With `reap_after` it is this one, and the removal counts like a pong.
+    /// Removes the note about a member. A member that removes its own passes `reap_after`: as with a pong, a waiter may reap it
+    /// if the removal takes that long.
     pub(crate) fn remove_note(&mut self, names: &Names, id: u128, reap_after: Option<Duration>) {
         self.owed.extend(reap_after);
         let expect = reap_after.map_or(Expect::BestEffort, |_| Expect::NoteRemoved);
@@ -465,18 +464,19 @@ impl Commands {
         self.publish(Expect::Publish, response, payload);
     }
 
-    /// Publishes the test message on a channel that only this connection follows. It has to be the last command.
+    /// Publishes the test message on a channel that only this connection follows. Add no command after it: the stream notes that
+    /// the test was sent only if it comes last.
     pub(crate) fn test_echo(&mut self, own: Name<'_>) {
         self.publish(Expect::EchoTest, own, TEST_MESSAGE);
     }
 
-    /// Asks a question that has nothing to do with locks. Every reply is accepted.
+    /// Adds a *question*: a command whose reply, even an error, goes to the caller as a [`Reply`](super::Reply).
     pub(crate) fn question(&mut self, words: &[&str]) {
         let words: Vec<_> = words.iter().copied().map(Word::from).collect();
         self.push(Expect::Question, &words);
     }
 
-    /// Asks how many of these keys exist, as a question.
+    /// Adds a [`question`](Self::question) that asks how many of these keys exist.
     pub(crate) fn ask_existing(&mut self, keys: &[String]) {
         self.question(&Vec::from_iter(
             ["EXISTS"].into_iter().chain(keys.iter().map(String::as_str)),
@@ -488,12 +488,12 @@ impl Commands {
         self.asked.len()
     }
 
-    /// Publishes a message, as a question.
+    /// Publishes a message. The caller gets the reply, as for a [`question`](Self::question).
     pub(crate) fn publish_as_question(&mut self, channel: Name<'_>, payload: &str) {
         self.publish(Expect::Question, channel, payload.as_bytes());
     }
 
-    /// Counts the subscribers of a channel, as a question.
+    /// Counts the subscribers of a channel. The caller gets the reply, as for a [`question`](Self::question).
     pub(crate) fn count_as_question(&mut self, channel: Name<'_>) {
         self.count_all(Expect::Question, &[channel]);
     }
@@ -526,7 +526,8 @@ impl Commands {
         self.push(expect, words!["PUBSUB", "NUMSUB", SENTINELS_CHANNEL]);
     }
 
-    /// Sends a harmless command with a key of the lock, which the usual rules of a user allow.
+    /// Sends a harmless write that the usual ACL rules allow. A replica refuses it, and so does a cluster node without the key's
+    /// slot.
     pub(crate) fn touch_key(&mut self, names: &Names) {
         self.push(Expect::Touched, words!["EXPIRE", names.ticket_key(), TICKETS_EXPIRE_AFTER]);
     }
@@ -536,7 +537,7 @@ impl Commands {
         self.push_to(Side::Channels, Expect::Alive, words!["PING"], &[]);
     }
 
-    /// Asks for a sign of life. The reply is ignored.
+    /// Sends a `PING` whose reply is not reported to the sender.
     pub(crate) fn alive_again(&mut self) {
         self.push_to(Side::Channels, Expect::BestEffort, words!["PING"], &[]);
     }

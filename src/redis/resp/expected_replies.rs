@@ -4,25 +4,25 @@
 use super::writer::{header, name};
 use crate::protocol::Name;
 
-/// Stands for any number. No name has this byte.
+/// In the expected bytes, a placeholder for any number. No channel name contains this byte.
 const ANY: u8 = 0;
 
-/// The usual replies to a series of commands. If anything else comes, the parser reads it.
+/// The usual replies to a series of commands: those for a free lock. If anything else comes, the parser reads it.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReplies {
     pub(crate) text: Vec<u8>,
     /// How many commands have a usual reply.
     commands: usize,
-    /// What the replies say together.
+    /// What the replies mean together.
     outcome: Option<Outcome>,
 }
 
-/// What usual replies say.
+/// What it means if a series of commands gets exactly the expected replies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outcome {
     /// The member is alone. `writers` is 0 for a reader.
     Alone { writers: u64 },
-    /// The same, and no reservation excludes it.
+    /// The member is alone, and no entry excludes it.
     Free { writers: u64 },
     /// The member has left.
     Left,
@@ -33,7 +33,8 @@ pub(crate) enum Outcome {
 }
 
 impl ExpectedReplies {
-    /// What the replies say, if each of this number of commands has a usual one.
+    /// What the expected replies mean. `None` unless each of the `commands` commands has one, because all replies are then
+    /// parsed.
     pub(crate) fn outcome_of(&self, commands: usize) -> Option<Outcome> {
         self.outcome.filter(|_| self.commands == commands)
     }
@@ -43,19 +44,19 @@ impl ExpectedReplies {
         (self.commands, self.outcome) = (0, None);
     }
 
-    /// A command has to succeed.
+    /// Expects `+OK`.
     pub(crate) fn ok(&mut self) {
         self.commands += 1;
         self.text.extend_from_slice(b"+OK\r\n");
     }
 
-    /// Nobody receives a message.
+    /// Expects the number 0, as from a `PUBLISH` that nobody receives.
     pub(super) fn unheard(&mut self) {
         self.commands += 1;
         self.text.extend_from_slice(b":0\r\n");
     }
 
-    /// A key check finds no reservation.
+    /// Expects a key check that finds no entry.
     pub(super) fn unreserved(&mut self) {
         self.unheard();
         self.outcome = match self.outcome {
@@ -73,7 +74,7 @@ impl ExpectedReplies {
         self.confirmed(b">3\r\n$11\r\nunsubscribe\r\n", channels);
     }
 
-    /// The server says the same of itself as before.
+    /// Expects the reply `hello`, which the server has given to `HELLO` before.
     pub(crate) fn same_role(&mut self, hello: &[u8]) {
         self.commands += 1;
         self.outcome = Some(Outcome::SameRole);
@@ -85,19 +86,20 @@ impl ExpectedReplies {
         for channel in channels {
             self.text.extend_from_slice(push);
             name(&mut self.text, *channel);
-            // The number of all subscriptions of the connection.
+            // A confirmation ends with the number of all subscriptions of the connection, which is not known here.
             self.text.extend_from_slice(&[b':', ANY, b'\r', b'\n']);
         }
     }
 
-    /// The channels have these numbers of subscribers: the member is alone.
+    /// Expects these numbers of subscribers, which show that the member is alone.
     pub(crate) fn counted(&mut self, counts: &[(Name<'_>, usize)], writers: u64) {
         self.outcome = Some(Outcome::Alone { writers });
         self.counts(counts.iter().copied());
     }
 
-    /// None of the channels has a subscriber. This reply has no random id, but no message of the protocol could be taken
-    /// for it: none has a line break.
+    /// Expects that none of the channels has a subscriber. Other expected replies contain a random id, so that the rest of a
+    /// partly received message cannot be taken for them. This one is safe without: it has line breaks, and no payload of the
+    /// protocol has.
     pub(super) fn unfollowed(&mut self, channels: &[Name<'_>]) {
         self.outcome = Some(Outcome::Unfollowed(channels.len()));
         self.counts(channels.iter().map(|channel| (*channel, 0)));
@@ -113,14 +115,14 @@ impl ExpectedReplies {
     }
 }
 
-/// How the received bytes compare with usual replies.
+/// How the received bytes compare with the expected replies.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Match {
-    /// They begin with these replies, which have this length.
+    /// The bytes begin with all the expected replies, which have this length.
     All(usize),
-    /// They are something else.
+    /// The bytes differ.
     Other,
-    /// They are only the beginning. The rest may still come.
+    /// The bytes match so far, but the rest has not arrived.
     TooFew,
 }
 
@@ -139,7 +141,7 @@ pub(crate) fn compare(mut expected: &[u8], received: &[u8]) -> Match {
     }
 }
 
-/// The number of bytes with which both texts begin.
+/// The length of the common beginning of two texts.
 fn common_length(one: &[u8], other: &[u8]) -> usize {
     let mut same = 0;
     for (one, other) in one.as_chunks().0.iter().zip(other.as_chunks().0) {

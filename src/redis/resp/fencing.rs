@@ -9,7 +9,6 @@ pub(crate) static DRAW_BY_CLOCK: Script = Script::new(lua!(named_errors, "draw_b
 pub(super) static RESTORE_TOKEN: Script = Script::new(lua!("restore_token.lua"));
 
 impl Commands {
-    /// Draws a fencing token.
     pub(crate) fn draw_token(&mut self, names: &Names, tokens: Tokens) {
         let key = names.fence_key().into();
         match tokens {
@@ -21,7 +20,7 @@ impl Commands {
         }
     }
 
-    /// Makes sure that the next token is above this one, at a server that may have forgotten it.
+    /// Raises the counter to `token`, so that the next token is higher. A restart or a failover may have set the counter back.
     pub(crate) fn restore_token(&mut self, names: &Names, token: u64, tokens: Tokens) {
         let expiry = match tokens {
             Tokens::Counted => 0,

@@ -18,20 +18,18 @@ const MAX_PAYLOAD: usize = 64 * 1024;
 pub(crate) enum Frame {
     /// The content of a reply.
     Answer(Answer),
-    /// The counts of several waiters.
+    /// The member counts that one command has made for several waiters.
     Counted(Vec<(Owner, Answer)>),
-    /// The server refused them on a shared connection.
+    /// The server has refused to count for these waiters of a shared connection.
     NotCounted(Vec<Owner>, Error),
     /// A message on a channel.
     Message {
-        /// The channel.
         channel: Vec<u8>,
-        /// Its payload. Empty in place of one that is longer than [`MAX_PAYLOAD`].
+        /// Empty in place of a payload that is longer than [`MAX_PAYLOAD`].
         payload: Vec<u8>,
     },
     /// The server ended a subscription.
     Unsubscribed {
-        /// The channel.
         channel: Vec<u8>,
     },
     /// A node of a cluster refused a command on a shared connection, because it is not the master of the slot, or
@@ -50,10 +48,9 @@ pub(crate) enum Frame {
         owner: Owner,
         /// What the command was for.
         purpose: Purpose,
-        /// The refusal.
         why: Error,
     },
-    /// The server keeps subscriptions of a shared connection for now.
+    /// The server has refused an `UNSUBSCRIBE` of a shared connection for now, so the subscriptions remain.
     LeaveRefused(Box<RefusedLeave>),
 }
 
@@ -82,14 +79,13 @@ pub(crate) enum Purpose {
 /// contender by the serial number.
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
-    /// The names of the lock.
     pub(crate) names: Arc<Names>,
     /// A number that no other sender on this connection has.
     pub(crate) serial: u64,
 }
 
 impl Frame {
-    /// What the usual replies say.
+    /// The frame for replies that were exactly as expected, and so were not parsed.
     pub(crate) fn of_expected(outcome: Outcome) -> Self {
         Self::Answer(match outcome {
             Outcome::Alone { writers } => Answer::Joined { members: 1, writers, line: 0 },
@@ -106,7 +102,8 @@ impl Frame {
         match (data.next(), data.next()) {
             (_, Some(Value::BulkString(payload))) if payload == TEST_MESSAGE => None,
             (Some(Value::BulkString(channel)), Some(Value::BulkString(payload))) => {
-                // The message itself stays: an unreadable pong counts as a holder, but a silent member would be reaped.
+                // Drop only the payload, not the message. An unreadable pong counts as a holder's, but without any pong its
+                // sender would be reaped.
                 let payload = if payload.len() > MAX_PAYLOAD { Vec::new() } else { payload };
                 Some(Self::Message { channel, payload })
             }

@@ -35,7 +35,7 @@ impl Product {
     }
 }
 
-/// The name of the server, unless the tests run on it or it does not tell.
+/// The name of the server's product. `None` if it is one of [`TESTED`], or if the server does not tell.
 pub(crate) fn untested_name(hello: &Value) -> Option<String> {
     // Dragonfly and Garnet call themselves `redis`, and add a field with their own version.
     let versioned = fields(hello)

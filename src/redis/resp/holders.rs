@@ -1,4 +1,5 @@
-//! What a waiter for a semaphore with reservations asks about its holders. It is no member of their locks.
+//! Reads the entries of a semaphore's holders for a waiter. The waiter is not on the holders' lock channels, so it cannot ping
+//! them.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use super::pause::PauseLeft;
 use crate::protocol::{HolderId, Mode, Names, announced_in};
 use crate::redis::reservations::PERIOD_FIELD;
 
-/// The answers.
+/// What the stored entries say about the holders of a semaphore.
 #[derive(Debug, Default)]
 pub struct Holders {
     /// The longest time that a holder announces.
@@ -22,7 +23,8 @@ pub struct Holders {
 impl Commands {
     /// Sends the questions for the [`Holders`] of the semaphore with this gate and these slots.
     pub(crate) fn ask_holders(&mut self, gate: &Names, slots: &[Names]) {
-        // A pause is recorded at the size of the waiter that has met it, which can be another one. The first slot has it too.
+        // Ask in two places. A pause is recorded under the semaphore size of the waiter that has met it, which may differ from
+        // ours. The first slot, which all sizes share, has a record too.
         for paused in [gate.size(), slots.first()] {
             self.ask_pause(paused.unwrap_or(gate));
         }
@@ -35,7 +37,7 @@ impl Commands {
 impl Holders {
     pub(crate) fn read(mut answers: Vec<Reply>) -> Self {
         let slots = answers.split_off(answers.len().min(2 * PauseLeft::ANSWERS));
-        // In a pause, entries of earlier terms may be of holders that have released.
+        // During a pause, count only entries of the present term. Those of earlier terms may be of holders that have released.
         let record = answers.get(1).cloned().and_then(Reply::text).unwrap_or_default();
         let term = record.split(' ').next().unwrap_or_default();
         let pauses = answers.as_chunks().0.iter().map(|it| PauseLeft::read(it.clone()).longest());

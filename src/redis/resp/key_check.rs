@@ -20,7 +20,7 @@ impl Commands {
             }
             Mode::Exclusive => self.push(Expect::KeysChecked(KeyCheckPart::Whole), &words),
         }
-        // With two commands, no reply is usual.
+        // With `is_split` this covers only one of the two commands, so their replies are parsed instead of compared.
         self.expected.unreserved();
     }
 }

@@ -9,7 +9,6 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// The name of the user.
     pub(crate) fn user(&self) -> &str {
         self.user.as_deref().unwrap_or("default")
     }

@@ -9,32 +9,35 @@ use crate::protocol::{Name, Names};
 
 pub(super) static OFFERS: Script = Script::new(lua!("offers.lua"));
 
-/// The high bits of the tokens of the waiters' channels. No ping and no ticket of a line has them.
+/// Marks the number in a channel's name as that of a waiter for offers. No ping and no ticket of a line has this bit, so the
+/// channels cannot collide.
 const TOKENS: u128 = 1 << 96;
 
-/// The size in the channel that a blocked waiter follows.
+/// Stands in place of the semaphore's size in the name of the channel by which a waiter shows that it is blocked.
 const BLOCKED: u32 = u32::MAX;
 
 /// What a client does in the queue for offers.
 #[derive(Clone, Copy, Debug)]
 pub enum OfferStep {
-    /// It draws a ticket.
+    /// Draws a ticket.
     Draw,
-    /// It begins to wait with this ticket, or asks for another offer.
+    /// Begins to wait with this ticket, or asks for another offer.
     Enter { ticket: u64, takes_offers: bool },
-    /// It has the free slots offered, and asks for the place of this ticket. A client without one passes 0.
+    /// Makes the server offer the free slots, and asks for the place of this ticket. A client without a ticket passes 0.
     Serve(u64),
-    /// It has this slot offered, which it has just released.
+    /// Makes the server offer this slot, which the client has just released.
     Pass(u32),
-    /// It keeps its place, but takes no more offers.
+    /// Keeps the place of this ticket, but takes no more offers.
     Refrain(u64),
-    /// It shows whether it waits for holders, so that free slots are of no use to later waiters.
+    /// Shows whether this waiter is blocked: it waits for holders although slots are free, and later waiters cannot use them
+    /// either.
     Block { ticket: u64, is_blocked: bool },
-    /// It gives up its ticket, and its offer.
+    /// Gives up this ticket, and its offer.
     Leave(u64),
 }
 
-/// The channel of a ticket. The one with the size 0 gets the offers.
+/// A channel that the waiter with this ticket follows. Offers arrive on the one with `size` 0. The others show that the waiter
+/// takes offers at that size of the semaphore, or that it is [`BLOCKED`].
 pub(crate) fn offer_channel(lobby: &Names, ticket: u64, size: u32) -> Name<'_> {
     lobby.token_channel(TOKENS | u128::from(size) << 64 | u128::from(ticket))
 }
@@ -71,7 +74,7 @@ impl Commands {
         let entries: Vec<_> = slots.clone().map(|slot| Role::Slot(slot).key_under(gate)).collect();
         let mut keys = vec![Word::from(lobby.ticket_key())];
         keys.extend(entries.iter().map(|key| Word::from(key.as_str())));
-        // The script appends 8 digits for the size, and 16 for the ticket.
+        // Cut off 8 digits for the size and 16 for the ticket. The script appends those of each waiter.
         let channel = offer_channel(lobby, 0, 0).to_string();
         let stem = &channel[..channel.len() - 24];
         let arguments = words![stem, word, ticket, u64::from(permits), u64::from(slots.start)];
@@ -82,7 +85,7 @@ impl Commands {
 /// What a waiter learns from the queue.
 #[derive(Clone, Copy, Debug)]
 pub enum OfferNews {
-    /// Its ticket.
+    /// The ticket that the waiter has drawn.
     Drawn(u64),
     /// About how many waiters come first, whether no slot is left for this one, and whether the first waiter is blocked.
     Place { ahead: u64, is_full: bool, is_behind_blocked: bool },
@@ -90,7 +93,7 @@ pub enum OfferNews {
     Check,
     /// A slot that looks free, and is offered to nobody else.
     Offer(usize),
-    /// The queue does not know its ticket, or cannot be used now.
+    /// The queue does not know the waiter's ticket, or cannot be used now.
     Unknown,
     /// This user may not use the queue, or the server cannot run its script.
     Forbidden,

@@ -7,12 +7,14 @@ use super::commands::Commands;
 use crate::protocol::{Mode, Names};
 use crate::redis::reservations::PAUSE_FIELD;
 
-/// What is left of a pause that members have met. Both times are zero if there is none, or if the user may not ask.
+/// What is left of a lock's pause. The server has a record only once a claim has run into the pause. Both times are zero without
+/// a record, or if the user may not ask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PauseLeft {
-    /// By the members' own times.
+    /// The rest of the pause by the reservation times of the members that have claimed the lock.
     pub(crate) own: Duration,
-    /// By the longer times of a holder that a member has met. It keeps all members out.
+    /// The rest of a longer pause that a member has stored, because it knows of a holder with longer times. This pause keeps all
+    /// members out.
     pub(crate) stored: Duration,
     /// The time of the answer, in milliseconds since 1970 by the server's clock.
     pub(crate) now_ms: u64,
@@ -22,7 +24,7 @@ impl PauseLeft {
     /// How many answers [`Commands::ask_pause`] gets.
     pub(crate) const ANSWERS: usize = 3;
 
-    /// Reads these answers.
+    /// Reads the answers to [`Commands::ask_pause`].
     pub(crate) fn read([time, record, entries]: [Reply; Self::ANSWERS]) -> Self {
         let Some(now) = millis_of(time) else { return Self::default() };
         let left = |text: Option<String>| {
@@ -41,7 +43,7 @@ impl PauseLeft {
     }
 }
 
-/// Reads the reply to `TIME`.
+/// Reads the reply to `TIME`, as milliseconds since 1970.
 pub(crate) fn millis_of(time: Reply) -> Option<u64> {
     let (seconds, micros) = time.pairs().pop()?;
     let number = |reply: Reply| reply.text()?.parse::<u64>().ok();
@@ -56,7 +58,8 @@ impl Commands {
         self.question(&["HGETALL", &names.reservation_key(Mode::Exclusive).to_string()]);
     }
 
-    /// Removes the stored pause, as a question. The record stays: by it the members know not to store the pause again.
+    /// Removes the stored pause. The caller gets the reply. The lock's record of the pause stays: without it, the members would
+    /// store the pause again.
     pub(crate) fn end_stored_pause(&mut self, names: &Names) {
         self.remove_field(Expect::Question, names, Mode::Exclusive, PAUSE_FIELD, None);
     }

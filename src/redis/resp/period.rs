@@ -22,22 +22,23 @@ impl Commands {
         self.eval(Expect::Period(hold), &PERIOD, words![key], words![span, pong]);
     }
 
-    /// Takes back the time that renewals have given the key of a period, after the removal of their reservation.
+    /// Shortens the life of a period's key to that of its entries. Renewals of a reservation have prolonged the key, so after
+    /// that reservation's removal the lock would stay taken beyond the period.
     pub(crate) fn trim_period(&mut self, names: &Names, mode: Mode) {
         self.remove_field(Expect::BestEffort, names, mode, "", None);
     }
 
-    /// Ends the period of this mode, as a question.
+    /// Ends the period of this mode. The caller gets the reply, as for a [`question`](Self::question).
     pub(crate) fn end_period(&mut self, names: &Names, mode: Mode) {
         self.remove_field(Expect::Question, names, mode, PERIOD_FIELD, None);
     }
 
-    /// Ends the period of a writer, if the member with this id has begun it. The answer is that for a reservation.
+    /// Ends the period of a writer, if the member with this id has begun it. The reply is reported as `Answer::Unreserved`.
     pub(crate) fn remove_period(&mut self, names: &Names, holder: HolderId) {
         self.cancel_period(Expect::Unreserved(holder), names, &holder.to_string());
     }
 
-    /// Does the same without an answer.
+    /// Like [`remove_period`](Self::remove_period), but the reply is ignored.
     pub(crate) fn try_remove_period(&mut self, names: &Names, holder: HolderId) {
         self.cancel_period(Expect::BestEffort, names, &holder.to_string());
     }

@@ -59,7 +59,6 @@ pub(crate) fn split_command(shown: &str) -> (&str, &str) {
     shown.rsplit_once(" @").filter(|(_, command)| !command.contains(' ')).unwrap_or((shown, ""))
 }
 
-/// Joins the code and the words of an error.
 pub(crate) fn join(code: &str, words: &str) -> String {
     format!("{code} {words}").trim_end().to_owned()
 }

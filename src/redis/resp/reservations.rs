@@ -14,7 +14,6 @@ use crate::redis::reservations::{
     AssumedTerm, Outcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE, VOUCHES_FOR,
 };
 
-/// One claim.
 pub(crate) struct ClaimArguments<'a> {
     pub(crate) names: &'a Names,
     pub(crate) entry: &'a Entry,
@@ -26,7 +25,8 @@ pub(crate) struct ClaimArguments<'a> {
 }
 
 impl Commands {
-    /// Runs [`RESERVE`].
+    /// Adds a run of [`RESERVE`]. `clock` is the key that says since when the server is the master. Without `declares_all`, only
+    /// the first key is declared as one, for a cluster that would refuse all five.
     pub(crate) fn reserve(
         &mut self,
         expect: Expect,
@@ -79,20 +79,20 @@ impl Commands {
         }
     }
 
-    /// Removes an entry.
     pub(crate) fn unreserve(&mut self, names: &Names, entry: &Entry) {
         self.remove_entry(Expect::Unreserved(entry.id), names, entry);
     }
 
-    /// Does the same if nobody knows whether a period is beside the entry, whose key its renewals have prolonged.
+    /// Removes an entry whose own connection has ended. This uses the script and not `HDEL`: the key may also have a period, and
+    /// would keep the longer life that the entry's renewals have given it.
     pub(crate) fn unreserve_orphan(&mut self, names: &Names, entry: &Entry) {
         let (expect, term) =
             (Expect::Unreserved(entry.id), entry.removable_in(Mutation::default()));
         self.remove_field(expect, names, entry.mode, &entry.id.hex()[..], term);
     }
 
-    /// Lets the lock have no pause in this term. The record has to outlast the pauses that have begun, which take `span`, and
-    /// the votes from within them.
+    /// Ends the lock's pause in this term, because its earlier holder has returned and released it. The record of that has to
+    /// outlast the pauses that have begun, which take `span`, and the sentinels' votes from within them.
     pub(crate) fn end_pause(&mut self, names: &Names, term: &str, span: Duration) {
         let (key, record) = (names.pause_key(), format!("{term} returned"));
         self.push(
@@ -112,8 +112,8 @@ impl Commands {
         }
     }
 
-    /// Removes a reservation or a period. With `holder`, only one that names this id or term. The key then lives only as long as the
-    /// other entries.
+    /// Removes a reservation, a period or a stored pause. With `holder`, the entry is removed only if it contains this id or
+    /// term. The key then lives only as long as the other entries.
     pub(crate) fn remove_field<'a>(
         &mut self,
         expect: Expect,
@@ -126,11 +126,12 @@ impl Commands {
         self.eval(expect, &REMOVE_FIELD, words![names.reservation_key(mode)], &arguments);
     }
 
-    /// Runs the scripts of `reconnect` and `fencing_clock` as questions, for a lock that nobody uses. They leave no key.
-    /// Returns the number of questions. The last two are for the run id and the replication id.
+    /// For the doctor: tries the scripts of `reconnect` and `fencing_clock` on a lock that nobody uses, and leaves no key.
+    /// Returns how many replies the caller gets. The last two have the run id and the replication id.
     pub(crate) fn try_scripts(&mut self, names: &Names, declares_all: bool) -> usize {
         let master_key = Names::master_key(names.slot()).replace("portalock", "doctor:portalock");
-        // The script would write this key without an expiry, and the connection may end before the removal below.
+        // Create the master's key with an expiry. The script would give it none, and it would stay for ever if the connection
+        // ended before the removal below.
         self.push(Expect::BestEffort, words!["SET", master_key.as_str(), "1 0", "PX", "3600000"]);
         let (before, second) = (self.asked.len(), Duration::from_secs(1));
         let assumed = AssumedTerm {
@@ -165,7 +166,8 @@ impl Commands {
     }
 }
 
-/// Reads the reply of [`RESERVE`]. The time is the longest that the holders announce whose entries it has visited.
+/// Reads the reply of [`RESERVE`]. Also returns the longest time that a holder announces, among the entries that the script has
+/// read.
 pub(crate) fn claim_outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
     let [result, master @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
         return None;

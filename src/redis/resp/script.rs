@@ -23,7 +23,8 @@ const PASSING: [&str; 9] = [
 ];
 
 impl Commands {
-    /// Runs a script by its text, so that it keeps its place among the other commands.
+    /// Runs a script by its text. Unlike a hash, the text never has to be sent again, so the script runs before all later
+    /// commands.
     pub(crate) fn eval(
         &mut self,
         expect: Expect,
@@ -35,7 +36,8 @@ impl Commands {
         self.push(expect, &[head, keys, arguments].concat());
     }
 
-    /// Runs a script by its hash. If the server refuses that, the script runs only after later commands.
+    /// Runs a script by its hash. If the server refuses the hash, the text is sent, and the script runs only after later
+    /// commands.
     pub(super) fn evalsha(
         &mut self,
         expect: Expect,

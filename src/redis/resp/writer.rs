@@ -6,7 +6,6 @@ use redis::Value;
 
 use crate::protocol::Name;
 
-/// One word of a command.
 #[derive(Clone, Copy)]
 pub(crate) enum Word<'a> {
     Bytes(&'a [u8]),
@@ -78,7 +77,6 @@ pub(crate) fn reply(out: &mut Vec<u8>, value: &Value) -> Option<()> {
     Some(())
 }
 
-/// Writes a bulk string.
 #[inline]
 pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     joined(out, [bytes]);
@@ -98,7 +96,7 @@ fn joined<const PARTS: usize>(out: &mut Vec<u8>, parts: [&[u8]; PARTS]) {
 #[inline(always)]
 pub(crate) fn header(out: &mut Vec<u8>, kind: u8, number: usize) {
     match u8::try_from(number) {
-        // A pair has about sixty of these lines. With a fixed length each is one store.
+        // One acquire and release write about sixty of these lines. With a fixed length, each takes a single store.
         Ok(n @ ..10) => out.extend_from_slice(&[kind, b'0' + n, b'\r', b'\n']),
         Ok(n @ ..100) => out.extend_from_slice(&[kind, b'0' + n / 10, b'0' + n % 10, b'\r', b'\n']),
         _ => long_header(out, kind, number),

@@ -9,9 +9,10 @@ use crate::protocol::{Called, Front};
 /// Higher counts are wrong. No server has so many connections, and the heap of a process begins above this address.
 /// `call.lua` and `writers_ping.lua` have the same limit.
 pub(crate) const COUNT_LIMIT: u64 = 1 << 22;
-/// Replaces a wrong count where it only steers the line: enough for a crowd, and too few for a waiter to pause.
+/// Stands in for a wrong count on which no grant depends. The number is high enough to look like a crowd, and too low to make a
+/// waiter delay its next step.
 const GUESS: u64 = 8;
-/// The same for a waiter in the line.
+/// What a waiter in the line assumes if a call returns no usable counts.
 pub(super) const UNKNOWN_FRONT: Front =
     Front { length: None, seated: GUESS as u32, members: GUESS as u32, called: None };
 
@@ -26,12 +27,12 @@ pub(super) fn without_other_readers(members: u64, readers: u64) -> Option<u64> {
     Some(writers + readers.min(1))
 }
 
-/// A count on which no grant depends.
+/// The count, or a guess if it is wrong. No grant may depend on this number.
 pub(super) fn estimate(count: u64) -> u64 {
     exact(count).unwrap_or(GUESS)
 }
 
-/// The readers beside the one that has counted. No grant may depend on this number.
+/// The number of readers other than the one that has counted. No grant may depend on this number.
 pub(super) fn estimate_other_readers(readers: u64) -> u32 {
     estimate(readers).saturating_sub(1) as u32
 }

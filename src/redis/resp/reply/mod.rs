@@ -24,7 +24,7 @@ pub(crate) enum Refusal {
 
 /// The facts about a connection that change the meaning of a reply.
 pub(crate) struct Setting<'a> {
-    /// The login while it is in progress.
+    /// The credentials while the login is in progress, so that errors that repeat them can be hidden.
     pub(crate) login: Option<&'a Login>,
     /// Whether the server is a node of a cluster.
     pub(crate) in_cluster: bool,
@@ -43,7 +43,7 @@ pub(crate) fn read(
         return read_error(expect, error, setting);
     }
     let members = || members_of(value).ok_or(Refusal::Nonsense);
-    // The `PUBLISH` before a count has counted too, but with the pattern subscribers.
+    // If the count is impossible, use the receivers of the `PUBLISH` before it, although they include pattern subscribers.
     let beside = || members().map(|members| counts::exact(members).unwrap_or(*receivers));
     let known = |count: Option<u64>| count.map_or(Count::Unknown, Count::Exact);
     Ok(match expect {
@@ -120,7 +120,7 @@ pub(crate) fn read(
         Expect::Noted => Answer::Noted { is_old: *value == Value::Int(1) },
         Expect::Question | Expect::Offers => Answer::Reply(Reply::of(value)),
         Expect::Followed => Answer::Followed(followed(value).ok_or(Refusal::Nonsense)?),
-        // Other servers also say "+OK", for example mail servers.
+        // Redis answers `HELLO` with a map. Other kinds of servers, such as mail servers, may say "+OK".
         Expect::Hello if !matches!(value, Value::Map(_)) => return Err(Refusal::Nonsense),
         Expect::Hello
         | Expect::Login
@@ -163,7 +163,8 @@ pub(crate) fn knows_resp2_only(value: &Value) -> bool {
     }
 }
 
-/// Whether a reply that is due for `AUTH` belongs to the `HELLO` behind it.
+/// Whether the reply that came in place of that to `AUTH` is really the reply to the `HELLO` after it. Redis can drop its refusal
+/// of `AUTH`.
 pub(crate) fn is_to_hello(value: &Value) -> bool {
     let Value::ServerError(error) = value else {
         return matches!(value, Value::Map(_) | Value::Array(_));
@@ -238,13 +239,14 @@ fn read_error(
             )))
         }
         Expect::Unreserved(id) => Ok(Answer::Unreserved(id, Err(refusal::shown(error)))),
-        // At a URL for one node, channels work without the cluster. A writer has never needed keys there.
+        // The URL names one node of a cluster, whose channels work while the cluster is down. So only the key check fails, and
+        // the connection stays.
         Expect::KeysChecked(KeyCheckPart::First | KeyCheckPart::Second)
             if code == "CLUSTERDOWN" =>
         {
             Ok(Answer::KeysChecked(Err(Box::new(failure(expect, status, error, false)))))
         }
-        // The slot has just moved.
+        // The lock's slot has just moved to another node. Report an error that a retry can mend.
         Expect::KeysChecked(_) if code == "MOVED" && setting.in_cluster => Ok(Answer::KeysChecked(
             Err(Box::new(Error::new(Status::Server, refusal::shown(error)))),
         )),
@@ -252,11 +254,11 @@ fn read_error(
             Ok(Answer::KeysChecked(Ok(KeyCheck::Forbidden)))
         }
         Expect::Entries if refusal::is_forbidden(error) => Ok(Answer::Entries(Ok(Vec::new()))),
-        // A node that is moving the slot still has one of the keys.
+        // While a slot moves, `TRYAGAIN` means that this node has only some of the keys. So at least one exists.
         Expect::KeysChecked(_) if code == "TRYAGAIN" => {
             Ok(Answer::KeysChecked(Ok(KeyCheck::Taken)))
         }
-        // The keys may be at the slot's next node, or in the data that is being loaded.
+        // The server cannot tell now: the keys may be at the slot's next node, or in the data that is being loaded.
         Expect::KeysChecked(_) | Expect::Entries if matches!(code, "ASK" | "LOADING") => {
             let why = Box::new(failure(expect, status, error, setting.in_cluster));
             Ok(if expect != Expect::Entries {
