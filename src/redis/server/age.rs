@@ -1,4 +1,5 @@
-//! Asks for how long a server has been the master, as a claim would count it. Unlike a claim, this starts no clock.
+//! Asks for how long a server has been the master, as a claim would count it. Unlike a claim, this writes no key, and so does not
+//! begin the pause.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,8 @@ use crate::redis::reservations::{AgeSource, Quorum, Replication, clock_key};
 use crate::redis::resp::{Commands, field, millis_of};
 
 impl BlockingConnection<'_> {
-    /// Returns the least age that a claim for this lock would go by. `None` if the server does not tell its time or its term.
+    /// Returns the least age that a claim for this lock would find for the master's term. `None` if the server does not tell its
+    /// time or its term.
     pub(crate) fn age_of_master(
         &mut self,
         names: &Names,
@@ -50,7 +52,7 @@ impl BlockingConnection<'_> {
         let was_promoted = field(&replication, "second_repl_offset") != Some("-1");
         let now = Instant::now();
         term.set_quorum(quorum);
-        // There was no claim, so there is no verdict.
+        // `conclude` is called only to record the term and its age. There was no claim, so there is no verdict.
         let _ = term.conclude(Some(Replication { id, was_promoted }), now);
         let assumed = term.assume(now);
         let age = |clock: &String| {

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use crate::protocol::{Names, Time};
 use crate::redis::resp::{Commands, Owner};
 
-/// How soon commands have to reach the server. The first is the highest.
+/// How soon commands have to reach the server. The first variant is the most urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
-    /// They keep a hold alive: pongs, health checks, renewals and removals of notes. They never wait for the window.
+    /// Commands that keep a hold alive: pongs, health checks, renewals and removals of notes. They never wait in the send queue.
     Vital,
-    /// They finish what has begun: leaves, and the steps towards a grant or a reap.
+    /// Commands that finish what has begun: leaves, and the steps towards a grant or a reap.
     Urgent,
-    /// They begin an attempt, which can withdraw them until they are sent.
+    /// Commands that begin an attempt. The attempt can withdraw them until they are sent.
     Join,
-    /// A timer repeats them.
+    /// Commands that a timer repeats.
     Poll,
-    /// The acquire can do without them.
+    /// Commands that the acquire can do without.
     Optional,
 }
 
@@ -26,15 +26,16 @@ impl Priority {
         [Self::Vital, Self::Urgent, Self::Join, Self::Poll, Self::Optional];
 }
 
-/// The server executes the commands of one lane in their order. Those of different lanes can pass each other.
+/// A group of commands that must reach the server in their order. Commands of different lanes may overtake each other.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     /// The commands of the connection itself, and all commands of a connection that is not shared.
     Connection,
     Lock(ByChannel),
-    /// One command with the counts of many waiters, by its number.
+    /// One command that counts the members for many waiters. The number gives each such command its own lane.
     Counts(u64),
-    /// A question of a semaphore, or those about one ticket. It passes no join or leave, because it has to see their effect.
+    /// One question of a semaphore, or all questions about one ticket. These never overtake a join or a leave, because they have
+    /// to see its effect.
     Inquiry(u64),
 }
 
@@ -44,7 +45,7 @@ impl Lane {
     }
 }
 
-/// The names of a lock as a key.
+/// The names of a lock, compared and hashed by the lock channel alone.
 #[derive(Clone)]
 pub(crate) struct ByChannel(Arc<Names>);
 
@@ -69,12 +70,13 @@ pub(super) struct Label {
     pub(super) owner: Option<Owner>,
     pub(super) priority: Priority,
     pub(super) queued: Time,
-    /// The number by which the confirmation knows the first of its pongs that has no reply.
+    /// The number that `Confirmation` has given to the batch's next unanswered pong.
     pub(super) next_pong: u64,
 }
 
 impl Label {
-    /// How much of the window these commands take. Vital ones take none: the renewals of many holds would shut out all others.
+    /// How many bytes of the send queue's window these commands take. Vital ones take none: otherwise the renewals of many holds
+    /// would fill the window, and nothing else would be sent.
     pub(super) fn window(&self, commands: &Commands) -> usize {
         if self.priority == Priority::Vital { 0 } else { commands.bytes.len() }
     }

@@ -13,23 +13,23 @@ use crate::protocol::Names;
 use crate::redis::resp::{Answer, Commands, Frame, Owner, Reply};
 use crate::redis::transport::{Address, OwnSocket, Sockets, Stream, Validity, await_any};
 
-/// A connection with a deadline.
+/// A connection on which the calling thread waits for each answer, until a deadline.
 pub(crate) struct BlockingConnection<'a> {
     server: &'a Server,
     address: Address,
     stream: RespStream<Stream>,
     sockets: Sockets,
     until: Instant,
-    /// The connection has to be established by this time. One that was idle has to answer by then.
+    /// The connection has to be established by this time. A reused one has to answer by then.
     connected_by: Instant,
-    /// Whether the connection was idle, and has not answered since.
+    /// Whether the connection is reused and has not answered since, so that it may be dead.
     is_unproven: bool,
     /// The lock that the questions are about.
     owner: Option<Owner>,
     cancellation: Cancellation,
 }
 
-/// A connection that has had all its answers.
+/// A [`BlockingConnection`] between two uses. No caller waits for a reply on it.
 pub(crate) struct IdleBlockingConnection {
     address: Address,
     stream: RespStream<Stream>,
@@ -37,12 +37,13 @@ pub(crate) struct IdleBlockingConnection {
 }
 
 impl IdleBlockingConnection {
-    /// Takes over a connection that has had all its answers.
+    /// Wraps a stream on which no caller waits for a reply.
     pub(crate) fn of(address: Address, stream: RespStream<Stream>, sockets: Sockets) -> Self {
         Self { address, stream, sockets }
     }
 
-    /// Hands the connection over to a lock. `None` if it is not fit for that.
+    /// Hands the connection over to a lock. `None` if it is not logged in, or still expects replies that the lock could take for
+    /// its own.
     pub(crate) fn into_parts(mut self) -> Option<(RespStream<Stream>, Sockets)> {
         self.stream.end_observing().then_some((self.stream, self.sockets))
     }
@@ -51,7 +52,7 @@ impl IdleBlockingConnection {
         &self.address
     }
 
-    /// Uses it again. The server may have closed the connection meanwhile.
+    /// Makes the connection usable again, with a new deadline. The server may have closed it meanwhile.
     pub(crate) fn resume(self, server: &Server, until: Instant) -> BlockingConnection<'_> {
         let Self { address, stream, sockets } = self;
         let is_unproven = stream.is_logged_in();
@@ -79,7 +80,8 @@ impl<'a> BlockingConnection<'a> {
             .resume(server, until))
     }
 
-    /// Sends the last commands, and returns the connection if it still works. After the deadline, replies may be missing.
+    /// Sends the last commands, and returns the connection for reuse. `None` if it has failed, or if the deadline has passed,
+    /// because replies may then be outstanding.
     pub(crate) fn into_idle(mut self) -> Option<IdleBlockingConnection> {
         if self.is_over() {
             return None;
@@ -93,7 +95,7 @@ impl<'a> BlockingConnection<'a> {
     }
 
     /// Connects to each address of a server in turn, until `talk` succeeds. Each attempt can take `patience`.
-    /// An error names the server, because it is one of several.
+    /// An error names the server, because the caller may be trying several.
     pub(crate) fn connect_and_run<T>(
         server: &'a Server,
         patience: Duration,
@@ -123,12 +125,10 @@ impl<'a> BlockingConnection<'a> {
         self.stream.owed_since().is_some_and(|since| since.elapsed() >= span)
     }
 
-    /// The server at the other end.
     pub(crate) fn server(&self) -> &'a Server {
         self.server
     }
 
-    /// The address at which it has reached the server.
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }
@@ -143,12 +143,12 @@ impl<'a> BlockingConnection<'a> {
         self.sockets.first()
     }
 
-    /// Sets the clock by which answers confirm the connection, for a lock that takes it over.
+    /// Adds the time that the machine was suspended to the connection's clock. A lock that takes the connection over computes its
+    /// deadline by that clock.
     pub(crate) fn note_uptime(&mut self, uptime: Duration) {
         self.stream.timeline.catch_up(Instant::now(), uptime);
     }
 
-    /// Sets the deadline for connecting.
     pub(crate) fn has_to_connect_by(&mut self, at: Instant) {
         self.connected_by = at;
     }
@@ -158,18 +158,20 @@ impl<'a> BlockingConnection<'a> {
         self.until = until;
     }
 
-    /// After the cancellation each wait fails. Replies are then unread, so the connection is of no further use.
+    /// Makes each wait fail once `cancellation` is triggered. Replies are then unread, so the connection cannot be reused.
     pub(crate) fn set_cancellation(&mut self, cancellation: &Cancellation) {
         self.cancellation = cancellation.clone();
     }
 
-    /// Prepares a new connection for questions about a lock. Only a server that may grant it knows its members.
+    /// Prepares a new connection for questions about a lock, which then fail at a replica. Only the master knows the lock's
+    /// members.
     pub(crate) fn observe(&mut self, names: &Names) {
         self.stream.observe_master();
         self.owner = Some(Owner { names: Arc::new(names.clone()), serial: 0 });
     }
 
-    /// No commands yet, for a lock at this kind of server. Waits for the login, which shows the kind.
+    /// Returns an empty list of commands for a lock. Waits for the login first, because the commands depend on the kind of
+    /// server.
     pub(crate) fn commands(&mut self, names: &Names) -> Result<Commands> {
         while !self.is_logged_in() {
             self.next()?.ok_or_else(|| self.silence())?;
@@ -177,7 +179,6 @@ impl<'a> BlockingConnection<'a> {
         Ok(*self.stream.commands(names))
     }
 
-    /// Sends commands.
     pub(crate) fn send(&mut self, mut commands: Commands) {
         self.stream.queue(&mut commands, Instant::now(), self.owner.as_ref());
     }
@@ -194,12 +195,10 @@ impl<'a> BlockingConnection<'a> {
         self.until
     }
 
-    /// The time that is left.
     pub(crate) fn time_left(&self) -> Duration {
         self.deadline().saturating_duration_since(Instant::now())
     }
 
-    /// Whether no time is left.
     pub(crate) fn is_over(&self) -> bool {
         self.time_left().is_zero()
     }
@@ -227,7 +226,7 @@ impl<'a> BlockingConnection<'a> {
             let now = Instant::now();
             self.attempt(|stream| stream.flush(now))?;
             if let Some(frame) = self.attempt(|stream| stream.next_frame(now))? {
-                // These can be left from its previous use.
+                // Messages and ignored replies can be left from before the reuse, so they do not prove that the connection works.
                 self.is_unproven &=
                     matches!(frame, Frame::Answer(Answer::Nothing) | Frame::Message { .. });
                 return Ok(Some(frame));

@@ -30,27 +30,26 @@ const SETTING_EVERY: Duration = Duration::from_secs(1);
 /// What a connection has learned about reservations at its server.
 #[derive(Debug)]
 pub(crate) struct Claims {
-    /// A cluster refuses a command with several keys if they are in different slots, as with a URL for one node, or while
-    /// their slot is being moved. It lets a script use them nevertheless.
+    /// Whether claims declare all their keys to the server. A cluster refuses that if the keys are in different slots, as with a
+    /// URL for one node, or while their slot is being moved. A script may still use keys that it has not declared.
     declares_all: bool,
     pub(crate) key_check_support: KeyCheckSupport,
     pub(crate) term: Box<MasterTerm>,
     memory_policy: Arc<MemoryPolicy>,
     has_asked_policy: bool,
-    /// `None` unless the URL has that parameter.
+    /// `None` unless the URL has `fixed_server=yes`.
     fixed_server: Option<Arc<FixedServer>>,
-    /// See [`Server::way`].
+    /// How the URL leads to the server: see [`Server::way`].
     way: Option<Box<str>>,
     node_timeout: Arc<NodeTimeout>,
     asked_setting: Option<Instant>,
     needs_run_id: Arc<AtomicBool>,
-    /// The reply to [`ClaimPart::RunId`], until the end of its claim.
+    /// The reply to [`ClaimPart::RunId`], kept until the last reply of that claim.
     run_id: Option<Box<str>>,
     /// `None` unless [`Server::extends_reservations`].
     hidden_sentinels: Option<Arc<HiddenSentinels>>,
-    /// The reply to [`ClaimPart::Sentinels`], until that of its script.
+    /// The reply to [`ClaimPart::Sentinels`], kept until the script of that claim has answered.
     sentinels: Option<u64>,
-    /// Since when the server refuses claims because it has too few replicas.
     lacks_replicas_since: Option<Instant>,
 }
 
@@ -82,7 +81,8 @@ impl Claims {
         }
     }
 
-    /// Lets an entry outlive a master that sentinels have replaced, if the client has seen some behind its plain URL.
+    /// Prolongs the entry if the client has seen sentinels that its URL does not name. After their failover the old master goes
+    /// on for a while, and the entry has to cover that time.
     pub(crate) fn extend(&self, entry: &mut Entry) {
         if self.hidden_sentinels.as_ref().is_some_and(|hidden| hidden.are_seen()) {
             entry.life = entry.needed + DEMOTED_WITHIN;
@@ -94,7 +94,8 @@ impl Claims {
         self.lacks_replicas_since
     }
 
-    /// Asks whether the server evicts keys, unless the client knows that. It goes before the first entry.
+    /// Asks whether the server evicts keys, which would end entries early, unless the client knows that. Call it before storing
+    /// an entry.
     pub(crate) fn ask_memory_policy(&mut self, commands: &mut Commands) {
         if !std::mem::replace(&mut self.has_asked_policy, true) && !self.memory_policy.is_known() {
             commands.push(Expect::MemoryPolicy, &["INFO".into(), "memory".into()]);
@@ -145,7 +146,8 @@ impl Claims {
         commands.push(expect(ClaimPart::Term), &["INFO".into(), "replication".into()]);
     }
 
-    /// Learns from any reply. Returns the answer if it is to a part of a claim. Only a holder goes on after a refusal.
+    /// Reads the replies to claims and to `INFO memory`. Returns `None` unless the reply belongs to a claim. The refusal of a
+    /// renewal becomes an answer and not an error, because the holder keeps its lock for now.
     pub(super) fn read(
         &mut self,
         expect: Expect,
@@ -167,7 +169,7 @@ impl Claims {
         }
     }
 
-    /// Returns the answer to a claim whose hash the server has refused.
+    /// Returns the answer for a claim whose `EVALSHA` the server has refused. The verdict makes the hold repeat the claim.
     pub(super) fn script_not_run(&mut self, id: HolderId) -> Answer {
         self.sentinels = None;
         Answer::Claimed(id, Ok(Verdict::Void))
@@ -201,7 +203,7 @@ impl Claims {
                 }
                 if let Some(hidden) = &self.hidden_sentinels {
                     hidden.note_claim(self.sentinels.take(), outcome.is_in_pause);
-                    // The script has gone by times that are too short.
+                    // The claim was sent before the sentinels were seen, so its times are too short. Have it repeated.
                     if hidden.are_seen() && !is_extended {
                         outcome.verdict = Verdict::Void;
                     }
@@ -217,7 +219,7 @@ impl Claims {
                     && !self.term.mutation.is(Mutant::PromotionIgnored)
                 {
                     fixed.warn_of_promotion();
-                    // Its uptime does not say since when it is the master.
+                    // A promoted replica was running before it became the master, so its uptime would end the pause too early.
                     self.term.age_replies().uptime = Duration::ZERO;
                 }
             }
@@ -238,7 +240,7 @@ impl Claims {
         Ok(Answer::Nothing)
     }
 
-    /// Takes the reply to `INFO replication`.
+    /// Ends a claim with the reply to `INFO replication`. `None` if the server has refused the script.
     fn conclude(&mut self, reply: &Value, now: Instant) -> Result<Option<Verdict>> {
         let (info, run_id) = (text_of(reply), self.run_id.take());
         if let Some(fixed) = &self.fixed_server
@@ -280,7 +282,7 @@ pub(super) fn hex_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     field(info, name).filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-/// `info` is the reply to `INFO replication`.
+/// The error for a server at which no claim counts. `info` is its reply to `INFO replication`.
 fn describe(why: Unusable, info: &Value) -> Error {
     match why {
         Unusable::NoReplicationId => without_replication_id(info),

@@ -18,11 +18,11 @@ use crate::redis::resp::{NodeQuestions, refusal, rule, text_of};
 enum Pin {
     /// Each connection has to lead to the node with this id.
     Id(Arc<str>),
-    /// The URL does not say which node it is. It has been warned of that if this is done.
+    /// `cluster_node=pinned` accepts any node. The client warns of that once.
     Unverified(FirstTime),
 }
 
-/// What the connections of a client know together.
+/// What all connections of a client know about whether its URL leads to a cluster node.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterNode {
     pin: Option<Pin>,
@@ -44,7 +44,8 @@ impl ClusterNode {
         self.pin.is_some()
     }
 
-    /// The check for a new connection. `url` makes that of the cluster.
+    /// Returns the check for a new connection, or `None` with `cluster_node=pinned`. `url` builds the cluster URL that errors
+    /// suggest.
     pub(super) fn check(self: &Arc<Self>, url: impl FnOnce() -> String) -> Option<NodeCheck> {
         Some(match &self.pin {
             Some(Pin::Id(id)) => NodeCheck::Pinned(id.clone()),
@@ -69,11 +70,11 @@ impl ClusterNode {
     }
 }
 
-/// The check on one connection.
+/// The check, on one connection, that the server is not one of several masters that would each grant the lock.
 pub(super) enum NodeCheck {
-    /// The server is taken for a single one.
+    /// No connection of the client has found a cluster node so far.
     Unsuspected(Arc<ClusterNode>),
-    /// The server is taken for a node.
+    /// An earlier connection has found a cluster node, so this one has to find out whether there are other masters.
     Suspected {
         /// The URL of the cluster, for errors.
         url: Box<str>,
@@ -91,7 +92,8 @@ impl NodeCheck {
         matches!(self, Self::Suspected { .. })
     }
 
-    /// With RESP2, there may be no `HELLO` that shows a node.
+    /// What the login has to ask. With RESP2 it always asks for `CLUSTER INFO`, because the server may have no `HELLO` to show
+    /// that it is a node.
     pub(super) fn questions(&self, is_resp2: bool) -> NodeQuestions {
         match self {
             Self::Unsuspected(_) if is_resp2 => NodeQuestions::Masters,
@@ -133,7 +135,7 @@ impl NodeCheck {
         let size = |line: &str| line.strip_prefix("cluster_size:")?.trim().parse::<u64>().ok();
         let Some(masters) = text.lines().find_map(size) else { return Ok(()) };
         let Self::Suspected { url, id, is_alone } = self else { return self.read_mode("cluster") };
-        // A master that has just started reports the size 1 until its cluster is up.
+        // A master that has just started reports the size 1 until its cluster is up, so the size alone proves nothing.
         let is_sure =
             text.lines().any(|line| matches!(line, "cluster_state:ok" | "cluster_known_nodes:1"));
         *is_alone = is_sure && masters <= 1;
@@ -143,7 +145,7 @@ impl NodeCheck {
         }
     }
 
-    /// Handles the reply to the command with a key of the lock.
+    /// Handles the reply to `Commands::touch_key`. Fails if it shows, or leaves open, that the cluster has other masters.
     pub(super) fn read_touch(&self, reply: &Value, only_observes: bool) -> Result<()> {
         let (Self::Suspected { url, id, is_alone }, Value::ServerError(error)) = (self, reply)
         else {
@@ -152,7 +154,8 @@ impl NodeCheck {
         match error.code() {
             "MOVED" | "ASK" => Err(wrong_url("with several masters", url, id.as_deref())),
             code if *is_alone || refusal::is_the_masters(code) => Ok(()),
-            // The documented user for observers may ask neither question, and cannot become a second holder.
+            // The documented ACL user for observers may neither send `CLUSTER INFO` nor touch a key. Let it pass: an observer
+            // cannot become a second holder.
             "NOPERM" if only_observes => Ok(()),
             "NOPERM" => {
                 let which =
@@ -180,7 +183,8 @@ fn wrong_url(which: &str, url: &str, id: Option<&str>) -> Error {
     Error::new(Status::Unsupported, text)
 }
 
-/// The next connection may lead to the right node, so a retry can mend it.
+/// The error for a node that is not the pinned one. Its status allows a retry, because the next connection may lead to the right
+/// node.
 fn other_node(id: &str) -> Error {
     let text = format!(
         "the address has led to node {id}, and the URL parameter cluster_node names another; if it leads to several \

@@ -1,4 +1,4 @@
-//! The counts by which waiters watch for crashed members. One command makes them for all waiters of a connection.
+//! Waiters count the members regularly, to notice a crash. One command makes these counts for all waiters of a connection.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,14 +10,15 @@ use crate::redis::resp::hello::Product;
 use crate::redis::resp::reply::counted_writers;
 use crate::redis::resp::{Answer, Commands, Expect, Owner};
 
-/// The least time between two commands. Waiters that were counted together are due together, so each is put off only once.
+/// The least time between two count commands, in which more waiters can gather. Waiters that were counted together are due
+/// together again, so each is delayed only once.
 const SPACING: Duration = Duration::from_millis(10);
 
-/// The count for one waiter.
+/// One waiter's request for a count.
 pub(crate) struct Count {
     pub(crate) owner: Owner,
     pub(crate) audience: Audience,
-    /// How old the latest question for the role may be.
+    /// The server is not asked for its role again if it was asked within this time.
     pub(crate) role_age: Duration,
 }
 
@@ -39,19 +40,20 @@ impl Counting {
         self.due.push_back(count);
     }
 
-    /// When a command has to be sent.
+    /// When the next count command has to be sent. `None` if no waiter has asked for one.
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         (!self.due.is_empty()).then_some(self.next)
     }
 
-    /// Returns the command, if its time has come.
+    /// Returns one command for the waiters that have asked, if its time has come.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<(Lane, Commands)> {
         let mut commands =
             Commands::of(&self.due.front().filter(|_| self.next <= now)?.owner.names);
         let mut bytes = 0;
         let fits = |count: &&Count| {
             bytes += count.owner.names.channel().len();
-            // Health checks wait behind the whole command, so it has to fit into the window. A reader has two names in it.
+            // Limit the command to the send queue's window, because health checks have to wait until all of it is sent. A reader
+            // needs two channel names, hence the factor.
             2 * bytes <= WINDOW
         };
         let number = self.due.iter().take_while(fits).count();
@@ -76,7 +78,7 @@ impl Counting {
         self.sent.pop_front().into_iter().flatten().map(|count| count.owner).collect()
     }
 
-    /// Divides the reply to the oldest command among its waiters. `None` if it does not fit.
+    /// Divides the reply to the oldest command among its waiters. `None` if the reply has too many or too few numbers.
     pub(super) fn divide(
         &mut self,
         numbers: &[u64],

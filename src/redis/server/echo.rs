@@ -16,7 +16,7 @@ pub(crate) const GARBLING_SETTING: &str = "min-io-threads-avoid-copy-reply";
 #[derive(Default)]
 pub(super) struct EchoTest {
     progress: Progress,
-    /// Whether the kind and the version of the server can have the fault.
+    /// Whether the server's kind and version are among those that can garble echoes.
     is_suspect: bool,
 }
 
@@ -37,14 +37,15 @@ impl EchoTest {
         self.progress = Progress::Sent;
     }
 
-    /// Whether grants have to wait for the result. On other servers they do not, because `CLIENT PAUSE WRITE` delays it.
+    /// Whether grants have to wait for the result of the test. They wait only at a server that may have the fault, because
+    /// `CLIENT PAUSE WRITE` would delay the test, and so the grant.
     pub(super) fn delays_grants(&self) -> bool {
         self.is_suspect && self.progress == Progress::Sent
     }
 
     /// Reads what has come in the place of a reply. Returns `true` if it is a piece of an echo.
     ///
-    /// The settings can change while the server runs, so this goes for every command that publishes.
+    /// Every command that publishes is checked, not only the test, because the server's settings can change while it runs.
     pub(super) fn finds_garbling(&mut self, expect: Expect, value: &Value) -> bool {
         match (expect, value) {
             (_, Value::BulkString(_)) => return self.is_suspect && may_publish(expect),
@@ -69,7 +70,8 @@ fn may_be_valkey_9(hello: &Value) -> bool {
     }
 }
 
-/// None of these commands has a bulk string as its reply.
+/// Whether the command may publish an echo. None of these has a bulk string as its reply, so one in that place is a piece of an
+/// echo.
 fn may_publish(expect: Expect) -> bool {
     matches!(
         expect,

@@ -1,9 +1,9 @@
-//! What `INFO` shows against the URL parameter `fixed_server=yes`.
+//! Finds signs in `INFO` that the URL parameter `fixed_server=yes` is wrong, because the server can take part in a failover.
 
 use crate::base::first_time::FirstTime;
 use crate::redis::resp::field;
 
-/// The warnings of one client. It gives each once.
+/// The warnings about `fixed_server=yes`. A client gives each once.
 #[derive(Debug, Default)]
 pub(crate) struct FixedServer {
     of_replicas: FirstTime,
@@ -41,8 +41,8 @@ pub(crate) fn was_replica(info: &str) -> bool {
         || differs("second_repl_offset", "-1") && !never_followed(info)
 }
 
-/// Whether the statistics of a server show that it has received nothing from a master, and no command that changes its role. A
-/// reset of the statistics shows in them.
+/// Whether the statistics of a server show that it has received nothing from a master, and no command that changes its role.
+/// `false` after `CONFIG RESETSTAT`, which could have erased both.
 pub(super) fn never_followed(info: &str) -> bool {
     const COMMANDS: [&str; 6] = [
         "cluster|failover",
@@ -68,6 +68,6 @@ fn a_loaded_file_is_no_promotion() {
     let loaded = "second_repl_offset:1\r\ntotal_net_repl_input_bytes:0\r\ncmdstat_info:calls=1\r\n";
     assert!(!was_replica(loaded) && !was_replica("role:master\r\n"));
     assert!(was_replica(&format!("{loaded}cmdstat_replicaof:calls=1\r\n")));
-    // Redis 6 does not count the bytes.
+    // Redis 6 has no `total_net_repl_input_bytes`, so a second replication id has to count as a promotion.
     assert!(was_replica("second_repl_offset:1\r\ncmdstat_info:calls=1\r\n"));
 }

@@ -18,10 +18,10 @@ const FIRST_READ: usize = 1024;
 pub(super) struct Framed<T> {
     pub(super) transport: T,
     pub(super) out: Vec<u8>,
-    /// Received bytes that neither the parser nor [`take`](Self::take) has.
+    /// Received bytes that neither the parser nor [`take`](Self::take) has consumed yet.
     received: Vec<u8>,
     parser: Parser,
-    /// Whether the parser has no complete value, so that the next one is in `received`.
+    /// Whether the parser has no complete value in its own buffer. Only then can the next value begin in `received`.
     parser_is_dry: bool,
     /// How many bytes the parser has got so far.
     pub(super) parsed: u64,
@@ -84,10 +84,10 @@ impl<T: Transport> Framed<T> {
         blocked || self.transport.wants_write()
     }
 
-    /// Takes the usual replies `text`, if they come next. This does not need the parser.
+    /// Consumes the expected replies `text`, if they come next, without the slower parser.
     ///
-    /// The parser could have the beginning of a value that has not arrived completely. The rest of that value would have
-    /// to begin with this text, which has the random id of a member or the number of the connection in it.
+    /// The parser may hold the beginning of an incomplete value. Its rest cannot be mistaken for `text`, which contains the
+    /// random id of a member or the number of the connection.
     pub(super) fn take(&mut self, text: &[u8]) -> Result<Match, ConnectionError> {
         if !self.parser_is_dry || !self.transport.is_connected() {
             return Ok(Match::Other);
@@ -142,7 +142,7 @@ impl<T: Transport> Framed<T> {
     }
 }
 
-/// The end of the bytes that have arrived.
+/// Why a read has returned no bytes.
 enum End {
     Dry,
     Closed(Option<io::Error>),
@@ -160,8 +160,8 @@ fn read(transport: &mut impl Transport, buffer: &mut [u8]) -> Result<usize, End>
     }
 }
 
-/// What the parser reads. It hides the end of the stream, because the parser would take an incomplete reply for an
-/// invalid one.
+/// What the parser reads. The end of the stream is reported to it as `WouldBlock`, and noted in `end`. Otherwise the parser would
+/// take an incomplete reply for an invalid one.
 struct ParserInput<'a, T> {
     received: &'a mut Vec<u8>,
     transport: &'a mut T,

@@ -10,11 +10,12 @@ pub(crate) const DEMOTED_WITHIN: Duration = Duration::from_secs(25);
 /// What a client has learned from counting the subscribers of the sentinels' channel.
 #[derive(Debug, Default)]
 pub(crate) struct HiddenSentinels {
-    /// Whether a lock that only warns has had a count. It asks no second time, also after a refusal.
+    /// Whether the sentinels were counted for the warning in [`warn`](Self::warn). The client asks only once, even if the server
+    /// refuses.
     is_warning_decided: AtomicBool,
     /// Whether a claim has seen sentinels. This is never reset, because each failover disconnects them for a moment.
     are_seen: AtomicBool,
-    /// Whether a claim has counted them since the latest pause.
+    /// Whether a claim has counted the sentinels since the latest pause.
     are_counted: AtomicBool,
 }
 
@@ -23,7 +24,8 @@ impl HiddenSentinels {
         self.is_warning_decided.load(Ordering::Relaxed)
     }
 
-    /// Takes the count of a lock that has no reservation, or too short a `reservation_time`.
+    /// Warns if the first count finds sentinels. This is for locks without a reservation, or with a `reservation_time` too short
+    /// for a failover.
     pub(super) fn warn(&self, sentinels: u64) {
         if !self.is_warning_decided.swap(true, Ordering::Relaxed) && sentinels > 0 {
             log::warn!(
@@ -42,8 +44,8 @@ impl HiddenSentinels {
         !self.are_seen() && !self.are_counted.load(Ordering::Relaxed)
     }
 
-    /// Takes the result of a claim, and its count if it had one. A count of zero proves nothing in a pause: the sentinels
-    /// may have just promoted the server, which closes their connections.
+    /// Notes the result of a claim, and its count of the sentinels if it had one. A count of zero proves nothing in a pause: the
+    /// sentinels may have just promoted the server, which closes their connections.
     pub(super) fn note_claim(&self, count: Option<u64>, is_in_pause: bool) {
         if let Some(sentinels @ 1..) = count
             && !self.are_seen.swap(true, Ordering::Relaxed)

@@ -18,12 +18,12 @@ pub(crate) struct KeyCheckSupport {
     blind_until: Option<Instant>,
     /// Whether each key needs its own command. At a URL for one node of a cluster, the keys of a lock are in different slots.
     is_split: bool,
-    /// The answer to the first of these commands.
+    /// The answer to the first command of a split check, kept until the second is answered.
     first: Option<Result<KeyCheck, Box<Error>>>,
 }
 
 impl KeyCheckSupport {
-    /// Whether a key check is worth sending.
+    /// Whether a key check is worth sending. It is not for a while after the server has forbidden one.
     pub(crate) fn is_allowed(&self, now: Instant) -> bool {
         self.blind_until.is_none_or(|until| until <= now)
     }
@@ -33,7 +33,8 @@ impl KeyCheckSupport {
         commands.check_keys(names, wants, self.is_split);
     }
 
-    /// Turns the answer to a command into that to its key check. All other answers pass.
+    /// Combines the answers to the commands of a key check into one, and learns from refusals. Other answers are returned
+    /// unchanged.
     pub(super) fn read(
         &mut self,
         expect: Expect,

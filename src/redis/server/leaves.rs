@@ -14,7 +14,7 @@ pub(super) struct Leaves {
     oldest: Progress,
 }
 
-/// In a cluster a leave has two replies, because a `PING` follows it. This is what the first one has said.
+/// What the server has said so far to the oldest leave. In a cluster a leave has two replies, because a `PING` follows it.
 #[derive(Default)]
 enum Progress {
     #[default]
@@ -25,7 +25,7 @@ enum Progress {
 
 /// What a reply means for a leave on a shared connection.
 pub(super) enum LeaveReply {
-    /// It is no refusal, or one that will not pass.
+    /// The reply is no refusal, or a refusal that repeating the leave would not mend.
     Other,
     /// The leave is refused, and the reply to its `PING` is still to come.
     Incomplete,
@@ -68,7 +68,7 @@ impl Leaves {
         self.sent.front().is_some_and(|command| memchr::memmem::find(command, &word).is_some())
     }
 
-    /// Reads a reply to the oldest leave. A server refuses it during a long script, and some while they move its slot.
+    /// Reads a reply to the oldest leave. Any server refuses a leave during a long script, and some do while they move its slot.
     pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> LeaveReply {
         let error = match (&self.oldest, reply) {
             (Progress::Refused(error), _) => error.clone(),

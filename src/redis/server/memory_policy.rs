@@ -1,10 +1,10 @@
-//! Warns of a server that evicts keys. Reservations and periods expire, so every policy but one can take them.
+//! Warns of a server that evicts keys. Reservations and periods have an expiry, so every policy but `noeviction` can delete them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::redis::resp::field;
 
-/// Whether a client has had the answer to `INFO memory`. It asks no second time, also after a refusal.
+/// Whether a client has had the answer to `INFO memory`. The client asks only once, even if the server refuses.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryPolicy {
     is_known: AtomicBool,
@@ -15,7 +15,7 @@ impl MemoryPolicy {
         self.is_known.load(Ordering::Relaxed)
     }
 
-    /// Reads the reply. It has the policy also where `CONFIG` is hidden.
+    /// Reads the reply to `INFO memory`, which shows the policy even at servers that hide `CONFIG`.
     pub(super) fn read(&self, info: &str) {
         if !self.is_known.swap(true, Ordering::Relaxed)
             && field(info, "maxmemory").is_some_and(|limit| limit != "0")

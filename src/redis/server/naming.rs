@@ -6,16 +6,17 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::redis::resp::{Expect, refusal, rule};
 
-/// What has become of the names of a connection's members.
+/// Whether the server has accepted the name that each member gives its connection.
 #[derive(Default)]
 pub(super) enum Naming {
     #[default]
     Unnamed,
-    /// It has had a name, and may still have it.
+    /// The connection has had a name, and may still have it.
     Named,
-    /// The same, and the user has lost a right, perhaps the one to remove the name.
+    /// The connection has had a name, and the server has since denied a command, perhaps the one that removes the name.
     Kept,
-    /// The server has refused the name with these words. The key check behind the join shows whether the user may do more than observe.
+    /// The server has refused the name with these words. The key check after the join shows whether the user may do more than
+    /// observe.
     Refused(String),
 }
 
@@ -29,7 +30,7 @@ impl Naming {
             (Expect::BestEffort, Some(error), Self::Named) if error.code() == "NOPERM" => {
                 *self = Self::Kept
             }
-            // The documented user for observers differs from one that locks by these two commands.
+            // A user that may neither set a name nor check keys has the documented rules for observers, and must not lock.
             (Expect::KeysChecked(_), Some(error), Self::Refused(why))
                 if error.code() == "NOPERM" =>
             {
@@ -45,20 +46,20 @@ impl Naming {
     fn refused(&mut self, error: &ServerError) -> Result<()> {
         let why = refusal::shown(error);
         match (&*self, error.code()) {
-            // Waiters would take the earlier member for silent, and end the connection of a holder.
+            // The connection may still have an earlier member's name. Waiters would take that member for silent, and so reap the
+            // new holder.
             (Self::Named | Self::Kept, _) => {
                 let text = format!("the server does not rename the connection: {why}");
                 return Err(Error::new(Status::Disconnected, text));
             }
             (_, "NOPERM" | "ERR") => *self = Self::Refused(why),
-            // A server that is busy refuses the join, too.
+            // Other errors, such as `BUSY`, need no handling here: the server refuses the join too.
             _ => {}
         }
         Ok(())
     }
 }
 
-/// Warns once in a process.
 fn warn(answer: &str) {
     warn_once!(
         target: "portalock::setup", answer;

@@ -9,7 +9,7 @@ use crate::base::mutex::lock;
 use crate::base::options::MAX_SPAN;
 use crate::redis::resp::{Reply, refusal};
 
-/// What the nodes have last told a client.
+/// The latest `cluster-node-timeout` that a node has reported to the client.
 #[derive(Debug, Default)]
 pub(crate) struct NodeTimeout(Mutex<Told>);
 
@@ -18,7 +18,7 @@ enum Told {
     #[default]
     Nothing,
     Value(Duration),
-    /// They do not tell this user.
+    /// The nodes do not show the setting to this user, so claims stop asking.
     Refused,
 }
 

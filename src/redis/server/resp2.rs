@@ -16,16 +16,16 @@ use crate::redis::transport::Transport;
 /// The explorer of the protocol covers that case (`two_streams`).
 pub(super) struct CommandSocket<T> {
     pub(super) framed: Framed<T>,
-    /// The socket of the first wave, which may be in flight.
+    /// The socket that the first wave uses. That wave may already be in flight.
     side: Side,
-    /// Never empty.
+    /// The waves in their order. There is always at least one.
     waves: VecDeque<Wave>,
 }
 
 #[derive(Default)]
 struct Wave {
     unsent: VecDeque<Step>,
-    /// For each lane, how many of these steps its later commands have to follow.
+    /// For each lane, how many steps of this wave its later commands must not overtake.
     lanes: HashMap<Lane, usize>,
 }
 
@@ -42,7 +42,7 @@ impl<T: Transport> CommandSocket<T> {
 
     /// Puts each step of a batch into the earliest wave that keeps the order of its lane.
     pub(super) fn add(&mut self, lane: &Lane, mut label: Label, commands: &Commands) {
-        // A wave that is in flight takes no more while another waits. Otherwise it might never end.
+        // Add nothing to a wave in flight while another waits. Otherwise the first might never end, and the second never be sent.
         let is_closed = self.waves.len() > 1 && self.waves[0].unsent.is_empty();
         let mut wave = self.last_wave_of(lane).unwrap_or(usize::from(is_closed));
         let steps = commands.steps();
@@ -53,7 +53,8 @@ impl<T: Transport> CommandSocket<T> {
             }
             wave += usize::from(self.side_of(wave) != side);
             self.waves.resize_with(self.waves.len().max(wave + 1), Wave::default);
-            // Nothing has to follow a closing `PING`. Otherwise each of many verifications would delay its lock's pongs.
+            // Later commands of the lane may overtake a `PING` that ends a batch. Otherwise each such `PING` would delay the
+            // lock's pongs by a change of the socket.
             let is_closing_ping = number == last
                 && matches!(step.asked[..], [only] if only.expect == Expect::Alive || commands.checks > 0);
             if !is_closing_ping {
@@ -89,7 +90,8 @@ impl<T: Transport> CommandSocket<T> {
         }
     }
 
-    /// Drops these batches of a lane, unless one is partly sent. Returns their part of the window.
+    /// Drops the batches of a lane that `is_meant` selects, unless one is partly sent. Returns how many bytes of the window that
+    /// frees.
     pub(super) fn withdraw(&mut self, lane: &Lane, is_meant: impl Fn(&Label) -> bool) -> usize {
         let mut steps = self.waves.iter().flat_map(|wave| &wave.unsent);
         if !steps.find(|step| is_meant(&step.batch.label)).is_some_and(|step| step.is_first) {
@@ -121,7 +123,7 @@ impl<T: Transport> CommandSocket<T> {
         self.waves.iter().any(|wave| !wave.unsent.is_empty())
     }
 
-    /// Whether new commands of this lane would have to follow such commands.
+    /// Whether new commands of this lane would have to wait for earlier ones that are not sent yet.
     pub(super) fn has_unsent_in(&self, lane: &Lane) -> bool {
         self.last_wave_of(lane).is_some()
     }

@@ -42,18 +42,18 @@ struct Batch {
     label: Label,
     sent: Time,
     left: usize,
-    /// Its part of the window of the [`SendQueue`].
+    /// How many bytes the batch takes of the window of the [`SendQueue`].
     window: usize,
-    /// The length of the usual replies, and what they say. `None` if the parser has to read the replies.
+    /// The length of the batch's replies in `expected_bytes`, and what they mean. `None` if the parser has to read the replies.
     expected: Option<(usize, Outcome)>,
     hashes: Vec<SentHash>,
 }
 
 /// What matters only until the login has succeeded.
 struct PendingLogin {
-    /// The login, which errors must not repeat.
+    /// The credentials, kept so that errors that repeat them can be hidden.
     login: Login,
-    /// The progress of connecting at the last look.
+    /// The latest value of [`Transport::steps`]. A change shows that connecting has made progress.
     steps: u32,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct RespStream<T> {
     second: Option<Box<CommandSocket<T>>>,
     /// `None` after the login.
     pending: Option<PendingLogin>,
-    /// Notes that the server speaks only RESP2. All connections of the client share it.
+    /// Where to note that the server speaks only RESP2. All connections of the client share this value.
     version: Arc<RespVersion>,
     /// The node of a cluster at the other end, if it is one.
     node: Option<Node>,
@@ -75,24 +75,24 @@ pub(crate) struct RespStream<T> {
     product: Product,
     database: i64,
     client_id: Option<u64>,
-    /// The id of a connection that several locks share. They can be in different slots. The layers above ask this field
-    /// whether a connection is shared.
+    /// The id of the connection, if several locks share it. In a cluster those locks can be in different slots. The layers above
+    /// keep no flag of their own, and ask this field.
     shared_id: Option<SharedConnectionId>,
     send_queue: SendQueue,
     leaves: Leaves,
     scripts: ScriptCache,
     expected: VecDeque<Expect>,
-    /// When these commands were sent, how many of them together, and by whom.
+    /// The batches that the commands in `expected` were sent in, the oldest first.
     asked: VecDeque<Batch>,
-    /// The usual replies to those batches that have some.
+    /// The bytes of the expected replies, for all batches whose replies are known in advance.
     expected_bytes: Vec<u8>,
-    /// Commands that were queued. Only their memory is still of use.
+    /// Used command buffers, kept so that new commands need no allocation.
     #[expect(clippy::vec_box, reason = "they are taken out and put back all the time")]
     spare: Vec<Box<Commands>>,
-    /// Who sent the command that was answered last, and when it was queued.
+    /// Who sent the command that was answered last. `answered_from` is when that command was queued.
     answered_to: Option<Owner>,
     answered_from: Time,
-    /// What the answers so far prove.
+    /// The latest time at which the answers prove that the connection worked.
     pub(crate) confirmation: Confirmation,
     pub(crate) timeline: Timeline,
     pub(crate) reservations: Claims,
@@ -100,7 +100,7 @@ pub(crate) struct RespStream<T> {
     receivers: u64,
     /// Since when the server owes the next reply.
     owed_since: Option<Instant>,
-    /// When connecting made progress, or the server answered.
+    /// When connecting last made progress, or the server last answered.
     stepped: Instant,
     /// Health checks that were queued since [`take_checks`](Self::take_checks).
     checks: u64,
@@ -169,7 +169,6 @@ impl<T: Transport> RespStream<T> {
         self.shared_id = Some(id);
     }
 
-    /// The id of a shared connection.
     pub(crate) fn shared_id(&self) -> Option<SharedConnectionId> {
         self.shared_id
     }
@@ -179,20 +178,21 @@ impl<T: Transport> RespStream<T> {
         self.shared_id.is_some()
     }
 
-    /// Prepares a new connection for locks, which need a master. In a cluster, each node is asked for each slot.
+    /// Makes a new connection refuse any server but a master. A cluster node is exempt, because its role is checked for each
+    /// slot.
     pub(crate) fn need_master(&mut self) {
         if self.node.is_none() {
             self.role.turn_on();
         }
     }
 
-    /// Prepares the connection for a lock. `reserved_for` is the time after which its holder counts as gone, if it has a
-    /// reservation.
+    /// Makes the connection look for sentinels that the URL does not name, and warn of them, unless the lock's reservation covers
+    /// their failover. `reserved_for` is the time after which a holder with a reservation counts as gone.
     pub(crate) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
         self.role.beware_of_sentinels(server, reserved_for);
     }
 
-    /// Does the same as [`need_master`](Self::need_master) for an observer.
+    /// Like [`need_master`](Self::need_master), for an observer, which needs fewer rights at a cluster node.
     pub(crate) fn observe_master(&mut self) {
         self.need_master();
         self.role.only_observes = true;
@@ -210,12 +210,12 @@ impl<T: Transport> RespStream<T> {
             })
     }
 
-    /// Whether the lists of the server could take the connection for a member that has left.
+    /// Whether the connection may still have the name of a member that has left, so that `CLIENT LIST` would show it as that
+    /// member.
     pub(crate) fn may_keep_name(&self) -> bool {
         matches!(self.naming, Naming::Kept)
     }
 
-    /// The database that the login selects.
     pub(crate) fn database(&self) -> i64 {
         self.database
     }
@@ -225,12 +225,12 @@ impl<T: Transport> RespStream<T> {
         self.client_id
     }
 
-    /// No commands yet, for a lock. They use the memory of earlier ones, which [`keep`](Self::keep) has got.
+    /// Returns an empty list of commands for a lock. It reuses a buffer that was given to [`keep`](Self::keep), if there is one.
     pub(crate) fn commands(&mut self, names: &Names) -> Box<Commands> {
         self.commands_of(Some(names))
     }
 
-    /// The same for a lock, or for the connection itself.
+    /// Like [`commands`](Self::commands). Without `names`, the commands are for the connection itself.
     pub(crate) fn commands_of(&mut self, names: Option<&Names>) -> Box<Commands> {
         let mut commands = self.spare.pop().unwrap_or_default();
         commands.restart(names);
@@ -238,7 +238,7 @@ impl<T: Transport> RespStream<T> {
         commands
     }
 
-    /// Keeps the memory of queued commands.
+    /// Takes back the buffer of commands that have been queued, for reuse.
     pub(crate) fn keep(&mut self, commands: Box<Commands>) {
         self.spare.push(commands);
     }
@@ -285,7 +285,8 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// The reason why writing fails. The server may have sent it before it closed the connection.
+    /// Returns the reason for a failed write. The server may have sent an error before it closed the connection, which tells more
+    /// than `error`.
     fn last_words(&mut self, error: io::Error, now: Instant) -> ConnectionError {
         loop {
             match self.next_frame(now) {
@@ -338,7 +339,8 @@ impl<T: Transport> RespStream<T> {
         self.owed_since
     }
 
-    /// The same, unless the first of the usual replies have come, as they do from a server that pauses writes.
+    /// Like [`owed_since`](Self::owed_since), but `None` if some of the expected replies have come. A server that pauses writes
+    /// answers only the first commands of a join, and is not silent.
     pub(crate) fn silent_since(&self) -> Option<Instant> {
         if self.main.has_unparsed() { None } else { self.owed_since }
     }
@@ -383,7 +385,7 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// Notes that the server has answered the next batch in the usual way.
+    /// Ends the oldest batch, whose replies were exactly the expected bytes.
     fn answered_as_expected(&mut self, now: Instant) -> Option<Frame> {
         let batch = self.asked.pop_front()?;
         let (length, outcome) = batch.expected?;
@@ -473,7 +475,7 @@ impl<T: Transport> RespStream<T> {
         if expect.is_owed()
             && let Some(Batch { label, .. }) = self.asked.front_mut()
         {
-            // Any other refusal of a pong ends the membership.
+            // Only a refused note removal or `BUSY` counts as dropped. Any other refusal of a pong ends the membership.
             let is_dropped = matches!(&value, Value::ServerError(error) if expect != Expect::Pong || error.code() == "BUSY");
             self.confirmation.pong_ended(label.next_pong, is_dropped, self.timeline.time(now));
             label.next_pong += 1;
@@ -495,7 +497,7 @@ impl<T: Transport> RespStream<T> {
             && let Some(why) = node.slot_error(error)
         {
             let slot_alone = redirect::is_about_slot(error);
-            // The contender could not leave its channels. So the connection has to end, which ends the subscriptions.
+            // The node has refused a leave, and may still have the subscriptions. Only closing the connection ends them.
             let stays = matches!(expect, Expect::AfterLeave { .. }) && !slot_alone;
             if !self.is_shared() || stays {
                 return Err(ConnectionError::Demoted(why));
@@ -515,8 +517,8 @@ impl<T: Transport> RespStream<T> {
         self.answered(expect, &value, now)
     }
 
-    /// Handles a reply if the server needs the text of a script. The script is repeated even if its sender has gone, because
-    /// other waiters depend on it.
+    /// If the server has refused a script's hash, queues the script again with its text. Returns `None` for any other reply. The
+    /// script is repeated even if its sender has gone, because other waiters depend on it.
     fn refused_hash(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Answer> {
         let batch = self.asked.front_mut()?;
         let sent =
@@ -528,7 +530,7 @@ impl<T: Transport> RespStream<T> {
         if let Expect::Claimed { id, .. } = expect {
             return Some(self.reservations.script_not_run(id));
         }
-        // The owner gets only the second reply.
+        // The owner gets only the reply to the repeated script, so take it out of `answered_to`.
         if let (Some(mut copy), Some(owner)) = (sent.copy, self.answered_to.take()) {
             copy.send_text(0);
             self.queue_as(Priority::Urgent, &mut copy, now, &owner);
@@ -536,7 +538,7 @@ impl<T: Transport> RespStream<T> {
         Some(Answer::Nothing)
     }
 
-    /// Handles a reply if the server refuses this leave for now.
+    /// Returns the frame for a leave that the server refuses for now, and that has to be repeated. `None` for any other reply.
     fn refused_leave(&mut self, expect: Expect, value: &Value, now: Instant) -> Option<Frame> {
         let owner = self.asked.front()?.label.owner.clone()?;
         match self.leaves.read(expect, value) {
@@ -565,7 +567,8 @@ impl<T: Transport> RespStream<T> {
     /// Removes the refused command from the queue and returns who sent it.
     fn refused(&mut self, expect: Expect, now: Instant) -> Option<Owner> {
         if let Expect::AfterLeave { .. } = expect {
-            // The node refused the `SUNSUBSCRIBE`. The reply to the `PING` behind it is still to come.
+            // The node refused the `SUNSUBSCRIBE`. The reply to the `PING` after it is still to come, so the command stays in the
+            // queue.
             self.leaves.note_left();
             return self.asked.front()?.label.owner.clone();
         }
@@ -583,8 +586,8 @@ impl<T: Transport> RespStream<T> {
         self.confirmed(now)
     }
 
-    /// The server confirms an `UNSUBSCRIBE` in the same way. Without a command, the push means that the server has
-    /// ended the subscription.
+    /// The server confirms an `UNSUBSCRIBE` with one push for each channel. A push that no command has asked for means that the
+    /// server has ended the subscription by itself.
     fn unsubscribed(
         &mut self,
         data: Vec<Value>,
@@ -605,7 +608,7 @@ impl<T: Transport> RespStream<T> {
         self.confirmed(now)
     }
 
-    /// Counts a confirmation. The command is answered when the last one is here.
+    /// Ends a `SUBSCRIBE` or `UNSUBSCRIBE` once all its channels are confirmed.
     fn confirmed(&mut self, now: Instant) -> Result<Option<Frame>, ConnectionError> {
         if let Some(Expect::Subscribed(1..) | Expect::Dropped(1..) | Expect::Left(1..)) =
             self.expected.front()
@@ -701,16 +704,18 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// Notes that a message has come back that was queued at `sent`. It can come before the reply to its command.
+    /// Notes that a message which the connection published to itself has come back. `sent` is when it was queued. The message can
+    /// come before the reply to its `PUBLISH`.
     pub(crate) fn note_returned(&mut self, sent: Instant, now: Instant) {
-        // After a suspend `sent` seems later than it was. The command's batch, if it is still there, has the true time.
+        // After the machine was suspended, `sent` converts to too late a time, which would extend the deadline. So use the time
+        // of the oldest unanswered batch.
         let queued = self.asked.front().map(|batch| batch.label.queued);
         if let Some(queued) = queued.filter(|queued| *queued <= self.timeline.time(sent)) {
             self.confirmation.answered(queued, self.timeline.time(now));
         }
     }
 
-    /// Whether the confirmed time is less than `limit` ago.
+    /// Whether the server's answers prove that the connection worked less than `limit` ago.
     pub(crate) fn is_confirmed_within(&self, limit: Duration, now: Instant) -> bool {
         self.timeline.time(now).saturating_sub(self.confirmation.confirmed()) < limit
     }
@@ -720,7 +725,7 @@ impl<T: Transport> RespStream<T> {
         self.answered_to.as_ref()
     }
 
-    /// When that command was queued. The server has executed all that its lock had queued before.
+    /// When the command that was answered last was queued. The server has executed all that the same lock had queued before.
     pub(crate) fn answered_from(&self) -> Time {
         self.answered_from
     }

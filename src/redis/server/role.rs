@@ -1,7 +1,7 @@
 //! Makes sure that a server is the only master. After a failover, a host name or a load balancer may lead to another
 //! server, while the old one goes on as a replica. Subscriptions at a replica exclude nobody.
 //!
-//! The question goes with each command from which a grant or a confirmation can follow, and is answered before it.
+//! So the server is asked for its role before each command from which a grant or a confirmation can follow, in the same write.
 //!
 //! A server may refuse the question: before Redis 6.2.2, `HELLO` needs an ACL rule. Then a write goes with these commands,
 //! which a replica refuses as `READONLY`.
@@ -21,34 +21,36 @@ use crate::redis::resp::{
     Commands, Expect, NodeQuestions, RoleQuestion, hello, refusal, reply, rule, text_of, writer,
 };
 
-/// Commands that follow a question within this time rely on its answer. A reply takes about as long to cross a network,
-/// so a new one would not be much fresher.
+/// The role is not asked for again within this time. A reply takes about as long to cross a network, so a new one would not be
+/// much fresher.
 const FRESH: Duration = Duration::from_micros(250);
 
 /// From this version on, every user may send `HELLO`.
 const FREE_HELLO: [u32; 3] = [6, 2, 2];
 
-/// The questions on one connection.
+/// Asks for the server's role on one connection, and checks the answers.
 pub(super) struct RoleWatch {
-    /// Whether the connection is for locks. Others may lead to any server.
+    /// Whether the server has to be a master. A connection that is not for locks may lead to any server.
     is_on: bool,
     pub(super) only_observes: bool,
-    /// The question that the server has answered at the login, if any.
+    /// The command by which the server has shown its role at the login, if any. Later checks use the same one.
     question: Option<RoleQuestion>,
-    /// Whether the server may leave the next question unanswered.
+    /// Whether the server may refuse to tell its role. A write then has to show whether it is a replica.
     may_refuse: bool,
-    /// The latest lock on this connection. The write needs a key that the user may use.
+    /// The names of a recent lock on this connection. The write that tests for a replica needs a key that the user may use.
     names: Option<Arc<Names>>,
     asked: Instant,
     answered: Instant,
-    /// The reply of the master to `HELLO 3`. It comes before the replies to a join, and the parser would take these too.
+    /// The bytes of the master's reply to `HELLO 3`, to recognise it without the parser. That reply comes before those to a join,
+    /// and once the parser runs it consumes them all, so that they could not be compared as bytes.
     expected: Option<Vec<u8>>,
-    /// `None` if the URL may lead to a node of a cluster.
+    /// The check for one of several cluster masters. `None` if sentinels or a cluster have named the server, or with
+    /// `cluster_node=pinned`.
     node: Option<NodeCheck>,
     sentinels: Sentinels,
 }
 
-/// The question whether sentinels watch a server that the URL names itself.
+/// How far the connection has come in asking whether sentinels that the URL does not name watch the server.
 enum Sentinels {
     Unasked,
     Due(Arc<HiddenSentinels>),
@@ -61,7 +63,7 @@ impl RoleWatch {
             is_on: server.has_to_be_master(),
             only_observes: false,
             question: None,
-            // The login of RESP3 fails without an answer to `HELLO`.
+            // With RESP3 the login itself fails if the server refuses `HELLO`.
             may_refuse: server.version().is_resp2(),
             names: None,
             asked: now,
@@ -82,7 +84,7 @@ impl RoleWatch {
         self.node.as_ref().map_or(NodeQuestions::None, |node| node.questions(is_resp2))
     }
 
-    /// Lets the next questions count the sentinels, unless the lock's reservation outlasts their failover.
+    /// Makes the next check of the role also count the sentinels, unless the lock's reservation outlasts their failover.
     pub(super) fn beware_of_sentinels(&mut self, server: &Server, reserved_for: Option<Duration>) {
         let access = &server.access;
         let outlasts = |time: Duration| {
@@ -109,7 +111,7 @@ impl RoleWatch {
         }
     }
 
-    /// Adds the questions that go with commands for a master, which can rely on one of this age.
+    /// Adds the checks that have to precede commands for a master. The role is not asked for again if that was done within `age`.
     pub(super) fn ask(
         &mut self,
         commands: &mut Commands,
@@ -149,7 +151,8 @@ impl RoleWatch {
                 let mut text = Vec::new();
                 self.expected = writer::reply(&mut text, reply).map(|()| text);
                 self.read_role(RoleQuestion::Hello3, reply)?;
-                // This `HELLO` came before the login, and the user's rules count for the next one.
+                // This `HELLO` was allowed because no user was logged in yet. An old server applies the user's ACL rules to the
+                // next.
                 self.may_refuse |= hello::version(reply).is_some_and(|its| its < FREE_HELLO);
                 Ok(())
             }
@@ -197,7 +200,8 @@ impl RoleWatch {
         }
         self.may_refuse = true;
         let answer = match reply {
-            // The login fails, with an error of its own. These words may repeat the password.
+            // The first `HELLO` is the login, which fails with an error of its own. Do not log the reply: it may repeat the
+            // password.
             Value::ServerError(_)
                 if question == RoleQuestion::Hello3 && self.question.is_none() =>
             {
@@ -206,7 +210,7 @@ impl RoleWatch {
             Value::ServerError(error) => {
                 match refusal::status_of(error.code(), refusal::details(error)) {
                     Status::Denied | Status::Unsupported => refusal::shown(error),
-                    // A server that is busy refuses the commands behind the question, too.
+                    // Other errors, such as `BUSY`, need no warning: the server refuses the commands after the question too.
                     _ => return,
                 }
             }
@@ -225,8 +229,8 @@ fn is_read_only(reply: &Value) -> bool {
     matches!(reply, Value::ServerError(error) if error.code() == "READONLY")
 }
 
-/// The status is one that a retry can mend: there will be another master, or the sentinels or the name service have not
-/// noticed the failover yet.
+/// The error for a server that is no master. Its status allows a retry: there will be another master, or the sentinels or the
+/// name service have not noticed the failover yet.
 fn not_the_master(role: &str, mode: Option<&str>) -> Error {
     let what = match role {
         "replica" | "slave" => "is a replica".to_owned(),

@@ -8,15 +8,16 @@ use crate::redis::resp::{Commands, Expect, script};
 /// What a connection knows of its server's script cache.
 #[derive(Default)]
 pub(super) struct ScriptCache {
-    /// The hashes of the scripts whose text it has sent, and that the server has not missed since.
+    /// The hashes of the scripts whose text this connection has sent, without those for which the server has since said
+    /// `NOSCRIPT`.
     loaded: Vec<&'static str>,
-    /// Whether the server refuses `EVALSHA`, as with the ACL rules of early releases.
+    /// Whether the server refuses `EVALSHA`. The ACL rules that early releases documented allow only `EVAL`.
     is_forbidden: bool,
 }
 
-/// An `EVALSHA` without a reply.
+/// An `EVALSHA` whose reply has not come yet.
 pub(super) struct SentHash {
-    /// How many replies its batch lacks when the next one is to this command.
+    /// The position in the batch, counted from its end: this command's reply is next when so many replies are outstanding.
     pub(super) left: usize,
     script: &'static Script,
     /// The command, to repeat it. `None` for a claim, which its hold repeats together with the questions for the master's term.
@@ -36,7 +37,8 @@ impl SentHash {
 }
 
 impl ScriptCache {
-    /// Puts the text in place of each hash that the server is not expected to take.
+    /// Turns `EVALSHA` into `EVAL` for each script that this connection has not sent yet, or for all if the server forbids
+    /// `EVALSHA`.
     pub(super) fn prepare(&mut self, commands: &mut Commands) {
         for index in 0..commands.asked.len() {
             let Some(script) = commands.asked[index].hashed else { continue };

@@ -10,10 +10,11 @@ use super::batch::{Label, Lane, Priority, Unsent};
 
 /// How many bytes are in flight before further commands wait: about 250 joins.
 pub(super) const WINDOW: usize = 128 * 1024;
-/// One turn in so many goes to the lane that has waited longest, so that no priority starves.
+/// One turn in this many goes to the lane that has waited longest. Otherwise urgent commands could hold the others back for ever.
 const OLDEST_EVERY: u64 = 4;
 
-/// The highest priority in a lane, and the number of its arrival. No lane passes an earlier one with the same or a higher priority.
+/// A lane's place in the queue: the highest priority among its commands, and then the order of arrival. So no lane overtakes an
+/// earlier one with the same or a higher priority.
 type Place = (Priority, u64);
 
 /// The commands that wait for room in the window.
@@ -23,7 +24,7 @@ pub(super) struct SendQueue {
     order: BTreeMap<Place, Lane>,
     arrivals: u64,
     turns: u64,
-    /// How much of the window is taken.
+    /// How many bytes of the window are taken by commands that have no reply yet.
     in_flight: usize,
 }
 
@@ -78,7 +79,7 @@ impl SendQueue {
         batches
     }
 
-    /// Drops these batches of a lane. Returns whether there were any.
+    /// Drops the batches of a lane that `is_meant` selects. Returns whether there were any.
     pub(super) fn withdraw(&mut self, lane: &Lane, is_meant: impl Fn(&Label) -> bool) -> bool {
         let Some((_, batches)) = self.lanes.get_mut(lane) else { return false };
         let withdrawn = batches.extract_if(.., |batch| is_meant(&batch.label)).count();

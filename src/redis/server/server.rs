@@ -29,19 +29,20 @@ pub(crate) struct Access {
     pub(crate) hidden_sentinels: Arc<HiddenSentinels>,
     pub(crate) memory_policy: Arc<MemoryPolicy>,
     pub(crate) node_timeout: Arc<NodeTimeout>,
-    /// `None` for a sentinel.
+    /// Where connections report logins and moved slots. `None` for a connection to a sentinel.
     pub(crate) router: Option<Arc<dyn RouteObserver>>,
     /// Whether a server has had no replication id, so that claims also ask for its run id.
     pub(crate) needs_run_id: Arc<AtomicBool>,
-    /// Whether the URL states that only one process answers at its address, and never as a replica.
+    /// Whether the URL has `fixed_server=yes`: only one process answers at its address, and never as a replica.
     pub(crate) is_fixed: bool,
     pub(crate) fixed_server: Arc<FixedServer>,
-    /// The URL parameter of this name, or zero.
+    /// The URL parameter `reservation_time`, or zero.
     pub(crate) reservation_time: Duration,
 }
 
 impl Access {
-    /// How many facts logins have found out about the server. The login that finds one fails, and the next one differs.
+    /// Counts what logins have found out about the server: that it needs RESP2, and that it is a cluster node. The login that
+    /// finds out fails, so a caller tries again if this number has risen.
     pub(crate) fn learned(&self) -> u8 {
         u8::from(self.version.is_resp2()) + u8::from(self.cluster_node.is_found())
     }
@@ -51,7 +52,7 @@ impl Access {
         loop {
             let before = self.learned();
             match attempt() {
-                // These errors have used up the time. Another connection of the client has made the discovery.
+                // These errors have used up the caller's time, so do not retry. Any discovery was made by another connection.
                 Err(error) if matches!(error.status(), Status::Unclear | Status::Timeout) => {
                     return Err(error);
                 }
@@ -73,11 +74,11 @@ pub(crate) struct Server {
 /// How the client found a server.
 #[derive(Clone)]
 pub(crate) enum Kind {
-    /// The URL names the server itself.
+    /// The URL has the server's own address.
     Named,
-    /// Sentinels name it as the master with this name.
+    /// Sentinels have named the server as the master with this name.
     Master(String),
-    /// A cluster names it as the master of some slots. The numbers are slots that it is likely to keep.
+    /// A cluster has named the server as the master of some slots. The numbers are slots that it is likely to keep.
     Node(Vec<u16>),
 }
 
@@ -87,18 +88,18 @@ impl Server {
         Self { location, access, kind: Kind::Named }
     }
 
-    /// Several servers, in the form of a URL.
+    /// Joins the addresses of several servers with commas, as in a URL.
     pub(crate) fn list(servers: &[Self]) -> String {
         let shown: Vec<_> = servers.iter().map(Self::to_string).collect();
         shown.join(",")
     }
 
-    /// The version of RESP.
     pub(crate) fn version(&self) -> &Arc<RespVersion> {
         &self.access.version
     }
 
-    /// The way by which the URL leads to the server, for the key of its clock. `None` if there is only one.
+    /// How the URL leads to the server: through sentinels, or by this address. Each way has its own key for the master's age (see
+    /// `clock_key`). `None` for a cluster node or a memory server, where all clients use one key.
     pub(crate) fn way(&self) -> Option<String> {
         match (&self.kind, &self.location) {
             (Kind::Node(..), _) | (_, Location::Local(_)) => None,
@@ -108,12 +109,11 @@ impl Server {
         }
     }
 
-    /// Whether the server has to be a master.
+    /// Whether every connection to the server has to check that it is a master, because sentinels have named it as one.
     pub(super) fn has_to_be_master(&self) -> bool {
         matches!(self.kind, Kind::Master(_))
     }
 
-    /// Whether the server is a node of a cluster.
     pub(crate) fn is_node(&self) -> bool {
         matches!(self.kind, Kind::Node(..))
     }
@@ -142,7 +142,8 @@ impl Server {
         !self.was_found() && !matches!(self.location, Location::Local(_))
     }
 
-    /// Whether reservations last longer if there are such sentinels. A `reservation_time` in the URL overrides that.
+    /// Whether reservations are prolonged once sentinels are seen that the URL does not name. A `reservation_time` in the URL
+    /// turns that off.
     pub(super) fn extends_reservations(&self) -> bool {
         self.may_hide_sentinels() && self.access.reservation_time.is_zero()
     }

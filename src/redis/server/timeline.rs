@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use crate::protocol::Time;
 
-/// One moment by both clocks. Instants stand still while the machine is suspended, and times go on.
+/// One moment, both as an `Instant` and as a [`Time`]. An `Instant` stands still while the machine is suspended. A `Time` has to
+/// go on, or a holder would miss its deadline.
 #[derive(Clone, Copy)]
 pub(crate) struct Timeline(Instant, Time);
 
@@ -13,7 +14,7 @@ impl Timeline {
         Self(zero, Time::ZERO)
     }
 
-    /// Notes that the time is at least `time` now.
+    /// Moves the clock forward so that `now` is at least `time`. This adds the time for which the machine was suspended.
     pub(crate) fn catch_up(&mut self, now: Instant, time: Time) {
         self.1 += time.saturating_sub(self.time(now));
     }

@@ -10,7 +10,7 @@ use crate::redis::resp::field;
 pub(super) fn info_command(term: &MasterTerm) -> &'static [&'static str] {
     match term.source() {
         AgeSource::Node(_) => &["INFO", "server", "stats", "commandstats"],
-        // Before Redis 7, the command takes only one section.
+        // Several sections are needed, but before Redis 7 `INFO` takes only one name.
         AgeSource::Uptime => &["INFO", "all"],
         _ => &["INFO", "server"],
     }
@@ -19,7 +19,7 @@ pub(super) fn info_command(term: &MasterTerm) -> &'static [&'static str] {
 pub(super) fn read_info(term: &mut MasterTerm, info: &str) {
     let seconds = field(info, "uptime_in_seconds").and_then(|text| text.parse::<u32>().ok());
     let replies = term.age_replies();
-    // The server subtracts whole seconds.
+    // The server subtracts two times in whole seconds, so its uptime can be almost a second too high.
     replies.uptime = Duration::from_secs(seconds.unwrap_or(0).saturating_sub(1).into());
     replies.never_followed = never_followed(info);
 }

@@ -29,7 +29,7 @@ pub(super) fn warn_if_untested(hello: &Value) {
     }
 }
 
-/// Leaves out the server's words, which may repeat the password.
+/// Warns that the server has refused changed credentials. The server's words are left out, because they may repeat the password.
 pub(super) fn warn_of_refused_login(status: Status) {
     log::warn!(target: "portalock::setup", status:?; "the server refuses the new credentials; an open connection keeps its login");
 }

@@ -12,7 +12,7 @@ use crate::redis::server::script_cache::SentHash;
 use crate::redis::transport::Transport;
 
 impl<T: Transport> RespStream<T> {
-    /// Queues commands of the connection itself, or of the only one who uses it.
+    /// Queues commands of the connection itself, or of its only user. They never wait in the send queue.
     pub(crate) fn queue(&mut self, commands: &mut Commands, now: Instant, owner: Option<&Owner>) {
         self.queue_in(Lane::Connection, Priority::Vital, commands, now, owner);
     }
@@ -50,7 +50,8 @@ impl<T: Transport> RespStream<T> {
         }
         let (queued, next_pong) = (self.timeline.time(now), self.confirmation.next_pong());
         let label = Label { owner: owner.cloned(), priority, queued, next_pong };
-        // A pong is owed from now on. So no command that passes it confirms the connection.
+        // Count each pong as owed before it waits in the queue. Otherwise a command that overtakes it could extend the deadline,
+        // although a waiter may reap the connection for the missing pong.
         while let Some(reap_after) = commands.owed.pop() {
             self.confirmation.pong_sent(reap_after);
         }
@@ -74,12 +75,13 @@ impl<T: Transport> RespStream<T> {
         self.queue_as(Priority::Urgent, &mut none, now, &Owner { names: names.clone(), serial: 0 });
     }
 
-    /// Whether new commands need not wait for the window.
+    /// Whether new commands are sent at once, without waiting in the send queue.
     pub(crate) fn has_room(&self) -> bool {
         self.send_queue.has_room()
     }
 
-    /// Whether new commands of this lock wait neither for the window nor for earlier ones on a shared connection.
+    /// Whether new commands of this lock are sent without waiting in the send queue, or with RESP2 for the lock's earlier
+    /// commands.
     pub(crate) fn is_ready_for(&self, names: &Arc<Names>) -> bool {
         self.has_room()
             && self.second.as_ref().is_none_or(|second| !second.has_unsent_in(&Lane::of(names)))
@@ -113,7 +115,7 @@ impl<T: Transport> RespStream<T> {
         self.send_queue.withdraw(lane, is_meant) || window > 0
     }
 
-    /// Lets a batch into the window.
+    /// Counts a batch against the window and sends it. With RESP2 the batch goes into a wave first.
     fn admit(&mut self, lane: &Lane, label: Label, commands: &mut Commands, now: Instant) {
         self.scripts.prepare(commands);
         let Some(second) = &mut self.second else {
@@ -129,8 +131,8 @@ impl<T: Transport> RespStream<T> {
             second.add(lane, Label { owner: None, priority: Priority::Vital, ..label }, &barrier);
         }
         if commands.checks > 0 {
-            // With two transports, the message itself does not prove that the transport for channels works. This `PING`
-            // does.
+            // With RESP2 a health check is published on the other transport, so it does not prove that the transport for channels
+            // works. This `PING` does.
             commands.alive_again();
         }
         self.send_queue.occupy(label.window(commands));
@@ -146,7 +148,8 @@ impl<T: Transport> RespStream<T> {
         }
     }
 
-    /// The question for the role is added only now, because commands that are sent later rely on it too.
+    /// Writes commands to the output, after a question for the role if they need one. The question is added only at this point:
+    /// later commands rely on it too, so it must not wait in a queue while they overtake it.
     fn transmit(&mut self, label: Label, commands: &Commands, now: Instant) {
         if commands.need_master {
             let mut questions = self.commands_of(None);
@@ -181,7 +184,8 @@ impl<T: Transport> RespStream<T> {
         framed.out.extend_from_slice(&commands.bytes);
     }
 
-    /// Notes the usual replies to these commands, if there are some.
+    /// Appends the replies that are known in advance to `expected_bytes`. Returns their length and meaning, if all commands have
+    /// one.
     fn expect_replies(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
         if self.is_resp2() {
             return None;
