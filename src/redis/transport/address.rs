@@ -100,7 +100,7 @@ impl Location {
         found.wait().ok_or_else(abandoned)?.map(|found| found.addresses)
     }
 
-    /// Does the same without blocking. `then` must not block either.
+    /// Like [`addresses`](Self::addresses), but passes the result to `then` instead of blocking. `then` must not block either.
     pub(crate) fn look_up(&self, then: impl FnOnce(Result<Found<Address>>) + Send + 'static) {
         let literal = self.literal();
         let (Self::Tcp(name, port), None) = (self, &literal) else {
@@ -122,7 +122,7 @@ impl Location {
         });
     }
 
-    /// The address, unless the location has a host name.
+    /// The address, if it is known without a look-up. `None` for a host name.
     pub(crate) fn literal(&self) -> Option<Address> {
         Some(match self {
             Self::Unix(path) => Address::Unix(path.clone()),
@@ -134,7 +134,6 @@ impl Location {
         })
     }
 
-    /// The host, if the location has one.
     pub(crate) fn host(&self) -> Option<&str> {
         match self {
             Self::Tcp(host, _) => Some(host),
@@ -142,7 +141,6 @@ impl Location {
         }
     }
 
-    /// Whether this is the location's host.
     pub(crate) fn has_host(&self, name: &str) -> bool {
         self.host() == Some(name)
     }

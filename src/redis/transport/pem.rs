@@ -33,7 +33,8 @@ pub(super) fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey> {
         );
         unreadable("private key", key, &why)
     })?;
-    // The check of rustls cannot parse certificates of version 1, which servers accept.
+    // Check that the certificate contains the key's public part. The check in rustls cannot parse certificates of version 1,
+    // which servers accept.
     if signer.public_key().is_some_and(|public| !contains(&chain[0], &public)) {
         let (certificate, key) = (certificate.display(), key.display());
         let text =
@@ -55,7 +56,7 @@ pub(super) fn directory(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     }
 }
 
-/// The regular files in a directory. None for another path.
+/// The regular files in a directory. Empty if the path is no directory.
 pub(super) fn files_in(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     path.read_dir()
         .into_iter()
@@ -69,7 +70,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> 
     items("certificate", path)
 }
 
-/// All items of one kind: at least one.
+/// Reads all items of one kind from a PEM file. Fails if there is none.
 fn items<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
     let text = text_of(what, path)?;
     let why = match T::pem_slice_iter(text.as_bytes()).collect::<std::result::Result<Vec<_>, _>>() {
@@ -84,7 +85,7 @@ fn items<T: PemObject>(what: &str, path: &Path) -> Result<Vec<T>> {
     Err(unreadable(what, path, &why))
 }
 
-/// The text of a file, without what would make the PEM reader skip a section.
+/// Reads a PEM file, and removes stray bytes and white space that would make the PEM reader skip a section.
 fn text_of(what: &str, path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     let read =

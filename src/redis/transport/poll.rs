@@ -32,7 +32,7 @@ impl Sockets {
         self.first.clone()
     }
 
-    /// Each socket with its own value.
+    /// Pairs each socket with one of the two values, in order.
     pub(crate) fn with<T>(&self, [first, second]: [T; 2]) -> impl Iterator<Item = (&Socket, T)> {
         let second = self.second.as_deref().map(|socket| (&**socket, second));
         std::iter::once((&**self.first, first)).chain(second)
@@ -65,6 +65,6 @@ fn poll(entries: &mut [PollFd<'_>], span: Option<Duration>) {
     // Systems without ppoll() refuse more milliseconds than an int has.
     const LONGEST: Duration = Duration::from_secs(24 * 3600);
     let span = span.and_then(|span| span.min(LONGEST).try_into().ok());
-    // After a signal, the caller looks and waits again.
+    // Errors are ignored. After a signal, the caller checks its sockets and waits again.
     let _ = rustix::event::poll(entries, span.as_ref());
 }

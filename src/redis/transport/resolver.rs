@@ -17,7 +17,7 @@ use crate::base::threads::{spawn, spawn_finder};
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// The most look-ups of one name at a time. By default glibc gives a silent name server 10 s.
 const AT_ONCE: usize = 10;
-/// For how long an answer shows where a name leads.
+/// For how long after the beginning of a look-up its answer counts as up to date.
 const FRESH: Duration = Duration::from_secs(2);
 
 static HOSTS: PerProcess<Mutex<BTreeMap<String, Weak<Host>>>> = PerProcess::new();
@@ -27,7 +27,7 @@ static HOSTS: PerProcess<Mutex<BTreeMap<String, Weak<Host>>>> = PerProcess::new(
 pub struct Found<A> {
     /// When the look-up began.
     pub asked: Instant,
-    /// At least one.
+    /// The addresses of the host. There is at least one.
     pub addresses: Vec<A>,
 }
 
@@ -36,7 +36,7 @@ impl<A: Clone + PartialEq> Found<A> {
         now < self.asked + FRESH
     }
 
-    /// Takes another answer, unless that is older. Returns `true` if an address is gone.
+    /// Replaces this answer with `other`, unless that is older. Returns `true` if an address is gone.
     pub(crate) fn update(&mut self, other: &Self) -> bool {
         if other.asked < self.asked {
             return false;
@@ -61,24 +61,24 @@ struct Host {
 struct Lookups {
     begun: u64,
     running: usize,
-    /// When the latest one counts as slow. `None` after its end.
+    /// When the latest look-up counts as slow, and is repeated. `None` once it has ended.
     slow_at: Option<Instant>,
-    /// The highest number that has an answer, and that answer, until the callers have got it.
+    /// The newest answer with the number of its look-up, until it is passed to the callers.
     answer: Option<(u64, Result<Found<SocketAddr>>)>,
-    /// Each with the lowest number whose answer is recent enough for it.
+    /// The waiting callers, each with the number of the first look-up that is recent enough for it.
     callers: Vec<(u64, Caller)>,
     /// Whether a thread starts the look-ups and answers the callers.
     is_served: bool,
 }
 
 impl Lookups {
-    /// For how long callers still count on the latest look-up.
+    /// The time until the latest look-up counts as slow. `None` if it does already, or has ended.
     fn time_left(&self) -> Option<Duration> {
         self.slow_at?.checked_duration_since(Instant::now())
     }
 }
 
-/// Passes the addresses to `then`, which must not block. They have the port 0.
+/// Looks up a host name, and passes its addresses to `then`, which must not block. The addresses have the port 0.
 pub(super) fn resolve(name: &str, then: impl FnOnce(Result<Found<SocketAddr>>) + Send + 'static) {
     let host = match Host::named(name) {
         Ok(host) => host,
@@ -98,7 +98,7 @@ pub(super) fn resolve(name: &str, then: impl FnOnce(Result<Found<SocketAddr>>) +
 }
 
 impl Host {
-    /// Runs until no caller is left.
+    /// Starts look-ups and passes their answers on, until no caller is left.
     fn serve(self: &Arc<Self>) {
         loop {
             let mut lookups = lock(&self.lookups);

@@ -16,8 +16,8 @@ use super::tls::{Session, Tls};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
 
-/// Keepalive probes of an idle connection begin after half of this time at the latest. Firewalls and NAT devices forget connections that
-/// are silent for longer, so that rare health checks alone would not be enough.
+/// Limits the wait for keepalive probes: on an idle connection they begin after half of this time at the latest. Firewalls and
+/// NAT devices forget a connection that is silent for longer, and health checks may be too rare to prevent that.
 const LONGEST_PROBED: Duration = Duration::from_secs(600);
 
 /// How to connect to a server.
@@ -29,21 +29,20 @@ pub(crate) struct StreamOptions {
     pub(crate) keepalive: Option<Duration>,
 }
 
-/// A connection to a server.
 pub(crate) struct Stream {
     socket: Arc<OwnSocket>,
     /// Whether the socket is connected. A TLS handshake may still follow.
     connected: bool,
-    /// `None` if it is no TCP connection.
+    /// `None` unless the connection uses TCP.
     keepalive: Option<Keepalive>,
     layer: Layer,
 }
 
 /// When the system closes a silent TCP connection.
 struct Keepalive {
-    /// The time without an answer. Zero stands for the system's default.
+    /// For how long the peer may acknowledge nothing. Zero stands for the system's default.
     patience: Cell<Duration>,
-    /// The value that the user has set for `patience`. It takes precedence.
+    /// The value that the user has set for `patience`, which overrides the library's choice.
     chosen: Option<Duration>,
 }
 

@@ -13,14 +13,15 @@ use super::pem;
 /// Part of every macOS. It lacks what an administrator has added to the keychain.
 const MACOS_BUNDLE: &str = "/etc/ssl/cert.pem";
 
-/// Leaves out what cannot be read.
+/// Loads the CA certificates of the system, leaving out those that cannot be read.
 pub(super) fn load() -> Vec<CertificateDer<'static>> {
-    // A mention of this crate would link the frameworks, even if it were never called.
+    // This needs `cfg` and not only `if`: any mention of `rustls_native_certs` links Apple's frameworks, even if it is never
+    // called.
     #[cfg(not(all(target_os = "macos", portalock_prebuilt)))]
     if is_native_store_safe() {
         return rustls_native_certs::load_native_certs().certs;
     }
-    // The variables mean the same as they do to that crate.
+    // `SSL_CERT_DIR` and `SSL_CERT_FILE` mean the same here as in `rustls_native_certs`.
     let directories = env::var_os("SSL_CERT_DIR").unwrap_or_default();
     let directories: Vec<_> =
         env::split_paths(&directories).filter(|path| !path.as_os_str().is_empty()).collect();
@@ -30,8 +31,8 @@ pub(super) fn load() -> Vec<CertificateDer<'static>> {
     directories.iter().map(|path| pem::directory(path)).chain(in_file).flatten().flatten().collect()
 }
 
-/// Whether the process has called `exec` since its fork. The kernel is asked, because the library does not see a fork that
-/// comes before its first use.
+/// Whether the keychain can be used without a crash: the process has called `exec` since its fork. The kernel is asked, because
+/// the library does not see a fork that comes before its first use.
 #[cfg(all(target_os = "macos", not(portalock_prebuilt)))]
 fn is_native_store_safe() -> bool {
     const PROC_FLAG_EXEC: u32 = 0x4000; // From <sys/proc_info.h>.

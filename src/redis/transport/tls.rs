@@ -88,7 +88,7 @@ struct Loaded {
 
 impl Loaded {
     fn read(options: &TlsOptions) -> Result<Self> {
-        // Before the reading, so that a change in the middle of it is not missed.
+        // Note the state of the files before reading them. Otherwise a change during the reading would never be noticed.
         let files = TlsFiles::of(options);
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -176,7 +176,6 @@ fn end_of(certificate: &CertificateDer<'static>) -> Option<Duration> {
             not_after,
             ..
         })) => Some(Duration::from_secs(not_after.as_secs())),
-        // The certificate never expires.
         _ => None,
     }
 }
@@ -196,7 +195,6 @@ impl Session {
         self.steps
     }
 
-    /// Whether the handshake is still in progress.
     pub(super) fn is_handshaking(&self) -> bool {
         self.connection.is_handshaking()
     }
@@ -225,7 +223,6 @@ impl Session {
         Some(Validity::Ends(good))
     }
 
-    /// Whether bytes wait to be written.
     pub(super) fn wants_write(&self) -> bool {
         self.connection.wants_write()
     }

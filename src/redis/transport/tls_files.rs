@@ -9,16 +9,17 @@ use crate::base::options::TlsOptions;
 /// The inode, the size and the time of the last change. `None` for a missing file.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
-/// The files as they were at one time.
+/// The TLS files of a client, with their state when they were last read.
 pub(super) struct TlsFiles {
-    /// With absolute paths, because the program may change its directory.
+    /// The options with absolute paths, because the program may change its working directory.
     options: TlsOptions,
     paths: Vec<PathBuf>,
     stamps: Vec<Stamp>,
 }
 
 impl TlsFiles {
-    /// `None` if the options name no file, or one that cannot be read twice, such as a pipe.
+    /// Notes the present state of the files. `None` if the options name no file, or one that cannot be read twice, such as a
+    /// pipe.
     pub(super) fn of(options: &TlsOptions) -> Option<Self> {
         let (mut options, mut paths) = (options.clone(), Vec::new());
         let own =
