@@ -92,7 +92,7 @@ impl Connector {
             // A silent address must leave time for the others.
             let shares = if is_background { 1 } else { addresses.len() - at };
             let is_reached = Cell::new(false);
-            outcome = server.access.try_in(|| {
+            outcome = server.access.retry_if_learned(|| {
                 let login = self.target.login().revision();
                 let mut blocking = BlockingConnection::open(&server, address, via.deadline())?;
                 blocking.note_uptime(uptime());

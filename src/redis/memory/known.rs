@@ -6,19 +6,19 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crate::base::fork::Generation;
 
-struct Known {
+struct KnownServer {
     name: String,
     generation: Generation,
-    before: *const Known,
+    before: *const KnownServer,
 }
 
-static LAST: AtomicPtr<Known> = AtomicPtr::new(ptr::null_mut());
+static LAST: AtomicPtr<KnownServer> = AtomicPtr::new(ptr::null_mut());
 
 /// Records that this process has a memory server with this name.
 pub(super) fn add(name: &str) {
     let name = name.to_owned();
     let generation = Generation::now();
-    let new = Box::into_raw(Box::new(Known { name, generation, before: ptr::null() }));
+    let new = Box::into_raw(Box::new(KnownServer { name, generation, before: ptr::null() }));
     let mut last = LAST.load(Ordering::Acquire);
     loop {
         // SAFETY: no other thread can see the entry before the exchange succeeds.
@@ -32,7 +32,7 @@ pub(super) fn add(name: &str) {
 
 /// Whether a parent of this process had a server with this name when it forked.
 pub(super) fn is_of_a_parent(name: &str) -> bool {
-    let mut next: *const Known = LAST.load(Ordering::Acquire);
+    let mut next: *const KnownServer = LAST.load(Ordering::Acquire);
     // SAFETY: entries are never removed or changed.
     while let Some(known) = unsafe { next.as_ref() } {
         if known.name == name && !known.generation.is_ours() {

@@ -89,7 +89,7 @@ impl LocalServer for Memory {
 impl LocalSession for MemorySession {
     /// Executes the complete commands among the bytes. An incomplete one is kept until its rest arrives.
     fn send(&self, bytes: &[u8]) -> io::Result<usize> {
-        match lock(&self.state).hear(self.id, bytes) {
+        match lock(&self.state).execute_received(self.id, bytes) {
             true => Ok(bytes.len()),
             false => Err(io::ErrorKind::BrokenPipe.into()),
         }

@@ -9,7 +9,8 @@ use crate::redis::reservations::{REMOVE_FIELD, RESERVE};
 /// The reply to `INFO replication`, and the key that says since when the server is the master. A memory server has always been
 /// the master, in the term `1`, so it never pauses.
 const REPLICATION: &str = "master_replid:1\r\n";
-const MASTER_KEY: (&[u8], &[u8]) = (b"portalock-master", b"1 0");
+const MASTER_KEY: &[u8] = b"portalock-master";
+const MASTER_VALUE: &[u8] = b"1 0";
 
 const PERIOD: &[u8] = b"period";
 const PAUSE: &[u8] = b"pause";
@@ -72,7 +73,8 @@ struct Claim<'a> {
     age: u64,
     /// When the pause ends by the members' own times, and when the stored pause ends. Both come from the lock's record of its
     /// pause.
-    ends: (u64, u64),
+    own_end: u64,
+    stored_end: u64,
     life: u64,
     pause: u64,
     /// How old the master's term has to be for this lock's pause to be over.
@@ -102,7 +104,7 @@ impl Reservations {
         count: impl Fn(&[u8]) -> usize,
     ) -> Option<Frame> {
         if self.texts.is_empty() {
-            self.texts.insert(MASTER_KEY.0.to_vec(), MASTER_KEY.1.to_vec());
+            self.texts.insert(MASTER_KEY.to_vec(), MASTER_VALUE.to_vec());
         }
         match words {
             [b"INFO", b"replication"] => Some(bulk(REPLICATION)),
@@ -274,7 +276,8 @@ impl Reservations {
             is_size: mode == b"size",
             is_proven: proven.is_some(),
             age,
-            ends: (0, 0),
+            own_end: 0,
+            stored_end: 0,
             life,
             pause,
             needed: pause,
@@ -310,10 +313,11 @@ impl Reservations {
         match words[..] {
             [term, "returned"] if term == claim.term => claim.needed = 0,
             [term, ends, stored] if term == claim.term => {
-                claim.ends = (ends.parse().unwrap_or(0), stored.parse().unwrap_or(0));
+                claim.own_end = ends.parse().unwrap_or(0);
+                claim.stored_end = stored.parse().unwrap_or(0);
                 let writer = self.hash(claim.writer(), claim.now);
                 let is_stored = writer.is_some_and(|hash| hash.fields.contains_key(PAUSE));
-                if claim.now < claim.ends.1 && !is_stored {
+                if claim.now < claim.stored_end && !is_stored {
                     claim.needed = claim.life;
                 }
             }
@@ -322,7 +326,7 @@ impl Reservations {
     }
 
     fn share_pause(&mut self, claim: &Claim<'_>) {
-        let Claim { now, wait, life, age, ends: (ends, mut stored), .. } = *claim;
+        let Claim { now, wait, life, age, own_end: ends, stored_end: mut stored, .. } = *claim;
         if wait + age > life
             && self.hash(claim.writer(), now).is_none_or(|hash| hash.expires < now + wait)
         {

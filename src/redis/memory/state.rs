@@ -51,7 +51,7 @@ impl State {
     }
 
     /// Executes the commands of a connection. Returns `false` if the connection has ended.
-    pub(super) fn hear(&mut self, id: u64, mut bytes: &[u8]) -> bool {
+    pub(super) fn execute_received(&mut self, id: u64, mut bytes: &[u8]) -> bool {
         let session = self.sessions.get_mut(&id);
         let Some(mut parser) = session.and_then(|session| session.parser.take()) else {
             return false;

@@ -17,7 +17,7 @@ pub use max_pause::MaxPause;
 #[cfg(feature = "simulation")]
 pub use own_times::OwnTime;
 pub(crate) use scripts::{ANCHOR, PAUSE_FIELD, PERIOD, PERIOD_FIELD, REMOVE_FIELD, RESERVE};
-pub(crate) use term::{AgeSource, AssumedTerm, MasterTerm, Outcome, Replication, Unusable};
+pub(crate) use term::{AgeSource, AssumedTerm, ClaimOutcome, MasterTerm, Replication, Unusable};
 pub use times::ReservationTimes;
 pub(crate) use votes::{Quorum, VOTE_EVERY};
 pub use votes::{SentinelVotes, VOUCHES_FOR, Vote};

@@ -52,7 +52,7 @@ pub(crate) struct AssumedTerm {
 
 /// What `reserve.lua` has returned for a claim.
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct ClaimOutcome {
     pub(crate) verdict: Verdict,
     pub(crate) term: String,
     pub(crate) age: Duration,
@@ -83,7 +83,7 @@ pub(crate) enum Unusable {
 pub(crate) struct AgeReplies {
     pub(crate) uptime: Duration,
     /// Whether the cluster node is known never to have asked for votes to replace its master.
-    pub(crate) never_stood: bool,
+    pub(crate) never_asked_for_votes: bool,
     /// Whether the server's statistics show that it has been neither a replica nor told to take over.
     pub(crate) never_followed: bool,
     /// The term and its age according to the master's keys in the slots of [`AgeSource::Node`].
@@ -99,7 +99,7 @@ enum AgeQuestions {
 }
 
 #[derive(Debug)]
-struct Known {
+struct KnownTerm {
     replication_id: String,
     /// When the first reply with this id came. `at` is the time of the latest.
     since: Instant,
@@ -112,12 +112,12 @@ struct Known {
 #[derive(Debug)]
 pub(crate) struct MasterTerm {
     source: AgeSource,
-    known: Option<Known>,
+    known: Option<KnownTerm>,
     questions: AgeQuestions,
     /// How many replies in a row have had a new replication id.
     changes: u8,
     /// The script's result for the latest claim. It is kept until the claim's last reply shows whether its term was right.
-    outcome: Option<Outcome>,
+    outcome: Option<ClaimOutcome>,
     replies: Option<AgeReplies>,
     confirmed: String,
     /// A term, and the highest age at which the sentinels are known to have named it.
@@ -233,7 +233,7 @@ impl MasterTerm {
     }
 
     /// Keeps the script's result until [`conclude`](Self::conclude) can check its term.
-    pub(crate) fn script_returned(&mut self, outcome: Outcome) {
+    pub(crate) fn script_returned(&mut self, outcome: ClaimOutcome) {
         self.outcome = Some(outcome);
     }
 
@@ -291,12 +291,12 @@ impl MasterTerm {
         let shown = replies.map(|replies| match self.source {
             AgeSource::Node(_) => {
                 // `INFO` shows no promotion if the replica had never synchronised. `CLUSTER INFO` still shows its election.
-                let never_stood =
-                    replies.never_stood || self.mutation.is(Mutant::ElectionForgotten);
+                let never_asked_for_votes =
+                    replies.never_asked_for_votes || self.mutation.is(Mutant::ElectionForgotten);
                 // A master that loads a data file looks promoted in `INFO replication`. Its statistics show that it was not.
                 let has_loaded =
                     replies.never_followed || self.mutation.is(Mutant::TakeoverForgotten);
-                let is_first = never_stood && (has_loaded || !replication.was_promoted);
+                let is_first = never_asked_for_votes && (has_loaded || !replication.was_promoted);
                 let anchors = replies.anchors.iter().filter(|(term, _)| term == id);
                 let ages = anchors.map(|(_, age)| *age).chain(is_first.then_some(replies.uptime));
                 ages.max().unwrap_or_default()
@@ -305,10 +305,10 @@ impl MasterTerm {
         });
         let since = earlier.as_ref().map_or(now, |known| known.since);
         let proof = shown.map(|age| (age, now)).or(earlier.and_then(|known| known.proof));
-        self.known = Some(Known { replication_id: id.to_owned(), since, at: now, proof });
+        self.known = Some(KnownTerm { replication_id: id.to_owned(), since, at: now, proof });
     }
 
-    fn judge(&mut self, outcome: &Outcome, now: Instant) -> Verdict {
+    fn judge(&mut self, outcome: &ClaimOutcome, now: Instant) -> Verdict {
         let present = self.known.as_ref().map(|known| term(&known.replication_id, self.epoch(now)));
         let is_unchecked = self.mutation.is(Mutant::TermUnchecked) && !outcome.term.is_empty();
         let proven = self.proven_age(now);
@@ -341,7 +341,7 @@ impl MasterTerm {
     /// if the client has later votes, and otherwise when the next ones are due.
     fn judge_votes(
         &mut self,
-        outcome: &Outcome,
+        outcome: &ClaimOutcome,
         wait: Duration,
         proven: Duration,
         now: Instant,

@@ -14,7 +14,7 @@ pub(crate) static CALL: Script = Script::new(lua!("tickets.lua", "call.lua"));
 pub(crate) static CALL_STRAYS: Script = Script::new(lua!("tickets.lua", "call_strays.lua"));
 
 /// Only the first ticket, and then one in this many, makes its waiter run [`CALL_STRAYS`].
-const TEND_EVERY: u64 = 16;
+const STRAY_SEARCH_EVERY: u64 = 16;
 
 impl Commands {
     pub(crate) fn draw_ticket(&mut self, names: &Names) {
@@ -22,8 +22,8 @@ impl Commands {
     }
 
     /// After some draws, looks for waiters whose tickets are from a lost counter or another database. No call would reach them.
-    pub(crate) fn keep_counter(&mut self, names: &Names, drawn: Ticket) {
-        if drawn.0 % TEND_EVERY != 1 {
+    pub(crate) fn look_for_strays(&mut self, names: &Names, drawn: Ticket) {
+        if drawn.0 % STRAY_SEARCH_EVERY != 1 {
             return;
         }
         let arguments = words![names.line(), names.seats(), drawn.0];

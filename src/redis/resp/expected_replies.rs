@@ -14,12 +14,12 @@ pub(crate) struct ExpectedReplies {
     /// How many commands have a usual reply.
     commands: usize,
     /// What the replies mean together.
-    outcome: Option<Outcome>,
+    outcome: Option<ExpectedOutcome>,
 }
 
 /// What it means if a series of commands gets exactly the expected replies.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum ExpectedOutcome {
     /// The member is alone. `writers` is 0 for a reader.
     Alone { writers: u64 },
     /// The member is alone, and no entry excludes it.
@@ -35,7 +35,7 @@ pub(crate) enum Outcome {
 impl ExpectedReplies {
     /// What the expected replies mean. `None` unless each of the `commands` commands has one, because all replies are then
     /// parsed.
-    pub(crate) fn outcome_of(&self, commands: usize) -> Option<Outcome> {
+    pub(crate) fn outcome_of(&self, commands: usize) -> Option<ExpectedOutcome> {
         self.outcome.filter(|_| self.commands == commands)
     }
 
@@ -60,7 +60,7 @@ impl ExpectedReplies {
     pub(super) fn unreserved(&mut self) {
         self.unheard();
         self.outcome = match self.outcome {
-            Some(Outcome::Alone { writers }) => Some(Outcome::Free { writers }),
+            Some(ExpectedOutcome::Alone { writers }) => Some(ExpectedOutcome::Free { writers }),
             _ => None,
         };
     }
@@ -70,14 +70,14 @@ impl ExpectedReplies {
     }
 
     pub(crate) fn unsubscribed(&mut self, channels: &[Name<'_>]) {
-        self.outcome = Some(Outcome::Left);
+        self.outcome = Some(ExpectedOutcome::Left);
         self.confirmed(b">3\r\n$11\r\nunsubscribe\r\n", channels);
     }
 
     /// Expects the reply `hello`, which the server has given to `HELLO` before.
     pub(crate) fn same_role(&mut self, hello: &[u8]) {
         self.commands += 1;
-        self.outcome = Some(Outcome::SameRole);
+        self.outcome = Some(ExpectedOutcome::SameRole);
         self.text.extend_from_slice(hello);
     }
 
@@ -93,7 +93,7 @@ impl ExpectedReplies {
 
     /// Expects these numbers of subscribers, which show that the member is alone.
     pub(crate) fn counted(&mut self, counts: &[(Name<'_>, usize)], writers: u64) {
-        self.outcome = Some(Outcome::Alone { writers });
+        self.outcome = Some(ExpectedOutcome::Alone { writers });
         self.counts(counts.iter().copied());
     }
 
@@ -101,7 +101,7 @@ impl ExpectedReplies {
     /// partly received message cannot be taken for them. This one is safe without: it has line breaks, and no payload of the
     /// protocol has.
     pub(super) fn unfollowed(&mut self, channels: &[Name<'_>]) {
-        self.outcome = Some(Outcome::Unfollowed(channels.len()));
+        self.outcome = Some(ExpectedOutcome::Unfollowed(channels.len()));
         self.counts(channels.iter().map(|channel| (*channel, 0)));
     }
 

@@ -6,7 +6,7 @@ use redis::Value;
 
 use super::answer::Answer;
 use super::commands::TEST_MESSAGE;
-use super::expected_replies::Outcome;
+use super::expected_replies::ExpectedOutcome;
 use crate::base::error::Error;
 use crate::protocol::Names;
 
@@ -29,9 +29,7 @@ pub(crate) enum Frame {
         payload: Vec<u8>,
     },
     /// The server ended a subscription.
-    Unsubscribed {
-        channel: Vec<u8>,
-    },
+    Unsubscribed { channel: Vec<u8> },
     /// A node of a cluster refused a command on a shared connection, because it is not the master of the slot, or
     /// cannot serve the slot now.
     SlotRefused {
@@ -86,13 +84,13 @@ pub(crate) struct Owner {
 
 impl Frame {
     /// The frame for replies that were exactly as expected, and so were not parsed.
-    pub(crate) fn of_expected(outcome: Outcome) -> Self {
+    pub(crate) fn of_expected(outcome: ExpectedOutcome) -> Self {
         Self::Answer(match outcome {
-            Outcome::Alone { writers } => Answer::Joined { members: 1, writers, line: 0 },
-            Outcome::Free { writers } => Answer::Free { writers },
-            Outcome::Left => Answer::Left,
-            Outcome::SameRole => Answer::Nothing,
-            Outcome::Unfollowed(channels) => Answer::Followed(vec![false; channels]),
+            ExpectedOutcome::Alone { writers } => Answer::Joined { members: 1, writers, line: 0 },
+            ExpectedOutcome::Free { writers } => Answer::Free { writers },
+            ExpectedOutcome::Left => Answer::Left,
+            ExpectedOutcome::SameRole => Answer::Nothing,
+            ExpectedOutcome::Unfollowed(channels) => Answer::Followed(vec![false; channels]),
         })
     }
 

@@ -36,7 +36,7 @@ pub(crate) use answer::{
 pub(crate) use call::{CALL, CALL_STRAYS, DRAW_TICKET};
 pub(crate) use channel_list::ChannelList;
 pub(crate) use commands::{Commands, EXACT_PING, NodeQuestions, SENTINELS_CHANNEL, WRITERS_PING};
-pub(crate) use expected_replies::{Match, Outcome, compare};
+pub(crate) use expected_replies::{ExpectedOutcome, Match, compare};
 pub(crate) use fencing::DRAW_BY_CLOCK;
 pub(crate) use frame::{Frame, Owner, Purpose, RefusedLeave};
 pub(crate) use holders::Holders;

@@ -11,7 +11,7 @@ use super::writer::Word;
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Claim, Entry, HolderId, Mode, Mutation, Name, Names, Verdict, announced_by};
 use crate::redis::reservations::{
-    AssumedTerm, Outcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE, VOUCHES_FOR,
+    AssumedTerm, ClaimOutcome, PAUSE_FIELD, REMOVE_FIELD, RESERVE, VOUCHES_FOR,
 };
 
 pub(crate) struct ClaimArguments<'a> {
@@ -168,7 +168,7 @@ impl Commands {
 
 /// Reads the reply of [`RESERVE`]. Also returns the longest time that a holder announces, among the entries that the script has
 /// read.
-pub(crate) fn claim_outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)> {
+pub(crate) fn claim_outcome(reply: &Value) -> Option<(ClaimOutcome, Option<Duration>)> {
     let [result, master @ .., wait, Value::Int(announcement)] = reply.as_sequence()? else {
         return None;
     };
@@ -186,7 +186,7 @@ pub(crate) fn claim_outcome(reply: &Value) -> Option<(Outcome, Option<Duration>)
     let announced = u128::try_from(*announcement).ok().and_then(announced_by);
     let is_in_pause = *wait != Value::Int(0);
     Some((
-        Outcome { verdict, term, age, is_in_pause, is_unvouched: result == "unvouched" },
+        ClaimOutcome { verdict, term, age, is_in_pause, is_unvouched: result == "unvouched" },
         announced,
     ))
 }

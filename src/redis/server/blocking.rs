@@ -105,7 +105,7 @@ impl<'a> BlockingConnection<'a> {
         for address in server.location.addresses()? {
             let until = Instant::now() + patience;
             let attempt = || talk(Self::open(server, &address, until)?);
-            match server.access.try_in(attempt) {
+            match server.access.retry_if_learned(attempt) {
                 Ok(result) => return Ok(result),
                 Err(error) if error.status() == Status::Cancelled => return Err(error),
                 Err(error) => failure = Some(server.name_in(&error)),

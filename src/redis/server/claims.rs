@@ -135,7 +135,7 @@ impl Claims {
         }
         if in_cluster
             && self.asked_setting.is_none_or(|at| at + SETTING_EVERY <= now)
-            && self.node_timeout.is_told()
+            && self.node_timeout.may_ask()
         {
             self.asked_setting = Some(now);
             commands.push(expect(ClaimPart::NodeTimeout), &NodeTimeout::QUESTION.map(Word::from));

@@ -15,13 +15,13 @@ pub(crate) const GARBLING_SETTING: &str = "min-io-threads-avoid-copy-reply";
 /// The join is sent before the login has shown the kind of server. So the test goes to every server, and costs no round trip.
 #[derive(Default)]
 pub(super) struct EchoTest {
-    progress: Progress,
+    progress: EchoProgress,
     /// Whether the server's kind and version are among those that can garble echoes.
     is_suspect: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Progress {
+enum EchoProgress {
     #[default]
     Due,
     Sent,
@@ -30,17 +30,17 @@ enum Progress {
 
 impl EchoTest {
     pub(super) fn is_due(&self) -> bool {
-        self.progress == Progress::Due
+        self.progress == EchoProgress::Due
     }
 
     pub(super) fn note_sent(&mut self) {
-        self.progress = Progress::Sent;
+        self.progress = EchoProgress::Sent;
     }
 
     /// Whether grants have to wait for the result of the test. They wait only at a server that may have the fault, because
     /// `CLIENT PAUSE WRITE` would delay the test, and so the grant.
     pub(super) fn delays_grants(&self) -> bool {
-        self.is_suspect && self.progress == Progress::Sent
+        self.is_suspect && self.progress == EchoProgress::Sent
     }
 
     /// Reads what has come in the place of a reply. Returns `true` if it is a piece of an echo.
@@ -52,9 +52,9 @@ impl EchoTest {
             (Expect::Hello, _) => self.is_suspect = may_be_valkey_9(value),
             // Nothing was delivered, for example because the user may not use this lock. The next join tests again.
             (Expect::EchoTest, Value::ServerError(_) | Value::Int(0)) if self.is_suspect => {
-                self.progress = Progress::Due;
+                self.progress = EchoProgress::Due;
             }
-            (Expect::EchoTest, _) => self.progress = Progress::Passed,
+            (Expect::EchoTest, _) => self.progress = EchoProgress::Passed,
             _ => {}
         }
         false

@@ -11,12 +11,12 @@ use crate::redis::resp::{Commands, Expect, text_of, writer};
 pub(super) struct Leaves {
     /// The commands as they were sent, the oldest first.
     sent: VecDeque<Box<[u8]>>,
-    oldest: Progress,
+    oldest: LeaveProgress,
 }
 
 /// What the server has said so far to the oldest leave. In a cluster a leave has two replies, because a `PING` follows it.
 #[derive(Default)]
-enum Progress {
+enum LeaveProgress {
     #[default]
     Unanswered,
     Left,
@@ -50,14 +50,14 @@ impl Leaves {
     pub(super) fn note_answered(&mut self, expect: Expect) {
         if expect.is_leave() {
             self.sent.pop_front();
-            self.oldest = Progress::Unanswered;
+            self.oldest = LeaveProgress::Unanswered;
         }
     }
 
     /// Notes that the node has none of the oldest leave's subscriptions any more.
     pub(super) fn note_left(&mut self) {
-        if let Progress::Unanswered = self.oldest {
-            self.oldest = Progress::Left;
+        if let LeaveProgress::Unanswered = self.oldest {
+            self.oldest = LeaveProgress::Left;
         }
     }
 
@@ -71,12 +71,12 @@ impl Leaves {
     /// Reads a reply to the oldest leave. Any server refuses a leave during a long script, and some do while they move its slot.
     pub(super) fn read(&mut self, expect: Expect, reply: &Value) -> LeaveReply {
         let error = match (&self.oldest, reply) {
-            (Progress::Refused(error), _) => error.clone(),
-            (Progress::Unanswered, Value::ServerError(error))
+            (LeaveProgress::Refused(error), _) => error.clone(),
+            (LeaveProgress::Unanswered, Value::ServerError(error))
                 if matches!(error.code(), "BUSY" | "ASK" | "TRYAGAIN") =>
             {
                 if let Expect::AfterLeave { .. } = expect {
-                    self.oldest = Progress::Refused(error.clone());
+                    self.oldest = LeaveProgress::Refused(error.clone());
                     return LeaveReply::Incomplete;
                 }
                 error.clone()

@@ -11,10 +11,10 @@ use crate::redis::resp::{Reply, refusal};
 
 /// The latest `cluster-node-timeout` that a node has reported to the client.
 #[derive(Debug, Default)]
-pub(crate) struct NodeTimeout(Mutex<Told>);
+pub(crate) struct NodeTimeout(Mutex<Reported>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Told {
+enum Reported {
     #[default]
     Nothing,
     Value(Duration),
@@ -32,18 +32,18 @@ impl NodeTimeout {
     }
 
     pub(crate) fn latest(&self) -> Option<Duration> {
-        if let Told::Value(span) = *lock(&self.0) { Some(span) } else { None }
+        if let Reported::Value(span) = *lock(&self.0) { Some(span) } else { None }
     }
 
-    pub(super) fn is_told(&self) -> bool {
-        *lock(&self.0) != Told::Refused
+    pub(super) fn may_ask(&self) -> bool {
+        *lock(&self.0) != Reported::Refused
     }
 
     pub(super) fn read(&self, reply: &Value) {
         *lock(&self.0) = match (reply, Self::in_answer(Reply::of(reply))) {
-            (_, Some(span)) => Told::Value(span),
+            (_, Some(span)) => Reported::Value(span),
             (Value::ServerError(error), _) if !refusal::is_forbidden(error) => return,
-            _ => Told::Refused,
+            _ => Reported::Refused,
         };
     }
 }

@@ -32,8 +32,8 @@ use crate::protocol::{Confirmation, Names, SharedConnectionId, Time};
 use crate::redis::resp::hello::{self, Product};
 use crate::redis::resp::reply::{self, Refusal, Setting};
 use crate::redis::resp::{
-    Answer, ClaimPart, Commands, Expect, Frame, Login, Match, Members, Outcome, Owner, Purpose,
-    RefusedLeave, RoleQuestion, Side,
+    Answer, ClaimPart, Commands, Expect, ExpectedOutcome, Frame, Login, Match, Members, Owner,
+    Purpose, RefusedLeave, RoleQuestion, Side,
 };
 use crate::redis::transport::Transport;
 
@@ -45,7 +45,7 @@ struct Batch {
     /// How many bytes the batch takes of the window of the [`SendQueue`].
     window: usize,
     /// The length of the batch's replies in `expected_bytes`, and what they mean. `None` if the parser has to read the replies.
-    expected: Option<(usize, Outcome)>,
+    expected: Option<(usize, ExpectedOutcome)>,
     hashes: Vec<SentHash>,
 }
 
@@ -273,7 +273,7 @@ impl<T: Transport> RespStream<T> {
             outcome = second.framed.flush()?;
         }
         self.note_steps(now);
-        outcome.map_err(|error| self.last_words(error, now))
+        outcome.map_err(|error| self.why_write_failed(error, now))
     }
 
     fn note_steps(&mut self, now: Instant) {
@@ -287,7 +287,7 @@ impl<T: Transport> RespStream<T> {
 
     /// Returns the reason for a failed write. The server may have sent an error before it closed the connection, which tells more
     /// than `error`.
-    fn last_words(&mut self, error: io::Error, now: Instant) -> ConnectionError {
+    fn why_write_failed(&mut self, error: io::Error, now: Instant) -> ConnectionError {
         loop {
             match self.next_frame(now) {
                 Ok(Some(_)) => {}
@@ -402,7 +402,7 @@ impl<T: Transport> RespStream<T> {
         (self.answered_to, self.answered_from) = (batch.label.owner, batch.label.queued);
         self.owed_since = (!self.expected.is_empty()).then_some(now);
         self.stepped = now;
-        if let Outcome::SameRole = outcome {
+        if let ExpectedOutcome::SameRole = outcome {
             self.role.note_answer(Expect::Role(RoleQuestion::Hello3), now);
         }
         Some(Frame::of_expected(outcome))

@@ -48,7 +48,7 @@ impl Access {
     }
 
     /// Calls `attempt`. Calls it again if it has failed and found out something new about the server.
-    pub(crate) fn try_in<T>(&self, attempt: impl Fn() -> Result<T>) -> Result<T> {
+    pub(crate) fn retry_if_learned<T>(&self, attempt: impl Fn() -> Result<T>) -> Result<T> {
         loop {
             let before = self.learned();
             match attempt() {

@@ -26,5 +26,5 @@ pub(super) fn read_info(term: &mut MasterTerm, info: &str) {
 
 /// Takes the reply to `CLUSTER INFO`, which is empty if the server has refused it.
 pub(super) fn read_elections(term: &mut MasterTerm, info: &str) {
-    term.age_replies().never_stood = !info.is_empty() && !info.contains("auth-req_sent");
+    term.age_replies().never_asked_for_votes = !info.is_empty() && !info.contains("auth-req_sent");
 }

@@ -29,14 +29,14 @@ impl Tls {
         match self.0 {}
     }
 
-    pub(super) fn begin(&self, _host: &str) -> io::Result<Session> {
+    pub(super) fn begin(&self, _host: &str) -> io::Result<TlsSession> {
         match self.0 {}
     }
 }
 
-pub(super) struct Session(Infallible);
+pub(super) struct TlsSession(Infallible);
 
-impl Session {
+impl TlsSession {
     pub(super) fn steps(&self) -> u32 {
         match self.0 {}
     }

@@ -12,7 +12,7 @@ use super::Transport;
 use super::address::Address;
 use super::local::{LocalServer, LocalSession};
 use super::socket::OwnSocket;
-use super::tls::{Session, Tls};
+use super::tls::{Tls, TlsSession};
 use super::validity::Validity;
 use crate::base::options::KEEPALIVES;
 
@@ -49,7 +49,7 @@ struct Keepalive {
 /// What carries the bytes over the socket.
 enum Layer {
     Plain,
-    Tls(Box<Session>),
+    Tls(Box<TlsSession>),
     /// The server is in this process. The socket carries only its answers.
     Local(Box<dyn LocalSession>),
 }
@@ -146,7 +146,7 @@ impl Transport for Stream {
             self.connected = self.socket.peer_addr().is_ok();
         }
         match &mut self.layer {
-            Layer::Tls(tls) if self.connected => tls.shake_hands(&mut Quiet(&self.socket)),
+            Layer::Tls(tls) if self.connected => tls.shake_hands(&mut NoSigpipe(&self.socket)),
             _ => Ok(()),
         }
     }
@@ -162,13 +162,13 @@ impl Transport for Stream {
 
     fn push(&mut self) -> io::Result<()> {
         match &mut self.layer {
-            Layer::Tls(tls) => tls.push(&mut Quiet(&self.socket)).map(drop),
+            Layer::Tls(tls) => tls.push(&mut NoSigpipe(&self.socket)).map(drop),
             Layer::Plain | Layer::Local(_) => Ok(()),
         }
     }
 
     fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut socket = Quiet(&self.socket);
+        let mut socket = NoSigpipe(&self.socket);
         match &mut self.layer {
             Layer::Plain => socket.write(bytes),
             Layer::Tls(tls) => tls.send(&mut socket, bytes),
@@ -177,7 +177,7 @@ impl Transport for Stream {
     }
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut socket = Quiet(&self.socket);
+        let mut socket = NoSigpipe(&self.socket);
         match &mut self.layer {
             Layer::Plain => socket.read(buffer),
             Layer::Tls(tls) => tls.receive(&mut socket, buffer),
@@ -193,7 +193,7 @@ impl Transport for Stream {
         if let Layer::Tls(tls) = &mut self.layer
             && self.connected
         {
-            tls.farewell(&mut Quiet(&self.socket));
+            tls.farewell(&mut NoSigpipe(&self.socket));
         }
         let _ = self.socket.shutdown(Shutdown::Both);
         self.layer = Layer::Plain;
@@ -201,15 +201,15 @@ impl Transport for Stream {
 }
 
 /// Reads and writes a socket without raising `SIGPIPE`.
-struct Quiet<'a>(&'a Socket);
+struct NoSigpipe<'a>(&'a Socket);
 
-impl Read for Quiet<'_> {
+impl Read for NoSigpipe<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer)
     }
 }
 
-impl Write for Quiet<'_> {
+impl Write for NoSigpipe<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.send_with_flags(bytes, libc::MSG_NOSIGNAL)
     }

@@ -62,7 +62,7 @@ impl Tls {
     }
 
     /// Begins a session with a host. Sends nothing.
-    pub(super) fn begin(&self, host: &str) -> io::Result<Session> {
+    pub(super) fn begin(&self, host: &str) -> io::Result<TlsSession> {
         let loaded = self.loaded();
         let name = match &loaded.name {
             Some(name) => name.clone(),
@@ -70,7 +70,7 @@ impl Tls {
         };
         let connection =
             ClientConnection::new(loaded.config.clone(), name.clone()).map_err(failure)?;
-        Ok(Session { connection, name, verifier: loaded.verifier.clone(), steps: 0 })
+        Ok(TlsSession { connection, name, verifier: loaded.verifier.clone(), steps: 0 })
     }
 }
 
@@ -108,7 +108,7 @@ impl Loaded {
         };
         let judge: Arc<dyn ServerCertVerifier> = match &verifier {
             Some(verifier) => verifier.clone(),
-            None => Arc::new(Anybody(provider)),
+            None => Arc::new(AcceptAnyCertificate(provider)),
         };
         let builder = builder.dangerous().with_custom_certificate_verifier(judge);
         let mut own_end = None;
@@ -181,7 +181,7 @@ fn end_of(certificate: &CertificateDer<'static>) -> Option<Duration> {
 }
 
 /// The state of one TLS connection. No function blocks.
-pub(super) struct Session {
+pub(super) struct TlsSession {
     connection: ClientConnection,
     /// The name that the certificate has to be valid for.
     name: ServerName<'static>,
@@ -190,7 +190,7 @@ pub(super) struct Session {
     steps: u32,
 }
 
-impl Session {
+impl TlsSession {
     pub(super) fn steps(&self) -> u32 {
         self.steps
     }
@@ -318,9 +318,9 @@ fn failure(error: rustls::Error) -> io::Error {
 
 /// Accepts every certificate. Signatures of the handshake are still checked.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

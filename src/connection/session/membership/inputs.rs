@@ -142,7 +142,9 @@ impl Membership {
 
     fn keep_counter<T: Transport>(&self, drawn: Option<Ticket>, cx: &mut Context<T>) {
         let Some(drawn) = drawn else { return };
-        self.send(Priority::Urgent, cx, |commands| commands.keep_counter(&self.owner.names, drawn));
+        self.send(Priority::Urgent, cx, |commands| {
+            commands.look_for_strays(&self.owner.names, drawn)
+        });
     }
 
     /// The input for the contender that an answer of the server stands for, if there is one.

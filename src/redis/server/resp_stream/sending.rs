@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::{Batch, RespStream};
 use crate::protocol::{Mutant, Names};
-use crate::redis::resp::{Commands, Expect, Outcome, Owner, Side};
+use crate::redis::resp::{Commands, Expect, ExpectedOutcome, Owner, Side};
 use crate::redis::server::batch::{Label, Lane, Priority, Unsent};
 use crate::redis::server::script_cache::SentHash;
 use crate::redis::transport::Transport;
@@ -186,7 +186,7 @@ impl<T: Transport> RespStream<T> {
 
     /// Appends the replies that are known in advance to `expected_bytes`. Returns their length and meaning, if all commands have
     /// one.
-    fn expect_replies(&mut self, commands: &Commands) -> Option<(usize, Outcome)> {
+    fn expect_replies(&mut self, commands: &Commands) -> Option<(usize, ExpectedOutcome)> {
         if self.is_resp2() {
             return None;
         }
