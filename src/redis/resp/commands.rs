@@ -265,7 +265,8 @@ impl Commands {
         self.count_all(Expect::Turn, &[names.turn()]);
     }
 
-    /// Publishes ping `number` of a reader to the writers and counts them, in one atomic step. Also counts the readers on `waiting`.
+    /// Publishes ping `number` of a reader to the writers and counts them, in one atomic step. Also counts the readers on
+    /// `waiting`.
     pub(crate) fn ping_writers(
         &mut self,
         number: u32,

@@ -9,8 +9,8 @@ use crate::protocol::{Name, Names};
 
 pub(super) static OFFERS: Script = Script::new(lua!("offers.lua"));
 
-/// Marks the number in a channel's name as that of a waiter for offers. No ping and no ticket of a line has this bit, so the
-/// channels cannot collide.
+/// The high bits of the token in the name of each waiter's channel. The tokens of pings and of a line's tickets have other high
+/// bits, so the channels cannot collide.
 const TOKENS: u128 = 1 << 96;
 
 /// Stands in place of the semaphore's size in the name of the channel by which a waiter shows that it is blocked.

@@ -5,8 +5,8 @@
 //! replies and pushes through two queues, which loses the order between them, and the queue of section 4 of the protocol
 //! relies on that order.
 //!
-//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read [`BlockingConnection`], a stream that
-//! only the calling thread uses.
+//! Start with [`RespStream`], which sends commands and reads one socket in stream order. Then read [`BlockingConnection`], a
+//! stream that only the calling thread uses.
 
 mod age;
 mod batch;

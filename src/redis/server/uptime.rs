@@ -1,4 +1,5 @@
-//! Reads what a server says about its own past. Claims and the doctor both use this, so that the doctor predicts the pause of a claim.
+//! Reads what a server says about its own past. Claims and the doctor both use this, so that the doctor predicts the pause of a
+//! claim.
 
 use std::time::Duration;
 

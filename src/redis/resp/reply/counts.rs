@@ -9,8 +9,8 @@ use crate::protocol::{Called, Front};
 /// Higher counts are wrong. No server has so many connections, and the heap of a process begins above this address.
 /// `call.lua` and `writers_ping.lua` have the same limit.
 pub(crate) const COUNT_LIMIT: u64 = 1 << 22;
-/// Stands in for a wrong count on which no grant depends. The number is high enough to look like a crowd, and too low to make a
-/// waiter delay its next step.
+/// Stands in for a wrong count on which no grant depends. The number is high enough to look like a crowd, but low, because
+/// waiters in the line slow down as the crowd grows.
 const GUESS: u64 = 8;
 /// What a waiter in the line assumes if a call returns no usable counts.
 pub(super) const UNKNOWN_FRONT: Front =
