@@ -19,21 +19,21 @@ use crate::protocol::{HolderId, Mode, Stop};
 /// for example.
 const BRIEF: Duration = Duration::from_secs(1);
 
-/// How soon an acquire that does not wait tries again, if a reservation of its own may be what keeps the lock.
+/// How soon a try is repeated if this lock object's own old reservation may be what has refused it.
 const AFTER_ORPHAN: Duration = Duration::from_millis(20);
 
-/// A cancel casts doubt on a server that has not answered the join for this long. Some programs end all their acquires by
-/// cancels, and would otherwise keep asking a dead master.
+/// If an acquire is cancelled after its join was unanswered for this long, the router is told to doubt the master. Some programs
+/// end all their acquires by cancels, and would otherwise keep asking a dead master.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_millis(100);
 
-/// What lasts for all states of a lock object.
+/// What a lock object remembers of its latest attempt, in every state.
 #[derive(Default)]
 pub(super) struct Member {
     /// The latest attempt. Events of earlier ones are ignored.
     pub(super) attempt: AttemptId,
-    /// Its id on the lock channel.
+    /// The attempt's id on the lock channel.
     pub(super) id: Option<HolderId>,
-    /// When its reservation was last confirmed, by the clock of deadlines.
+    /// The uptime at which the server last confirmed the attempt's reservation.
     pub(super) confirmed: Duration,
     pub(super) random: u64,
     pub(super) is_reader: bool,
@@ -48,36 +48,35 @@ impl Member {
     }
 }
 
-/// An acquire in progress.
 pub(super) struct Acquire<C> {
     pub(super) stage: Stage<C>,
     pub(super) policy: RetryPolicy,
     pub(super) interrupt: Option<Interrupt>,
     mode: Mode,
-    /// The time in all its ids. So it keeps its place in the queue when the server restarts.
+    /// The start time, which goes into the id of every attempt. So the acquire keeps its place in the queue after a restart.
     arrival: Arrival,
     expected: Expected,
-    /// Whether it had to wait for another member, or for its answer.
+    /// Whether the acquire had to wait for another member, or for a member's answer.
     has_waited: bool,
     /// How many addresses the server has, and how many of them this round has tried.
     addresses: usize,
     tried: usize,
-    /// How many redirects of a cluster it has followed at once.
+    /// How many new connections the acquire has opened. Up to `Settings::hops`, it follows a cluster's redirect at once.
     hops: u8,
     /// Whether another address or connection can be tried at once if the latest attempt fails.
     has_alternative: bool,
-    /// Whether it has reported members that do not answer.
+    /// Whether `Notice::Silence` was sent, which happens once for each acquire.
     has_told_silence: bool,
-    /// The status of the last reported problem.
+    /// The status of the latest `Notice::Trouble`, so that a repeated error is reported only once.
     trouble: Option<Status>,
-    /// The status of the problem that has made it back off, until a server has answered a join.
+    /// The status of the error after which the acquire waits for the server. Cleared when a server has answered a join.
     pub(super) stalled_by: Option<Status>,
 }
 
 pub(super) enum Stage<C> {
-    /// It looks for a connection to the server.
+    /// The acquire needs a connection to the server.
     Resolving(Resolving),
-    /// It is a member of the lock channel, or waits in the line.
+    /// The acquire is a member of the lock channel, or waits in the line.
     Attempting(Attempt<C>),
     /// The next attempt begins at this time.
     BackingOff(Instant),
@@ -85,7 +84,7 @@ pub(super) enum Stage<C> {
 
 pub(super) enum Resolving {
     Due,
-    /// It waits for the server's addresses until this time.
+    /// The acquire waits for the server's addresses until this time.
     Asked(Instant),
     Answered(Result<usize>),
 }
@@ -106,12 +105,12 @@ pub(super) struct Attempt<C> {
     failure: Option<Error>,
     /// How many waiters come first. `None` until that is known.
     pub(super) ahead: Option<usize>,
-    /// Whether that number is up to date.
+    /// Whether somebody is known to come first right now. If not, `ahead` may be outdated.
     pub(super) is_queued: bool,
     pub(super) silence: Silence,
-    /// Before this time the server makes no reservation.
+    /// The end of a new master's pause, before which the server makes no reservation.
     deferred_until: Option<Instant>,
-    /// What it waits for, if that is no holder.
+    /// The period or pause that keeps the lock, if no holder does.
     obstacle: Option<Obstacle>,
 }
 
@@ -129,12 +128,12 @@ impl<C> Attempt<C> {
         }
     }
 
-    /// Whether an acquire that does not wait has to end.
+    /// Whether somebody comes first or the server pauses. An acquire that does not wait then stops this attempt.
     fn is_blocked(&self) -> bool {
         self.is_queued || self.deferred_until.is_some()
     }
 
-    /// Whether it waits for a known reason, and not for an answer of the server.
+    /// Whether the attempt waits for other members or for a pause, and not for an answer of the server.
     fn is_answered(&self, now: Instant) -> bool {
         self.is_queued || self.deferred_until.is_some_and(|until| now < until)
     }
@@ -177,12 +176,12 @@ impl<C: Clone> Acquire<C> {
         if let Stage::Attempting(attempt) = &self.stage { Some(attempt) } else { None }
     }
 
-    /// How long it has waited. `None` if it did not have to wait.
+    /// How long the acquire has waited. `None` if it did not have to wait for others.
     pub(super) fn waited(&self, now: Instant) -> Option<Duration> {
         self.has_waited.then(|| self.policy.elapsed(now))
     }
 
-    /// Whether its attempt has to end, whatever the time is.
+    /// Whether the attempt has to end before its time is up: it has failed, was cancelled, or is blocked and may not wait.
     pub(super) fn has_news(&self) -> bool {
         let is_over = |attempt: &Attempt<C>| {
             attempt.failure.is_some() || self.policy.is_impatient() && attempt.is_blocked()
@@ -258,7 +257,7 @@ impl<C: Clone> Acquire<C> {
         }
     }
 
-    /// The next action. `End` always has an error: a grant ends the acquire from outside.
+    /// The next action. `End` always has an error, because a grant ends the acquire in `Machine::notify` instead.
     pub(super) fn step(&mut self, input: Input, cx: &mut Context<'_>) -> Action<C> {
         match input {
             Input::Woken | Input::CaughtUp => self.go_on(cx),
@@ -283,7 +282,7 @@ impl<C: Clone> Acquire<C> {
                 self.conclude(cx)
             }
             Input::Stopped { stopped: Stopped::Held | Stopped::Unproven, .. } => {
-                // Only a closed lock object is still acquiring after its grant.
+                // The lock object was closed, so the machine has ignored this grant. Give the lock back.
                 self.call(Call::Release(Ask::Never), cx)
             }
             Input::Released(stopped) => {
@@ -301,7 +300,7 @@ impl<C: Clone> Acquire<C> {
                     // The server has answered the join, so it serves this lock.
                     Stopped::Undecided | Stopped::Waiting => false,
                     Stopped::Joining if error.status() == Status::Cancelled => {
-                        // On a shared connection, it may have spent that time behind another lock object.
+                        // On a shared connection, the attempt may have waited for another lock object, and not for the server.
                         let has_queued =
                             self.attempt().is_some_and(|attempt| attempt.ahead.is_some());
                         !has_queued && self.policy.attempt_elapsed(cx.now) >= SUSPICIOUS_SILENCE
@@ -429,7 +428,7 @@ impl<C: Clone> Acquire<C> {
         if let Some(until) = self.pause_ends(cx.now).filter(|until| is_blocked || cx.now < *until) {
             return pause_error(until.saturating_duration_since(cx.now), cx.settings.may_be_fixed);
         }
-        // A timeout is true whoever has caused it. "Locked" would say that another member comes first.
+        // Without an answer, an acquire that does not wait must not report "Locked": nobody is known to come first.
         let is_unanswered = stopped == Stopped::Joining
             || stopped == Stopped::Undecided && self.policy.is_impatient();
         let silence = (is_unanswered && !attempt.is_queued).then_some(silence);
@@ -451,7 +450,8 @@ impl<C: Clone> Acquire<C> {
             .is_some_and(|its| its.silence.is_to_blame(its.ahead.is_some(), unavailable, cx.now))
     }
 
-    /// In a pause, a member that comes first need not hold the lock. So what an earlier attempt has heard counts too.
+    /// The end of a new master's pause, as this attempt or an earlier one has heard it. In a pause, members that come first may
+    /// not hold.
     pub(super) fn pause_ends(&self, now: Instant) -> Option<Instant> {
         self.attempt().and_then(|attempt| attempt.deferred_until).or(self.policy.pause_ends(now))
     }
@@ -475,14 +475,14 @@ impl<C: Clone> Acquire<C> {
     ) -> Next {
         if let Some(Remedy::OtherLogin) = remedy {
             return match error.status() {
-                // Another acquire has changed the login. If the time is up, this error is the reason.
+                // Another acquire has changed the login. Keep this error, to report it if no time is left for a retry.
                 Status::Locked | Status::Timeout | Status::Unresponsive => {
                     self.policy.postpone(error, cx.now)
                 }
                 _ => Next::Retry(cx.now),
             };
         }
-        // Its own reservation may be in its way, or in that of the member that comes first. Then nobody would run the job.
+        // Our own old reservation may have refused us, or blocked the member ahead. If we gave up, nobody might get the lock.
         if error.status() == Status::Locked
             && cx.member.removals.may_have_blocked
             && self.attempt().is_some_and(|attempt| attempt.obstacle.is_none())
@@ -511,14 +511,14 @@ impl<C: Clone> Acquire<C> {
     }
 }
 
-/// Whether an attempt can fail like this because the lock has moved. A doubt is costly: no lock of the client joins at that node
-/// until a new connection has asked for the slots.
+/// Whether this failure may mean that the lock has moved to another node. A doubt is costly: no lock of the client joins at that
+/// node until a new connection has asked the cluster for its slots.
 fn doubts_topology(status: Status) -> bool {
     use Status::*;
     !matches!(status, Locked | Timeout | Cancelled | Fence | TooManyFiles)
 }
 
-/// What holds the lock, for a message. `None` if it is over.
+/// Describes the period or pause that keeps the lock, for an error message. `None` if it has ended.
 fn describe(obstacle: Obstacle, now: Instant) -> Option<String> {
     let (what, end) = match obstacle {
         Obstacle::Period(end) => ("a period", end),

@@ -21,7 +21,7 @@ impl Arrival {
         HolderId(u128::from(millis) << 80 | u128::from(part) << 64)
     }
 
-    /// This time after 1970.
+    /// Converts a time since 1970.
     pub fn of(since: Duration) -> Self {
         let part = (u64::from(since.subsec_nanos() % 1_000_000) << FRACTION) / 1_000_000;
         let whole = u64::try_from(since.as_millis()).unwrap_or(u64::MAX) << FRACTION;

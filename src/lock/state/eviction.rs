@@ -12,7 +12,7 @@ use crate::connection::session::AttemptId;
 use crate::protocol::{HoldTimeouts, Mutant};
 
 impl<C: Clone> Machine<C> {
-    /// Ends the hold of this attempt as lost, and leaves the lock channel after the grace. `false` if it has left.
+    /// Ends the hold of this attempt as lost, and leaves the lock channel after the grace. `false` if it has left already.
     pub fn evict(&mut self, attempt: AttemptId, now: Instant) -> bool {
         let at = self.end_of_grace(now);
         if attempt == self.member.attempt {
@@ -23,7 +23,7 @@ impl<C: Clone> Machine<C> {
         leave.map(|leave| leave.at = leave.at.min(at)).is_some()
     }
 
-    /// Lets the present hold end this long after the uptime `from`. Zero is no limit.
+    /// Makes the present hold end `span` after the uptime `from`. A zero `span` means no limit.
     pub fn limit_hold(&mut self, span: Duration, from: Duration) {
         if !span.is_zero() && self.is_held() {
             self.limit = Some(TimeLimit { span, ends: from + span });
@@ -36,19 +36,19 @@ impl<C: Clone> Machine<C> {
         self.limit.is_some_and(|limit| limit.left(now).is_zero())
     }
 
-    /// Ends the hold if it has reached its limit. Its period goes on as after a release.
+    /// Ends the hold as lost if it has reached `hold_at_most`. A running period continues, as after a release.
     pub fn expire(&mut self, now: Now) {
         let Some(limit) = self.limit.filter(|limit| limit.left(now).is_zero()) else { return };
         let grace_ends = match self.settings.timeouts {
             _ if self.settings.mutant == Some(Mutant::ExpireWithoutGrace) => now.instant,
             HoldTimeouts::Session { .. } => self.end_of_grace(now.instant),
-            // Such a lock has no grace after other losses, because nobody could ensure it.
+            // Without a session timeout other losses have no grace, since nobody could ensure one. An expiry can have it.
             HoldTimeouts::Checks { .. } => now.instant + GRACE,
         };
         self.lose_and_stay(limit.loss(), grace_ends, self.lingers_until(now));
     }
 
-    /// Lets the holds that have ended for the program leave the lock channel now.
+    /// Cuts the grace short: the members of holds that have ended leave the lock channel now.
     pub fn end_grace(&mut self, now: Instant) {
         for leave in &mut self.late_leaves {
             (leave.at, leave.grace_ends) = (now, None);

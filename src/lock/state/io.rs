@@ -19,7 +19,7 @@ pub struct HoldId(pub u64);
 pub struct Now {
     /// By the clock of timers.
     pub instant: Instant,
-    /// By the clock of deadlines, which goes on while the machine is suspended.
+    /// By the clock of deadlines, which keeps running while the computer sleeps.
     pub uptime: Duration,
 }
 
@@ -30,13 +30,13 @@ pub enum Job {
     Acquire(HoldId),
     /// The release of this hold.
     Release(HoldId),
-    /// What no caller waits for: the return of a holder, and the ends of memberships that the program has let go.
+    /// Work that no caller waits for: a holder's return, its time limit, and leaving the lock channel after a hold has ended.
     Upkeep,
 }
 
 /// What the driver has to do next for a job. `C` is a connection. The answer is [`Input::Woken`] unless it says otherwise.
 pub enum Action<C> {
-    /// Wait until the machine has news, or until this time.
+    /// Wait until a call of the machine returns `true`, or until this time.
     Wait(Option<Instant>),
     /// The job is over. The connection, if there is one, can serve another lock.
     End(Result<()>, Option<C>),
@@ -46,18 +46,18 @@ pub enum Action<C> {
     StopResolving,
     /// Add a membership to a connection, right after `Machine::joins_on`. Answer with `Joined`, `NoConnection` or `NotJoined`.
     Join(Join),
-    /// An attempt has failed, perhaps on this connection. Answer with `Diagnosed`.
+    /// An attempt has failed: tell the router, and check whether the login is the cause. Answer with `Diagnosed`.
     Diagnose {
-        /// Why it has failed.
+        /// Why the attempt has failed.
         error: Error,
-        /// Where.
+        /// The attempt's connection, if it had one.
         connection: Option<C>,
         /// Whether the acquire has waited for other members before.
         is_waiter: bool,
         /// Whether the lock may be at another server than the client believes.
         doubts_topology: bool,
     },
-    /// Doubt what is known about the server, because a holder has not got back, perhaps on this connection.
+    /// Tell the router that the master may have changed, before each try to return. The connection is that of the failed try.
     Distrust(Option<C>),
     /// Close a connection that may be broken.
     Discard(C),
@@ -76,54 +76,54 @@ pub enum Call {
     Release(Ask),
     /// Release the lock without asking the server, and give the connection back.
     Leave,
-    /// Read what has arrived. Answer with `CaughtUp`.
+    /// Read what the server has sent so far. Answer with `CaughtUp`.
     CatchUp,
-    /// Send a period of this length.
+    /// Ask the server to store a period of this length.
     BeginPeriod(Duration),
     /// Remove the period that the writer with this id has sent.
     RemovePeriod(HolderId),
-    /// Let the hold go by these shorter times.
+    /// Replace the hold's timeouts with these shorter ones.
     Shorten(HoldTimeouts),
-    /// End the membership, and leave its reservation to expire.
+    /// End a lost hold, or a return that is no longer wanted, without a release. The reservation stays until it expires.
     Desert,
-    /// Close the sockets that an ended connection has kept open.
+    /// Close the sockets that an ended connection has kept open for the holder's grace.
     StopLingering,
 }
 
 /// The answer to an [`Action`].
 #[derive(Debug)]
 pub enum Input {
-    /// Nothing but time has passed.
+    /// The action has no result, or the wait is over.
     Woken,
-    /// The membership is on a connection.
+    /// The membership was added to a connection.
     Joined {
-        /// Whether the connection was made for it.
+        /// Whether no open connection could be used.
         is_new: bool,
     },
     /// No open connection leads to the server.
     NoConnection,
-    /// No new connection could be begun.
+    /// Opening a new connection has failed at once.
     NotJoined(Error),
-    /// The error of the attempt, and what may mend it.
+    /// The error of the attempt, and a change of the login that may let the next attempt succeed.
     Diagnosed(Error, Option<Remedy>),
     /// The time of the server's latest progress.
     Progressed(Option<Instant>),
     /// The attempt has stopped.
     Stopped {
-        /// Its state at that moment.
+        /// The attempt's state when it was stopped.
         stopped: Stopped,
         /// The error in case the server has not answered.
         silence: Error,
-        /// Who holds the lock, in case that is the reason.
+        /// Words for the holder, such as "another client", in case the error says that the lock is taken.
         holder: &'static str,
     },
     /// The release is sent.
     Released(Stopped),
-    /// All that has arrived is read.
+    /// All that the server had sent is read.
     CaughtUp,
 }
 
-/// What may let the next attempt succeed, whatever the error is.
+/// A change of the login that justifies another attempt, even after an error that would end the acquire.
 #[derive(Clone, Copy, Debug)]
 pub enum Remedy {
     /// The client has just found out that the server needs another login.
@@ -132,16 +132,16 @@ pub enum Remedy {
     NewCredentials(Duration),
 }
 
-/// A change that others have to learn of, in this order and before the machine gets its next input. None needs a connection.
+/// A change that the driver has to pass on, in order and before the machine's next input. Doing so needs no connection.
 #[derive(Debug)]
 pub enum Notice {
-    /// The acquire survives this problem.
+    /// An attempt has failed with this error, and the acquire tries again.
     Trouble(Error),
-    /// No other address or connection helps against it, so the acquire has to wait for the server.
+    /// No other address or connection helps against this error, so the acquire has to wait for the server.
     Stalled(Error),
     /// This number of waiters comes first.
     Queued(usize),
-    /// The acquire does not get past members that do not answer. It is reported once, with this description.
+    /// Silent members hold the acquire up. The text describes them for the user. An acquire reports this once.
     Silence(String),
     /// A period keeps the lock until this time.
     InPeriod(Instant),
@@ -160,19 +160,19 @@ pub enum Notice {
     },
     /// The reservation was confirmed at this uptime.
     Renewed(Duration),
-    /// The hold goes by these shorter times from now on.
+    /// The hold has these shorter timeouts from now on.
     Shortened(HoldTimeouts),
     /// The hold ends at this uptime at the latest.
     Limited(Duration),
     /// The server has answered the command for a period.
     Period(Storage),
-    /// The job has not started, so its period is given back.
+    /// The program has not started its work under the lock, so the period is given back.
     Unused,
     /// A verification has come back.
     Verified,
     /// The holder needs another connection.
     Suspended(Loss),
-    /// The holder is back after this time.
+    /// The holder has returned, after being away for this time.
     Resumed(Duration),
     /// The hold is over. `Released` or `Lost` follows.
     Unheld,
@@ -180,13 +180,13 @@ pub enum Notice {
     Released,
     /// The lock is lost.
     Lost(Loss),
-    /// Another connection has to remove this entry. Call `Machine::removed` when that has ended.
+    /// Another connection has to remove this reservation or period. Call `Machine::removed` when that has ended.
     Orphaned(AttemptId, Orphan),
 }
 
-/// What the machine has yet to hand out.
+/// Notices and actions that the driver has not fetched yet.
 pub(super) struct Outbox<C> {
     pub(super) notices: VecDeque<Notice>,
-    /// Actions of the upkeep. They arise in threads that must not call a connection, or must not overtake a return.
+    /// Actions for [`Job::Upkeep`]. They are queued because their thread must not call a connection, or overtake a return.
     pub(super) chores: VecDeque<Action<C>>,
 }

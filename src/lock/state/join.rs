@@ -15,7 +15,7 @@ use crate::protocol::{Contender, Entry, Hold, HoldTimeouts, HolderId, Mode, Timi
 pub struct Join {
     /// The attempt.
     pub attempt: AttemptId,
-    /// Only a connection with these timeouts and this usage will do.
+    /// The timeouts and the usage that the connection must have.
     pub kind: (HoldTimeouts, Usage),
     /// How long a new connection to the first address may take. `None` if only an open one will do.
     pub connect_within: Option<Duration>,
@@ -34,7 +34,7 @@ pub(super) enum Purpose {
     Return { comeback: Comeback, entry: Box<Entry>, random: u64 },
 }
 
-/// What the latest acquires of a lock object have seen.
+/// What recent acquires of this lock have met. The next contender expects the same, and chooses its first command by that.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Expected {
     pub(super) line: bool,
@@ -44,7 +44,7 @@ pub(super) struct Expected {
 }
 
 impl Join {
-    /// Makes the membership. `entry` makes the reservation for the id of an acquire.
+    /// Makes the membership. `entry` builds the reservation of a new acquire; a holder that returns brings its own.
     pub(crate) fn membership(
         &self,
         settings: &Settings,
@@ -62,7 +62,7 @@ impl Join {
                     .until(self.deadline.map(|deadline| deadline.saturating_duration_since(now)));
                 (expected.prepare(contender), None)
             }
-            // The old connection may still be there under the old id.
+            // A holder returns under a new id, because the server may still count its old connection under the old one.
             Purpose::Return { comeback, random, .. } => {
                 let id = clock.id(random, self.kind);
                 (Contender::new(id, self.mode, timing(false)).returning(), Some(comeback))

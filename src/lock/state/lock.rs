@@ -22,23 +22,22 @@ use crate::connection::session::{AttemptId, Comeback, Contention, Orphan, Reques
 use crate::protocol::hold::Deadline;
 use crate::protocol::{Entry, HoldTimeouts, HolderId, Mode, Mutant};
 
-/// How long a lock object looks for turns of foreign members before it joins. While there are such members, a turn comes
-/// every few seconds.
+/// For how long after a turn of foreign members an acquire checks for another turn before it joins. While such members wait, a
+/// turn comes every few seconds.
 const TURNS_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// One lock object. `C` is a connection.
 ///
-/// After each call, the caller takes the [notices](Self::next_notice). A function that returns `true` asks it to wake
-/// all who drive a job or wait for a verification.
+/// After each call, the caller has to fetch the [notices](Self::next_notice). If a function returns `true`, the caller also has
+/// to wake all threads that drive a job or wait for a verification.
 pub struct Machine<C> {
     pub(super) settings: Settings,
     state: State<C>,
     pub(super) member: Member,
     expected: Expected,
-    /// The end of the latest turn of a foreign member, and whether the next acquire has yet to wait for it.
+    /// When the latest back-off for a foreign member ends, and whether the next acquire still has to wait for that.
     turn: Option<(Instant, bool)>,
     pub(super) period: Option<Period>,
-    /// The time limit of the present hold.
     pub(super) limit: Option<TimeLimit>,
     pub(super) late_leaves: Vec<LateLeave<C>>,
     pub(super) outbox: Outbox<C>,
@@ -46,13 +45,12 @@ pub struct Machine<C> {
 
 enum State<C> {
     Idle,
-    /// It is resolving, attempting or backing off.
     Acquiring(Box<Acquire<C>>),
     Held(Hold<C>),
     /// The connection has ended, and a reservation keeps the lock.
     Suspended(Hold<C>, Box<Return<C>>),
     Releasing(Releasing<C>),
-    /// It stays until a release has returned the loss, or until the next acquire begins.
+    /// This state lasts until a release has returned the loss, or until the next acquire begins.
     Lost(Loss),
 }
 
@@ -60,13 +58,13 @@ struct Hold<C> {
     connection: C,
     token: Option<u64>,
     since: Instant,
-    /// When the latest verification was sent that has come back.
+    /// The send time of the latest verification that the server has answered.
     verified: Option<Instant>,
-    /// Whether its times are shorter than at its grant.
+    /// Whether the hold's timeouts were shortened after the grant.
     is_shortened: bool,
 }
 
-/// What the program asks.
+/// The calls and queries of the program.
 impl<C: Clone> Machine<C> {
     /// Makes an idle lock object.
     pub fn new(settings: Settings) -> Self {
@@ -83,7 +81,7 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    /// The numbers by which it works.
+    /// The lock's names, timeouts and options.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -129,7 +127,7 @@ impl<C: Clone> Machine<C> {
         self.hold().map(|hold| &hold.connection).or_else(attempt)
     }
 
-    /// Whether it is held or suspended.
+    /// Whether the lock is held, also while the holder is away.
     pub fn is_held(&self) -> bool {
         self.hold().is_some()
     }
@@ -144,7 +142,7 @@ impl<C: Clone> Machine<C> {
         if let State::Lost(loss) = &self.state { Some(loss) } else { None }
     }
 
-    /// The attempt that holds the lock, and when the latest verification was sent that has come back.
+    /// The attempt that holds the lock, and the send time of its latest verification that the server has answered.
     ///
     /// # Errors
     /// `Lost` or `NotHeld`.
@@ -164,7 +162,7 @@ impl<C: Clone> Machine<C> {
         self.acquiring().and_then(Acquire::attempt).is_some_and(|attempt| attempt.is_queued)
     }
 
-    /// How many waiters come before the current acquire, if it knows.
+    /// How many waiters come before the current acquire, if that is known.
     pub fn ahead(&self) -> Option<usize> {
         self.acquiring()?.attempt()?.ahead
     }
@@ -179,20 +177,20 @@ impl<C: Clone> Machine<C> {
         self.acquiring()?.pause_ends(now).filter(|end| now < *end)
     }
 
-    /// Whether the current acquire has had to back off, and no server has answered its join since.
+    /// Whether the current acquire waits for the server: it has paused after an error, and no join was answered since.
     pub fn is_stalled(&self) -> bool {
         self.acquiring().is_some_and(|acquire| acquire.stalled_by.is_some())
     }
 
-    /// Whether this acquire has to act, whatever the time is.
+    /// Whether this acquire has ended or has to act now, so that its thread must stop waiting.
     pub fn has_news(&self, hold: HoldId) -> bool {
         !self.is_latest(Some(hold)) || self.acquiring().is_none_or(Acquire::has_news)
     }
 
-    /// Tells the next acquire what other lock objects of the client have just met.
+    /// Tells the next acquire whether other lock objects of the client have just found a line or a crowd at this lock.
     pub fn expect(&mut self, Contention { line, crowd }: Contention) {
         self.expected.line |= line;
-        // Only a member learns of a new master's pause, and of the end of a period.
+        // A try that expects a crowd may give up without joining, and would then not learn of a pause or of a period's end.
         self.expected.crowd = crowd && !self.settings.reconnects() && !self.settings.has_periods;
     }
 
@@ -231,7 +229,7 @@ impl<C: Clone> Machine<C> {
         Ok(())
     }
 
-    /// Cancels the current acquire, if it is `only` or that is `None`. It may still get the lock.
+    /// Cancels the current acquire, unless `only` names another one. A grant that arrives first still counts.
     pub fn cancel(&mut self, only: Option<HoldId>) -> bool {
         self.is_latest(only) && self.interrupt(Interrupt::Cancel)
     }
@@ -241,7 +239,7 @@ impl<C: Clone> Machine<C> {
         self.interrupt(Interrupt::Close)
     }
 
-    /// Ends the hold, if it is `only` or that is `None`. Returns the job that does the rest, if one is needed.
+    /// Ends the hold, unless `only` names another one. Returns the job that sends the release, if one is needed.
     ///
     /// # Errors
     /// `Lost`, once, or `NotHeld`.
@@ -255,7 +253,7 @@ impl<C: Clone> Machine<C> {
             (Release::At(_), _) | (_, None) => (how, Stay::Grace),
             (_, Some(end)) => (Release::At(end), Stay::in_period(self.period_storage())),
         };
-        // After an ordinary release, nothing may give the period back.
+        // After an ordinary release the program's work has run. Forget the period, so that no later call gives it back.
         self.period.take_if(|_| has_run);
         if self.is_overdue(now) && !matches!(how, Release::At(_)) {
             let message = "the server has not confirmed the lock within the session timeout";
@@ -277,12 +275,12 @@ impl<C: Clone> Machine<C> {
             self.state = State::Releasing(Releasing::new(how, connection, returning));
             return Ok(Some(Job::Release(HoldId(attempt.hold))));
         };
-        // A holder that is suspended stays away. Its reservation keeps others out until it expires.
+        // A holder that is away does not return. Its reservation keeps others out until it expires.
         if let Some(returning) = returning {
             returning.give_up(connection.clone(), attempt, &mut self.outbox.chores);
         }
         if reason != Stay::Grace {
-            // A reader can acquire again in its own period. One member keeps others out as well as many.
+            // A reader can acquire again in its own period. Earlier members can leave then, since this one keeps others out.
             self.end_lingering(now.instant);
         }
         self.late_leaves.push(LateLeave { connection, attempt, at, reason, grace_ends: None });
@@ -330,7 +328,7 @@ impl<C: Clone> Machine<C> {
         true
     }
 
-    /// The time until the deadline of a hold with a reservation. The session watches that of other holds.
+    /// The time until the deadline of a hold with a reservation. For other holds the session watches the deadline.
     fn time_left(&self, now: Now) -> Option<Duration> {
         Deadline::after(self.member.confirmed, self.settings.timeouts).left(now.uptime)
     }
@@ -358,7 +356,7 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    /// Lets the hold go by these times if they are shorter. To believe for a shorter time is always safe.
+    /// Gives the hold these timeouts if they are shorter. That is always safe: the holder only assumes a loss earlier.
     pub fn shorten(&mut self, timeouts: HoldTimeouts) -> bool {
         let (State::Held(hold) | State::Suspended(hold, _)) = &mut self.state else { return false };
         if timeouts.certain_for() >= self.settings.timeouts.certain_for()
@@ -374,7 +372,7 @@ impl<C: Clone> Machine<C> {
         true
     }
 
-    /// Takes the number of the server's addresses. The answer to an earlier question is as good as that to the latest.
+    /// Takes the result of [`Action::Resolve`]: the number of addresses. A late answer to an earlier look-up counts too.
     pub fn resolved(&mut self, found: Result<usize>, now: Instant) -> bool {
         match &mut self.state {
             State::Acquiring(acquire)
@@ -393,7 +391,7 @@ impl<C: Clone> Machine<C> {
         true
     }
 
-    /// Notes the connection for a [`Join`], before it can report anything.
+    /// Notes the connection for a [`Join`]. Call this before the connection can report an event, or the event is ignored.
     pub fn joins_on(&mut self, join: &Join, connection: C) {
         match &mut self.state {
             State::Acquiring(acquire) if join.attempt == self.member.attempt => {
@@ -407,7 +405,7 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    /// Notes that the removal of an orphan has ended.
+    /// Notes that another connection has finished removing the entry of a [`Notice::Orphaned`].
     pub fn removed(&mut self, attempt: AttemptId, orphan: &Orphan, now: Now) -> bool {
         self.member.removals.end(orphan);
         matches!(orphan, Orphan::Reservation(_))
@@ -431,7 +429,7 @@ impl<C: Clone> Machine<C> {
             (State::Acquiring(_), RequestEvent::Granted { id, token }) => {
                 return self.grant(id, token, now);
             }
-            // The program has not seen the grant, or has released the lock.
+            // The connection has ended before the program saw the grant, or during the release. Nobody needs the reservation.
             (State::Acquiring(_) | State::Releasing(_), RequestEvent::Away(_, entry)) => {
                 notices.push_back(Notice::Orphaned(attempt, Orphan::Reservation(entry)));
             }
@@ -453,7 +451,7 @@ impl<C: Clone> Machine<C> {
                 hold.verified = Some(sent);
                 self.outbox.notices.push_back(Notice::Verified);
             }
-            // The deadline has come during a try, which does not know why the earlier connections have ended.
+            // The deadline has passed during a try to return. Report why the hold's connection ended, which the try cannot know.
             (
                 State::Suspended(_, returning),
                 RequestEvent::Lost(Loss { reason: LossReason::Unresponsive, .. }),
@@ -485,10 +483,10 @@ impl<C: Clone> Machine<C> {
         let State::Releasing(releasing) = &mut self.state else { return false };
         match event {
             RequestEvent::Unreserved => releasing.is_confirmed = true,
-            // The end of a try to return says nothing about the reservation.
+            // A holder that was away still gets events of its last try to return. They say nothing about the reservation.
             _ if releasing.was_suspended => return false,
             RequestEvent::Departed => releasing.is_confirmed = true,
-            // The reservation proves the hold until its release.
+            // The connection has ended without confirming the release, but the reservation has kept the lock until then.
             RequestEvent::Unconfirmed(_) if self.settings.reconnects() => {
                 releasing.is_confirmed = true
             }
@@ -499,7 +497,7 @@ impl<C: Clone> Machine<C> {
     }
 
     fn step_acquire(&mut self, hold: HoldId, input: Input, now: Instant) -> Action<C> {
-        // Only this job ends its acquire with an error. So it was granted, even if the lock is released or lost by now.
+        // Only this function ends an acquire with an error. One that has ended elsewhere was granted, even if it is lost by now.
         let (true, State::Acquiring(acquire)) = (self.is_latest(Some(hold)), &mut self.state)
         else {
             return Action::End(Ok(()), None);
@@ -530,7 +528,7 @@ impl<C: Clone> Machine<C> {
             }
         }
         let Some(error) = self.loss().filter(|_| is_own).map(lost_error) else {
-            // Another thread has taken the loss, or has acquired the lock again.
+            // Another thread's release has returned the loss already, or that thread has acquired the lock again.
             let error = Error::new(Status::Lost, "the lock was lost while it was released");
             return Action::End(Err(error), None);
         };
@@ -594,7 +592,7 @@ impl<C: Clone> Machine<C> {
 /// The changes of state.
 impl<C: Clone> Machine<C> {
     fn fail(&mut self, error: Error, now: Instant) {
-        // An acquire that gives up at once has not waited.
+        // `Locked` means that the acquire gave up at once, so it does not count as a wait.
         let waited = self.acquiring().and_then(|acquire| acquire.waited(now));
         let waited = waited.filter(|_| error.status() != Status::Locked);
         self.state = State::Idle;
@@ -630,7 +628,7 @@ impl<C: Clone> Machine<C> {
     }
 
     fn renew(&mut self, at: Duration, now: Now) -> bool {
-        // The session's clock is from before its read. A hold whose deadline has passed must not come back.
+        // The session took its time before it read the reply, so check again: a hold past its deadline must not come back.
         if !self.is_overdue(now) {
             self.member.confirmed = self.member.confirmed.max(at);
             self.outbox.notices.push_back(Notice::Renewed(at));
@@ -672,7 +670,7 @@ impl<C: Clone> Machine<C> {
                     now.instant.saturating_duration_since(returning.since),
                 ));
                 self.member.id = Some(id);
-                // The try may have begun with the longer times.
+                // The try to return may have begun before the timeouts were shortened, so tell the new connection too.
                 if hold.is_shortened {
                     let (on, call) =
                         (hold.connection.clone(), Call::Shorten(self.settings.timeouts));
@@ -685,7 +683,7 @@ impl<C: Clone> Machine<C> {
         };
     }
 
-    /// Loses a hold whose connection still believes in it.
+    /// Reports a loss that the connection has not noticed yet, and tells the connection to end the hold.
     fn desert(&mut self, loss: Loss) {
         if let State::Held(hold) = &self.state {
             let desert = Action::Call(hold.connection.clone(), self.member.attempt, Call::Desert);

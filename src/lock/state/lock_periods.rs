@@ -30,7 +30,7 @@ impl<C: Clone> Machine<C> {
         self.period.as_ref()?.storage
     }
 
-    /// Until when the present hold would stay a member if it were released now.
+    /// Until when the member would stay on the lock channel for its period, if the hold were released now.
     pub fn lingers_until(&self, now: Now) -> Option<Instant> {
         let period =
             self.period.as_ref().filter(|period| period.defers_release && self.is_held())?;
@@ -38,8 +38,8 @@ impl<C: Clone> Machine<C> {
         period.ends(now).filter(|_| is_needed || self.settings.lingers)
     }
 
-    /// Ends the period of a grant whose job has not started. Without `only`, the lock has to be held or lost. If there is
-    /// one, returns the call that removes it on the hold's own connection, unless that has ended.
+    /// Ends the period of a grant whose work has not started. Without `only`, the lock has to be held or lost. Returns `None` if
+    /// there is no period to end, and else the call that removes it, if the hold still has a connection.
     pub fn give_period_back(
         &mut self,
         only: Option<HoldId>,
@@ -67,13 +67,13 @@ impl<C: Clone> Machine<C> {
         };
         let call = connection.zip(senders.last()).map(call);
         self.outbox.notices.push_back(Notice::Unused);
-        // The hold's own connection may break before it has removed the period.
+        // The hold's own connection may break before it has removed the period, so another connection removes it too.
         let orphan = |sender| Notice::Orphaned(attempt, Orphan::Period { sender, ends });
         self.outbox.notices.extend(senders.into_iter().map(orphan));
         Some(call)
     }
 
-    /// Lets holds that are over leave as soon as the server keeps their periods.
+    /// Turns `linger` off: the members of released holds leave as soon as the server has stored their periods.
     pub fn stop_lingering(&mut self, now: Instant) {
         self.settings.lingers = false;
         self.end_lingering(now);
@@ -100,13 +100,13 @@ impl<C: Clone> Machine<C> {
         }
     }
 
-    /// Sends the rest of the period for a holder that has returned. The first command may be lost with its connection, or with
-    /// its master.
+    /// Sends the rest of the period again after a return. The first command may have been lost with the old connection, or with
+    /// the old master.
     pub(super) fn send_period_again(&mut self, connection: &C, sender: HolderId, now: Now) {
         let is_faulty = self.settings.mutant == Some(Mutant::SendPeriodOnce);
         let Some(period) = self.period.as_mut().filter(|_| !is_faulty) else { return };
         let Some(left) = period.left(now) else {
-            // It is over, so nothing is missing.
+            // The period is over, so it no longer matters whether the server has stored it.
             period.storage.get_or_insert(Storage::Stored);
             return;
         };

@@ -6,15 +6,14 @@ use super::io::Now;
 use crate::protocol::HolderId;
 use crate::protocol::hold::Storage;
 
-/// The period of the latest acquire.
 pub(super) struct Period {
-    /// Its end, as an uptime.
+    /// An uptime.
     ends: Duration,
-    /// The members that have sent it: one for each connection. The server's entry names one of them.
+    /// The member ids under which the period was sent, one for each connection. The server's entry names one of them.
     pub(super) senders: Vec<HolderId>,
     /// `None` until the server has answered.
     pub(super) storage: Option<Storage>,
-    /// Whether the library keeps the membership after the release. The command does that by itself.
+    /// Whether the member stays on the lock channel after the release. Not for `portalock run`, which delays its release.
     pub(super) defers_release: bool,
 }
 
@@ -27,7 +26,6 @@ impl Period {
         self.ends.checked_sub(now.uptime).filter(|left| !left.is_zero())
     }
 
-    /// Its end. `None` if it is over.
     pub(super) fn ends(&self, now: Now) -> Option<Instant> {
         self.left(now).map(|left| now.instant + left)
     }

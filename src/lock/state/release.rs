@@ -12,31 +12,30 @@ use crate::protocol::hold::Storage;
 /// How the program ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// It does not need the result.
+    /// Never waits, and the result is not needed. The period can still be given back.
     Abandon,
-    /// Its job has run, but it cannot wait for the server.
+    /// Never waits. The program's work has run, so the period stays.
     Unconfirmed,
-    /// It waits for the server only if the lock may be lost. Without an answer, it is.
+    /// Waits for the server only if the lock may be lost. If no answer comes then, the lock counts as lost.
     Plain,
-    /// It waits until this time for the server's confirmation.
+    /// Waits until this time for the server's confirmation.
     Confirmed(Instant),
-    /// The lock object is free at once, and the lock at this time.
+    /// The lock object is free at once, but its member stays on the lock channel until this time.
     At(Instant),
 }
 
-/// A release in progress.
 pub(super) struct Releasing<C> {
     pub(super) how: Release,
     pub(super) connection: C,
     /// Whether the server has confirmed the leave.
     pub(super) is_confirmed: bool,
-    /// Whether the holder had no connection. Its return may then fail because of the release.
+    /// Whether the holder was away. The release can make its try to return fail, which must not count as a loss.
     pub(super) was_suspended: bool,
-    /// The return of such a holder, until the release is sent.
+    /// The return that was under way. It is given up once the release is sent.
     returning: Option<Box<Return<C>>>,
-    /// Until when it waits for the confirmation.
+    /// Until when to wait for the server's confirmation. `None` until the release is sent.
     until: Option<Instant>,
-    /// Whether the connection has outlived the hold.
+    /// Whether the connection still works, and so can go back to the pool.
     is_spare: bool,
 }
 
@@ -46,7 +45,7 @@ pub(super) struct LateLeave<C> {
     pub(super) attempt: AttemptId,
     pub(super) at: Instant,
     pub(super) reason: Stay,
-    /// The program may be at work until then, even if its period ends early.
+    /// The member stays at least until then, even if its period ends early, because the program may still be at work.
     pub(super) grace_ends: Option<Instant>,
 }
 
@@ -61,14 +60,14 @@ impl<C> LateLeave<C> {
 pub(super) enum Stay {
     /// The program may still be at work.
     Grace,
-    /// As far as it knows, only the membership keeps its period.
+    /// The server has not confirmed that it stores the period, so only the membership keeps others out.
     ForPeriod,
-    /// The server keeps its period too. It only keeps clients out that do not know periods.
+    /// The server stores the period. The membership is only needed against clients that do not know periods.
     Lingering,
 }
 
 impl Stay {
-    /// The reason of a hold whose period has this answer.
+    /// Why a member stays during a period, given the server's answer to storing it.
     pub(super) fn in_period(storage: Option<Storage>) -> Self {
         if storage == Some(Storage::Stored) { Self::Lingering } else { Self::ForPeriod }
     }
@@ -110,9 +109,9 @@ impl<C: Clone> Releasing<C> {
             self.is_spare = matches!(stopped, Stopped::Held | Stopped::Unproven);
             self.until = Some(match (self.how, stopped) {
                 (Release::Confirmed(until), Stopped::Unproven) => until,
-                // Another connection removes the reservation.
+                // The connection has ended, but another one removes the reservation, and that confirms the release.
                 (Release::Confirmed(until), Stopped::Ended) if settings.reconnects() => until,
-                // A pause that the hold would survive must not turn its release into a loss.
+                // Wait for the whole session timeout: a delay that the hold would survive must not make its release a loss.
                 (Release::Plain, Stopped::Unproven) => {
                     now + settings.answer_limit().max(settings.timeouts.certain_for())
                 }
@@ -131,7 +130,7 @@ impl<C: Clone> Releasing<C> {
                 Status::Timeout,
                 "the server has not confirmed the release in time",
             ))),
-            // This process may have been suspended, with the answer unread.
+            // Read once more before giving up: this process may have been suspended, with the answer unread.
             _ => call(Call::CatchUp),
         }
     }
@@ -139,7 +138,7 @@ impl<C: Clone> Releasing<C> {
     fn ask(&self, settings: &Settings) -> Ask {
         match self.how {
             Release::Abandon | Release::Unconfirmed | Release::At(_) => Ask::Never,
-            // A reservation is certain until the deadline.
+            // With a reservation the hold is certain until its deadline, so there is no need to ask the server.
             Release::Plain if settings.reconnects() => Ask::After(Duration::MAX),
             Release::Plain => Ask::After(settings.doubtless_age()),
             Release::Confirmed(_) => Ask::Always,

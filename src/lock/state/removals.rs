@@ -2,15 +2,14 @@
 
 use crate::connection::session::{AttemptId, Orphan, RequestEvent};
 
-/// The removals that are under way.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Removals {
     /// The latest attempt that removes its reservation on its own connection.
     own: Option<AttemptId>,
-    /// How many orphans of each kind it has handed to another connection.
+    /// How many reservations and periods other connections still have to remove.
     reservations: u32,
     periods: u32,
-    /// Whether such a reservation was there at any time of the latest attempt.
+    /// Whether an old reservation awaited removal during the latest attempt, and so may have been what refused it.
     pub(super) may_have_blocked: bool,
 }
 

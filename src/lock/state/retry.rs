@@ -12,15 +12,16 @@ use crate::protocol::hold::ASK_IN_PAUSE;
 /// The first and the longest pause between two attempts. The pause doubles each time.
 const BACKOFF: Backoff = Backoff::from_millis(10, 250);
 
-/// How much later than the server has said an acquire comes back. Their clocks do not run at the same speed.
+/// How long after the announced end of a pause an acquire tries again. The server's clock may run slower than ours.
 const DEFER_SLACK: Duration = Duration::from_millis(100);
 
-/// How many pauses a single attempt waits out. A rolling update of three servers can change the master three times.
+/// How many pauses of new masters a single attempt waits out. A rolling update of three servers can cause three.
 pub(crate) const MOST_PAUSES: u8 = 3;
 
-/// The holder in a message, if it may be the very thread that waits.
+/// How a message names the holder if that is in this process, and so may be the very thread that waits.
 pub(crate) const THIS_PROCESS: &str = "this process";
-/// The library does not know which thread holds a lock. A binding that knows finds this clause by its last four words.
+/// The library does not know which thread holds a lock. A binding that does know replaces this hint, found by its last four
+/// words.
 const MAY_BE_NESTED: &str = "; that may be the caller itself, and locks are not reentrant";
 
 /// The retries of one acquire.
@@ -32,9 +33,9 @@ pub(super) struct RetryPolicy {
     deadline: Option<Instant>,
     /// Extends the deadline for the first attempt.
     first: Option<First>,
-    /// The end of the pause of a new master that it waits for, although it does not wait for members.
+    /// The end of a new master's pause. Even an acquire that does not wait for members waits for that.
     pause_ends: Option<Instant>,
-    /// How many pauses have given a single attempt its time again, and when it got that time last.
+    /// How many pauses have restarted the time limit of a single attempt, and from when that limit counts now.
     pauses: u8,
     timed_from: Instant,
     /// When the current attempt began.
@@ -49,14 +50,14 @@ pub(super) struct RetryPolicy {
 struct First {
     /// How long the server may take for each step.
     step: Duration,
-    /// When the server took the last step.
+    /// When the time for the first attempt ends, even if the server still shows progress.
     stepped: Instant,
     /// When the time ends, even if the server shows progress.
     end: Instant,
 }
 
 impl First {
-    /// When this number of steps has to be done.
+    /// By when the server has to have taken `steps` more steps.
     fn limit(self, steps: u32) -> Instant {
         self.end.min(self.stepped + self.step * steps)
     }
@@ -114,23 +115,20 @@ impl RetryPolicy {
         self.non_blocking
     }
 
-    /// Whether more than half of the acquire's time is left after `at`.
+    /// Whether the acquire can afford to back off until `at`: it waits for members, and would keep over half of its time.
     pub fn outlasts(&self, at: Instant) -> bool {
         let enough = |deadline: Instant| deadline.saturating_duration_since(at) > at - self.started;
         !self.non_blocking && at > self.started && self.deadline.is_none_or(enough)
     }
 
-    /// The time since the acquire began.
     pub fn elapsed(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.started)
     }
 
-    /// The time since the current attempt began.
     pub fn attempt_elapsed(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.begun)
     }
 
-    /// The deadline of the acquire. `None` without a timeout.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
@@ -155,12 +153,12 @@ impl RetryPolicy {
         self.first.iter_mut().for_each(|first| first.stepped = first.stepped.max(at));
     }
 
-    /// When the acquire has to check its deadline next.
+    /// When the acquire has to wake up next, to check whether its time is up.
     pub fn next_look(&self, now: Instant) -> Option<Instant> {
         self.deadline.filter(|deadline| now < *deadline).or(self.limit())
     }
 
-    /// `at`, or the deadline of an attempt that has these steps to take unseen, whichever is earlier.
+    /// `at`, or the time limit if that is earlier. A first attempt gets time for `steps` steps that report no progress.
     pub fn bounded(&self, steps: u32, at: Instant) -> Instant {
         self.limit_of(steps).map_or(at, |limit| limit.min(at))
     }
@@ -171,7 +169,6 @@ impl RetryPolicy {
         limit.is_some_and(|limit| now >= limit)
     }
 
-    /// Begins an attempt.
     pub fn begin(&mut self, now: Instant) {
         self.begun = now;
         self.stepped(now);
@@ -191,7 +188,7 @@ impl RetryPolicy {
         if silent && brief && over {
             return Next::End(self.before.take().unwrap_or(error));
         }
-        // The next failover can disturb a single attempt that waits for the end of a pause.
+        // A single attempt that has met a pause tries again, because a further failover may have caused this error.
         let is_last = self.once && !at_once && self.pauses == 0;
         if over || !is_passing(error.status()) || is_last {
             return Next::End(error);
@@ -210,8 +207,8 @@ impl RetryPolicy {
         Next::Retry(until)
     }
 
-    /// Lets an acquire that does not wait for other members wait until the server makes reservations. Nobody may hold
-    /// the lock, so its job must not be skipped. A single attempt gets its time again after each of [`MOST_PAUSES`].
+    /// Makes an acquire that does not wait for members wait for the end of a new master's pause. The lock may be free, so giving
+    /// up would skip the program's work. A single attempt gets its time again after each pause, up to [`MOST_PAUSES`] times.
     pub fn defer(&mut self, error: &Error, until: Instant, now: Instant) -> Option<Next> {
         if !self.non_blocking {
             return None;
@@ -227,12 +224,12 @@ impl RetryPolicy {
         Some(self.postpone(error.clone(), (until + DEFER_SLACK).min(now + ASK_IN_PAUSE)))
     }
 
-    /// Notes that the lock is held, whatever becomes of the pause.
+    /// Stops waiting for the pause, because another holder has returned and keeps the lock anyway.
     pub fn forget_pause(&mut self) {
         self.pause_ends = None;
     }
 
-    /// The end of the pause that it has been deferred to, unless that is over.
+    /// The end of the pause that the acquire waits for. `None` if that is over.
     pub fn pause_ends(&self, now: Instant) -> Option<Instant> {
         self.pause_ends.filter(|end| now < *end)
     }
@@ -283,7 +280,7 @@ impl RetryPolicy {
     }
 }
 
-/// Whether a retry can succeed.
+/// Whether an error with this status may be temporary, so that a retry can succeed.
 pub fn is_passing(status: Status) -> bool {
     use Status::*;
     matches!(status, Refused | Unreachable | Unresponsive | Server | Disconnected | TooManyFiles)

@@ -9,14 +9,14 @@ use crate::base::loss::Loss;
 use crate::connection::session::AttemptId;
 use crate::protocol::Entry;
 
-/// The time between two tries. The first one begins at once.
+/// The time between two tries to return. The first try begins at once.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Which part of the time until the deadline one step of connecting may take. The system repeats a lost first packet only
-/// after a second.
+/// A step of connecting may take the time until the deadline divided by this. The rest is for new tries, since the system repeats
+/// a lost first packet only after a second.
 const CONNECT_PART: u32 = 3;
 
-/// The way back of a suspended holder.
+/// The state of a holder that is away and tries to return.
 pub(super) struct Return<C> {
     pub(super) entry: Entry,
     pub(super) since: Instant,
@@ -32,7 +32,7 @@ pub(super) struct Return<C> {
 pub(super) enum Stage {
     /// The next try begins at this time.
     BackingOff(Instant),
-    /// It has doubted what the client knows, and asks for the addresses next.
+    /// The router has been told that the master may have changed. The next step asks it for the addresses.
     Doubting,
     Resolving,
     Resolved,
@@ -45,7 +45,7 @@ impl<C: Clone> Return<C> {
         Self { entry, since: now, stage, connection: None, cause, failure: None }
     }
 
-    /// The next action, with this time `left` until the deadline. `join` makes the one that joins within a time.
+    /// The next action. `left` is the time until the deadline. `join` builds the action that connects within a given time.
     pub(super) fn step(
         &mut self,
         left: Duration,
@@ -67,7 +67,6 @@ impl<C: Clone> Return<C> {
         action
     }
 
-    /// Notes that the latest try has failed.
     pub(super) fn fail(&mut self, why: String, now: Instant) {
         (self.failure, self.stage) = (Some(why), Stage::BackingOff(now + PAUSE));
     }
@@ -86,12 +85,12 @@ impl<C: Clone> Return<C> {
     }
 }
 
-/// Ends a try that is not wanted any more.
+/// The actions that end a try to return that is no longer wanted, and close its connection.
 pub(super) fn desert<C: Clone>(connection: C, attempt: AttemptId) -> [Action<C>; 2] {
     [Action::Call(connection.clone(), attempt, Call::Desert), Action::Discard(connection)]
 }
 
-/// The loss of a hold with a reservation at its deadline.
+/// The loss of a holder that has not returned by its deadline. `failure` says why its latest try has failed.
 pub(super) fn late_loss(Loss { reason, message }: &Loss, failure: Option<&str>) -> Loss {
     let failure = failure.map(|why| format!(": {why}")).unwrap_or_default();
     let message =

@@ -1,4 +1,4 @@
-//! The numbers by which a lock object works.
+//! The names, timeouts and options of a lock object.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use crate::base::options::LockOptions;
 use crate::connection::session::Usage;
 use crate::protocol::{HoldTimeouts, Mutant, Names, Timing, Tokens};
 
-/// The time between two counts of the first waiter.
+/// How often the first waiter counts the members, to notice a holder that has gone without a message.
 const COUNT_EVERY: Duration = Duration::from_millis(22);
 /// How long a contender waits for answers to its first ping before it asks again.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// How many waiters stay on the lock channel. A called waiter needs three round trips to join and to ping, and a
 /// hand-over takes one.
 const CHANNEL_WAITERS: u32 = 3;
-/// Into how many steps the unavailable timeout is divided. A step should be at least one round trip.
+/// The server gets the unavailable timeout divided by this for each step of a first attempt. That should cover a round trip.
 const STEPS: u32 = 4;
 /// The least time for an answer. A lost packet, which TCP sends again, must not look like a lost lock.
 const LEAST_ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -23,9 +23,9 @@ const LEAST_ANSWER_LIMIT: Duration = Duration::from_secs(1);
 pub struct Settings {
     /// The lock's channels and keys.
     pub names: Arc<Names>,
-    /// The times by which it is held.
+    /// The timeouts of a hold.
     pub timeouts: HoldTimeouts,
-    /// The times of its contenders.
+    /// The intervals and limits of the lock's contenders.
     pub timing: Timing,
     /// How long the server has for each step of a first attempt, even if the time of the acquire is up.
     pub step: Duration,
@@ -33,20 +33,20 @@ pub struct Settings {
     pub steps_to_resolve: u32,
     /// How often an acquire tries again at once when a cluster redirects it.
     pub hops: u8,
-    /// Whether the URL could have the parameter `fixed_server`, and has not.
+    /// Whether the URL names a single server without `fixed_server`. Messages about a pause then suggest that parameter.
     pub may_be_fixed: bool,
-    /// A known fault, for the simulator.
+    /// A deliberate bug, which the simulator has to catch.
     pub mutant: Option<Mutant>,
     pub(super) connect_timeout: Duration,
     pub(super) hold_at_least: Duration,
     pub(super) hold_at_most: Duration,
-    /// Whether an acquire needs the server's word that no period runs.
+    /// Whether a grant has to wait until the server has confirmed that no period is running.
     pub(super) has_periods: bool,
     /// Whether a released hold stays a member until the end of a period that the server keeps.
     pub(super) lingers: bool,
-    /// Whether it is the gate of a semaphore, whose recipe acts on a scan.
+    /// Whether the lock is a semaphore's gate. Its recipe is then woken by a reap scan, to check the slots meanwhile.
     pub(super) is_gate: bool,
-    /// Whether it is a part of a semaphore, which puts its own name into messages.
+    /// Whether the lock is a part of a semaphore. Errors then omit the lock's name, and the semaphore adds its own.
     pub(super) is_of_semaphore: bool,
     pub(super) tokens: Option<Tokens>,
     pub(super) usage: Usage,
@@ -87,7 +87,8 @@ impl Settings {
         }
     }
 
-    /// What the ids of its members announce. A waiter at the gate of a semaphore may be the next holder of a permit.
+    /// What member ids announce. A semaphore's gate has no reservation, but announces its slots' kind: its waiters hold those
+    /// next.
     pub(super) fn announced(&self) -> (HoldTimeouts, Usage) {
         (self.timeouts, if self.names.size().is_some() { Usage::Reserving } else { self.usage })
     }
@@ -101,8 +102,8 @@ impl Settings {
         self.timing.unavailable.max(LEAST_ANSWER_LIMIT)
     }
 
-    /// How old the confirmed time can be while the lock is certainly held. Even waiters that do not read announcements
-    /// end a connection only after twice this time of silence.
+    /// For how long after the server's latest confirmation the lock is certainly held. Even waiters that ignore the announced
+    /// session timeout reap a member only after twice this time of silence.
     pub(crate) fn doubtless_age(&self) -> Duration {
         self.timing.unavailable.min(self.timeouts.certain_for()) / 2
     }

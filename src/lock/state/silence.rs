@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// After this time the user hears of a silence, although the waiter may still end it. That takes up to 21 s with the defaults.
+/// After this time the user is told of silent members, even if a reap may still succeed. By default that takes up to 21 s.
 const LONG: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Silence {
-    /// Whether an answer was ever late.
+    /// Whether a member has ever failed to answer in time.
     was_late: bool,
     /// Since when the waiter searches for silent members.
     pub(super) since: Option<Instant>,
-    /// The command against them that the server refuses, with its error.
+    /// A command for reaping that the server has refused, with the server's error.
     hindrance: Option<Arc<str>>,
 }
 
@@ -33,12 +33,12 @@ impl Silence {
         self.since.is_some_and(|since| now.saturating_duration_since(since) >= span)
     }
 
-    /// Whether an acquire that goes on has to report it.
+    /// Whether the silence has lasted so long that the user has to be told while the acquire still waits.
     pub(super) fn is_lasting(&self, unavailable: Duration, now: Instant) -> bool {
         self.has_lasted(if self.hindrance.is_some() { unavailable / 2 } else { LONG }, now)
     }
 
-    /// Whether it is the reason why an acquire gives up. One that `knows_place` has had all answers, so a late one is no reason.
+    /// Whether silent members are why an acquire gives up. If it `knows_place`, all members have answered, even the late ones.
     pub(super) fn is_to_blame(
         &self,
         knows_place: bool,
