@@ -16,28 +16,27 @@ use crate::protocol::{Entry, Names};
 use crate::redis::transport::Address;
 use crate::runtime::{KeepAlive, Task, Waker};
 
-/// How long the calling thread serves its own connection, if the keep-alive thread takes over after that.
+/// How long `begin_acquire` serves the connection on the calling thread, before the keep-alive thread takes over.
 const DRIVE: Duration = Duration::from_millis(3);
-/// How long a waiting thread polls for the reply to its join before it sets up a waker. A limit below the tick of the
-/// system would set a hardware timer for each join.
+/// How long a waiting thread polls for the reply to its join before it sets up a waker. A time shorter than the kernel's timer
+/// tick would make each join set a hardware timer.
 const JOIN_WAIT: Duration = Duration::from_millis(12);
 /// The time before its deadline in which an acquire makes its last attempts.
 const LAST_TRIES: Duration = Duration::from_millis(500);
 
-/// How long the thread that drives a job can stay.
+/// How long the thread that drives a job may block.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// It never waits.
+    /// Never.
     Polling,
-    /// It waits only for a quick first answer.
+    /// Only for a quick first answer of the server.
     Brief,
-    /// It waits for the end.
+    /// Until the job ends.
     Waiting,
 }
 
-/// The result of driving a job.
 pub(super) enum Progress {
-    /// The job goes on when the state of the lock changes, or at this time.
+    /// The job has to be driven again when the state of the lock changes, or at this time.
     Pending(Option<Instant>),
     Ended(Result<()>),
 }
@@ -67,7 +66,7 @@ pub(super) fn drive(core: &LockCore, job: Job, caller: Caller) -> Progress {
     }
 }
 
-/// Drives a job to its end.
+/// Drives a job on this thread, and blocks until it ends.
 pub(super) fn finish(core: &LockCore, job: Job) -> Result<()> {
     loop {
         if let Progress::Ended(outcome) = drive(core, job, Caller::Waiting) {
@@ -111,7 +110,8 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
     match call {
         Call::Progress => return Input::Progressed(connection.progressed_at(names, attempt)),
         Call::Stop(stop) => {
-            // The connection may end together with the attempt. After that it cannot describe the problem.
+            // Get the error first. Stopping the attempt may end the connection, which then no longer knows what it was waiting
+            // for.
             let silence = connection.no_answer();
             let stopped = connection.stop(names, attempt, stop);
             let holder = describe_holder(names.channel(), connection.address());
@@ -149,14 +149,15 @@ fn remedy(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Remedy> {
         .map(Remedy::NewCredentials)
 }
 
-/// Whether the client knows all that a join needs, beside an address.
+/// Whether a join may skip asking the router. With `reconnect`, the client first has to know how long a failover takes, and that
+/// the sentinels vouch for the master.
 fn is_prepared(core: &LockCore) -> bool {
     !core.handle.options.reconnect || core.pool.target().knows_overlap()
 }
 
 fn resolve(core: &LockCore) {
     let target = core.pool.target();
-    // Near a limit of threads, those of the router must not take the place of the one that every lock needs.
+    // Start the keep-alive thread before the router starts its threads. Near a limit on threads, they could take the last one.
     if !target.is_direct()
         && let Err(error) = KeepAlive::get()
     {
@@ -179,7 +180,7 @@ fn resolved(core: &LockCore, found: Result<Vec<Address>>) {
 fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     let Some(own) = core.own.upgrade() else { return Input::NoConnection };
     let (pool, membership) = (&core.pool, |connection: &_| membership(&own, plan, connection));
-    // A holder never returns on an open connection: what has ended the old one may have ended them, too.
+    // A holder always returns on a new connection: whatever has ended its old one may have broken the open ones too.
     let may_reuse =
         plan.kind.1 != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
     if may_reuse && let Some(reader) = pool.join_open(core.names.slot(), plan.kind, membership) {
@@ -202,8 +203,8 @@ fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     }
 }
 
-/// Whether another join follows if this one fails. If not, it has to ask the server itself, so that no acquire ends with the
-/// failure of another.
+/// Whether the acquire will make another attempt if this join fails. If so, the pool may refuse to connect to an address at which
+/// others keep failing. A last attempt always connects, so that no acquire ends with the error of another.
 fn tries_again(core: &LockCore, plan: &Join) -> bool {
     plan.deadline.is_none_or(|deadline| {
         Instant::now() + LAST_TRIES < deadline && core.inner().machine.is_stalled()
@@ -229,7 +230,7 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
     })
 }
 
-/// Serves the connection on which a membership joins, for as long as the caller can stay.
+/// Reads and writes the connection of a join on the calling thread, for as long as `caller` may block.
 fn serve(core: &LockCore, plan: &Join, reader: Reader, caller: Caller) {
     let Reader::Caller(connection) = reader else { return };
     if plan.kind.1 == Usage::Returning {
@@ -278,21 +279,21 @@ impl Watcher for Waker {
 impl LockCore {
     /// Whether the keep-alive thread might have to wait for a suspended caller.
     pub(super) fn is_blocked(&self) -> bool {
-        // The kind comes from the options, because a suspended caller may own the mutex of the machine too.
+        // Use the options, not the machine's settings: the suspended caller may have locked the machine's mutex too.
         let usage = if self.handle.options.reconnect { Usage::Reserving } else { Usage::Plain };
         let kind = Some((self.handle.options.timeouts(), usage));
         self.pool.is_blocked(kind) || self.connection().is_some_and(|own| own.is_blocked())
     }
 }
 
-/// The keep-alive thread drives the started acquire and the upkeep.
+/// The keep-alive thread drives `Job::Upkeep`, and an acquire that no thread of the program waits for.
 impl Task for LockCore {
     fn poll(&self) {
         if self.is_blocked() {
             return self.alarm.put_off();
         }
         let mut started = lock(&self.started);
-        // Unset first: every later change sets the timer again.
+        // Clear the timer before driving the jobs. Clearing it afterwards would drop the wake-up of a change in between.
         self.alarm.set(None);
         if let Progress::Pending(until) = drive(self, Job::Upkeep, Caller::Polling) {
             self.alarm.by(until);

@@ -1,4 +1,4 @@
-//! A timer of the keep-alive thread that any thread can bring forward, also after its end.
+//! A timer of the keep-alive thread that any thread can set. Setting it does nothing while it is not started.
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -13,7 +13,7 @@ use crate::runtime::{KeepAlive, Task, Timer};
 pub(super) struct Alarm(Mutex<Option<Timer>>);
 
 impl Alarm {
-    /// Does nothing if it runs already.
+    /// Registers the task with the keep-alive thread, unless the alarm is started already.
     pub(super) fn start(&self, task: Arc<dyn Task>) -> Result<()> {
         if lock(&self.0).is_some() {
             return Ok(());
@@ -25,7 +25,7 @@ impl Alarm {
         Ok(())
     }
 
-    /// Lets the timer fire by this time.
+    /// Makes the timer fire at this time at the latest. `None` changes nothing.
     pub(super) fn by(&self, time: Option<Instant>) {
         lock(&self.0).iter_mut().for_each(|timer| timer.bring_forward(time));
     }
@@ -35,7 +35,8 @@ impl Alarm {
         lock(&self.0).iter_mut().for_each(|timer| timer.set(time));
     }
 
-    /// Tries again later, because the task would have to wait for a suspended caller.
+    /// Polls the task again a little later. For a task that would otherwise block on a mutex of a suspended thread of the
+    /// program.
     pub(super) fn put_off(&self) {
         self.set(Some(Instant::now() + SUSPENDED_AFTER));
     }

@@ -11,8 +11,8 @@ use crate::base::options::Wait;
 use crate::lock::state::{HoldId, cancelled_error};
 use crate::protocol::Mode;
 
-/// Starts an acquire, and returns the future of its end. Dropping the future ends it at once, but does not release a
-/// grant.
+/// Starts an acquire, and returns a future for its result. Dropping the future cancels the acquire at once, but does not release
+/// a lock that was granted already.
 pub(crate) fn start_async(
     core: Arc<dyn Lockable>,
     mode: Mode,
@@ -43,7 +43,7 @@ enum State {
     Ended(Result<()>),
 }
 
-/// Passes the result to the future. Only the first one counts.
+/// Passes the result of the acquire to the future. Later results are ignored.
 struct Sender(Arc<Mutex<State>>);
 
 impl Sender {
@@ -58,7 +58,7 @@ impl Sender {
 }
 
 impl Drop for Sender {
-    /// A lock that is closed drops its callbacks without a call.
+    /// A lock that is closed drops its callbacks without calling them. The future would then wait forever.
     fn drop(&mut self) {
         self.send(Err(cancelled_error()));
     }

@@ -1,7 +1,7 @@
 //! Callbacks that can be removed safely: they are never called after that.
 //!
-//! Dropping a callback runs code of the application, too. So the keep-alive thread keeps no reference to one that it
-//! has fired, and a closed lock keeps none: that thread may be the last owner of the lock.
+//! Dropping a callback also runs code of the program, which must not happen on the keep-alive thread. So that thread keeps no
+//! reference to a callback that it has fired. A closed lock keeps none either, because that thread may be the one that drops it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
@@ -33,7 +33,7 @@ impl<A> Callback<A> {
         self.retired.store(true, Ordering::Release);
     }
 
-    /// Calls it, unless it is retired.
+    /// Calls the function, unless the callback is retired.
     pub(crate) fn run(&self, argument: &A) {
         let mut call = lock(&self.call);
         if !self.retired.load(Ordering::Acquire) {
@@ -42,7 +42,7 @@ impl<A> Callback<A> {
     }
 }
 
-/// The callbacks of one kind.
+/// A lock object's callbacks for one kind of news: losses, or results of acquires.
 pub(crate) struct CallbackSlot<A> {
     current: Mutex<Vec<Arc<Callback<A>>>>,
 }
@@ -54,8 +54,8 @@ impl<A> Default for CallbackSlot<A> {
 }
 
 impl<A: Send + 'static> CallbackSlot<A> {
-    /// Replaces the callback. The old one is never called after this function returns. Only if a callback itself calls
-    /// this function, the old one can still be running.
+    /// Replaces the callback, and waits until the old one has returned. It is never called again. If a callback itself calls this
+    /// function, the old one can still be running afterwards.
     pub(crate) fn set(&self, call: Option<Call<A>>) {
         self.replace(call.map(Callback::new).into_iter().collect()).wait();
     }
@@ -71,14 +71,13 @@ impl<A: Send + 'static> CallbackSlot<A> {
         Retired(old)
     }
 
-    /// Adds a callback for one call.
+    /// Adds a callback for the result of one acquire. The caller runs it, and then removes it.
     pub(crate) fn add(&self, call: Call<A>) -> Arc<Callback<A>> {
         let new = Callback::new(call);
         lock(&self.current).push(new.clone());
         new
     }
 
-    /// Removes an added callback.
     pub(crate) fn remove(&self, callback: &Arc<Callback<A>>) {
         lock(&self.current).retain(|other| !Arc::ptr_eq(other, callback));
     }
@@ -103,7 +102,8 @@ impl<A: Send + 'static> CallbackSlot<A> {
 pub(crate) struct Retired<A>(Vec<Arc<Callback<A>>>);
 
 impl<A> Retired<A> {
-    /// Waits until none of them is running, unless that callback is the caller or waits for it.
+    /// Waits until none of the callbacks is running. Does not wait where that would deadlock: inside the callback, or on a thread
+    /// that the callback waits for.
     pub(crate) fn wait(self) {
         for callback in self.0 {
             let is_running = matches!(callback.call.try_lock(), Err(TryLockError::WouldBlock));

@@ -9,10 +9,10 @@ use crate::connection::session::AttemptId;
 use crate::lock::state::{Machine, not_held_error};
 use crate::runtime::uptime;
 
-/// A check of a hold that is on its way.
+/// A question to the server whether a hold still exists, until it is answered.
 pub(super) struct Check {
     attempt: AttemptId,
-    /// When the server was asked. `None` if there was no need.
+    /// When the server was asked. `None` if the hold was certain without asking.
     asked: Option<Instant>,
     until: Instant,
 }
@@ -41,11 +41,11 @@ impl LockCore {
         })
     }
 
-    /// Waits for the answer to a check, if the caller can.
+    /// Returns the result of a check. Only `Caller::Waiting` blocks until the answer has come.
     pub(super) fn finish_check(&self, check: &Check, caller: Caller) -> Progress {
         let mut inner = self.inner();
         loop {
-            // The keep-alive thread may be late.
+            // Apply `hold_at_most` here too. If the keep-alive thread is late, the check would confirm a hold that has expired.
             if inner.machine.has_reached_limit(now()) {
                 self.change(&mut inner, Machine::expire);
             }

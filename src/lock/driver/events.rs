@@ -56,7 +56,7 @@ pub enum EventKind {
     /// A verification that the C interface has started for this hold has ended.
     #[doc(hidden)]
     Verified(u64, Result<()>),
-    /// The same for a release.
+    /// A release that the C interface has started for this hold has ended.
     #[doc(hidden)]
     Released(u64, Result<()>),
 }
@@ -75,13 +75,13 @@ impl EventQueue {
         Ok(self.0.get_or_init(|| Box::new(new)))
     }
 
-    /// The queue, if it exists.
+    /// The queue, if the program has asked for it.
     pub(crate) fn get(&self) -> Option<&Events> {
         self.0.get()
     }
 }
 
-/// A bounded queue. Its descriptor can be read while the queue has events.
+/// A bounded queue of events, with a pipe that is readable while the queue is not empty.
 #[derive(Debug)]
 pub(crate) struct Events {
     queue: Mutex<Queue>,
@@ -129,7 +129,7 @@ impl Queue {
     }
 }
 
-/// What an event is about. Tags do not tell locks apart, because the application chooses them.
+/// The kind of an event, and its lock. The lock's tag would not do here, because the program may give several locks the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Result(LockAddress),
@@ -154,7 +154,8 @@ impl Topic {
     }
 }
 
-/// The latest event of each topic, in order, without notices. So the number of locks bounds its size.
+/// The events that did not fit into the queue, in order. Only the latest of each topic is kept, and notices are only counted, so
+/// the number of locks bounds the size.
 #[derive(Debug, Default)]
 struct Backlog {
     by_position: BTreeMap<u64, (Topic, Event)>,
@@ -199,7 +200,7 @@ impl Backlog {
     }
 }
 
-/// Identifies a lock that is not closed: the address of its field that says so.
+/// Identifies a lock object by the address of its `closed` flag. Closing removes its events, before the address can be reused.
 type LockAddress = usize;
 
 impl Events {
@@ -270,8 +271,8 @@ impl Events {
         self.raise();
     }
 
-    // Both functions ignore errors: the pipe has room for the few bytes that can be in it, and a read finds a byte or
-    // nothing.
+    // `raise` makes the pipe readable, and `lower_if` empties it. Both can ignore errors: the pipe never has more than a few
+    // bytes, and a read finds a byte or nothing.
     fn raise(&self) {
         let _ = (&self.writer).write(&[1]);
     }

@@ -21,26 +21,27 @@ use crate::connection::Pool;
 use crate::lock::state::{HoldId, closed_error, lost_error, not_held_error};
 use crate::runtime::dispatch;
 
-/// A program need not release a lost hold, so their list has a limit.
+/// How many lost holds a lock object remembers. A program need not release a lost hold, so the list would otherwise grow forever.
 const MAX_LOST_HOLDS: usize = 64;
 
 static NEXT_HOLD: AtomicU64 = AtomicU64::new(1);
 
-/// The program's side of a lock object. Its owner begins, reports and closes under the mutex of its state. So the program
-/// learns of each grant before its loss, and no acquire crosses the close.
+/// The program's side of a lock object. The lock or composite calls `begin`, `acquired`, `lose` and `begin_close` under the mutex
+/// of its state. So the program learns of each grant before its loss, and no acquire begins after the close.
 pub(crate) struct Handle {
     /// Without the prefix of the client.
     pub(crate) name: Box<str>,
     pub(crate) options: LockOptions,
     pub(crate) generation: Generation,
     pub(crate) events: Arc<EventQueue>,
-    /// A part has that of its composite.
+    /// The parts of a composite share the composite's tally.
     pub(crate) tally: Arc<Tally>,
     /// The composite, if this is one of its parts.
     whole: Option<Arc<Handle>>,
     tag: AtomicUsize,
     closed: AtomicBool,
-    /// Whether the present acquire, or else the next, is a campaign after a lost term.
+    /// Whether the present acquire, or else the next, follows a leader's loss. If its login is refused, it waits for new
+    /// credentials.
     follows_term: AtomicBool,
     latest_hold: AtomicU64,
     pub(crate) on_wait: OnceBox<fn(WaitReason<'_>)>,
@@ -51,11 +52,13 @@ pub(crate) struct Handle {
 
 #[derive(Default)]
 struct Reports {
-    /// Where the result of the present acquire goes, unless its thread drives it.
+    /// Where the result of the present acquire goes. `None` if the calling thread drives the acquire, and so gets the result
+    /// itself.
     outlet: Option<Outlet>,
-    /// The latest holds that were lost, until each is released by its number.
+    /// The losses of recent holds. A release that names the hold removes its entry.
     lost_holds: BTreeMap<HoldId, Loss>,
-    /// The kinds of problems that parts have reported in the present acquire. Each part that waits meets them.
+    /// The errors that parts have reported during the present acquire. Every waiting part meets them, but the program is told
+    /// once.
     troubles: Vec<Status>,
 }
 
@@ -101,7 +104,7 @@ impl Handle {
         }
     }
 
-    /// The handle of one of its parts.
+    /// Makes the handle for a part of this composite.
     pub(super) fn part(self: &Arc<Self>, name: &str, options: LockOptions) -> Self {
         let part = Self::with_tally(
             name,
@@ -117,7 +120,7 @@ impl Handle {
         self.whole.is_some()
     }
 
-    /// Counts what the program sees. That is nothing of a part.
+    /// Updates the statistics, unless this is a part. Otherwise one acquire of a composite would count once for each part.
     pub(super) fn count(&self, count: impl FnOnce(&Tally)) {
         if self.whole.is_none() {
             count(&self.tally);
@@ -138,11 +141,13 @@ impl Handle {
 
     pub(crate) fn on_lost(&self, callback: Option<LostCallback>) {
         self.on_lost.set(callback);
-        // Otherwise the last owner of a closed lock would drop it, and that can be the keep-alive thread.
+        // A closed lock must keep no callback. Dropping one runs code of the program, and the keep-alive thread may drop the
+        // lock.
         if self.is_closed() {
             self.on_lost.set(None);
         } else if self.latest_hold() != HoldId(0) {
-            // The lock may be held already. Before its first acquire, a program may count on having no other thread.
+            // The lock may be held already, so start the callback thread now. Before the first acquire that is avoided, because a
+            // program may rely on having no other thread yet.
             self.on_lost.prepare();
         }
     }
@@ -155,7 +160,7 @@ impl Handle {
         HoldId(self.latest_hold.load(Ordering::Acquire))
     }
 
-    /// Numbers an acquire, which `begin` begins with its timeout. Fails if the lock object is closed.
+    /// Gives a new acquire its number, and calls `begin` with that and the timeout. Fails if the lock object is closed.
     pub(super) fn begin(
         &self,
         wait: Wait,
@@ -171,7 +176,7 @@ impl Handle {
         Ok(hold)
     }
 
-    /// Lets this callback get the result of the present acquire, or without one the event queue.
+    /// Sends the result of the present acquire to this callback, or to the event queue if there is none.
     pub(super) fn report_to(&self, done: Option<AcquiredCallback>) {
         let done = done.map(|call| self.on_acquired.add(call));
         if let Some(done) = done.as_ref().filter(|_| self.is_closed()) {
@@ -180,7 +185,7 @@ impl Handle {
         lock(&self.reports).outlet = Some(done.map_or(Outlet::Queue, Outlet::Callback));
     }
 
-    /// Lets a thread get the result of the present acquire.
+    /// Sends the result of the present acquire to a thread that waits for it.
     pub(super) fn report_to_thread(&self, sender: Sender<Result<()>>) {
         lock(&self.reports).outlet = Some(Outlet::Thread(sender));
     }
@@ -220,7 +225,8 @@ impl Handle {
         self.on_lost.fire(loss);
     }
 
-    /// Adds an event to the client's queue, if the program uses it. A part passes on what matters for the whole.
+    /// Adds an event to the client's queue, if the program uses it. A part only passes `Trouble` and `Reaped` on to its
+    /// composite.
     pub(crate) fn report(&self, kind: EventKind) {
         match (&self.whole, &kind) {
             (Some(whole), EventKind::Trouble(error)) if !whole.is_new(error.status()) => {}
@@ -248,17 +254,17 @@ impl Handle {
         is_new
     }
 
-    /// Removes and returns the loss of a hold.
     pub(super) fn take_loss(&self, hold: HoldId) -> Option<Loss> {
         lock(&self.reports).lost_holds.remove(&hold)
     }
 
-    /// The error of a release that is limited to this hold. It is `Lost` also if the object was acquired again.
+    /// Replaces the error of a release of this hold with `Lost` if the hold was lost, even if the object was acquired again
+    /// since.
     pub(crate) fn explain(&self, hold: HoldId, error: Error) -> Error {
         self.take_loss(hold).as_ref().map_or(error, lost_error)
     }
 
-    /// Turns the result of a check of the lock object into that for one hold.
+    /// Corrects the result of a check for one hold: the check was of the lock object, which may have a later hold by now.
     pub(crate) fn check_hold(&self, hold: HoldId, outcome: Result<()>) -> Result<()> {
         if let Some(loss) = lock(&self.reports).lost_holds.get(&hold) {
             return Err(lost_error(loss));
@@ -273,7 +279,7 @@ impl Handle {
         self.on_acquired.retire()
     }
 
-    /// Ends all reports, and waits for callbacks that are running. The lock has to be free, and its mutex unlocked.
+    /// Ends all reports, and waits for callbacks that are running. The lock must be released, and its mutex unlocked.
     pub(crate) fn end_close(&self, acquired: Retired<Result<()>>) {
         if let Some(events) = self.events.get() {
             events.forget(&self.closed);

@@ -1,4 +1,4 @@
-//! Whether a lock is held, for threads that ask often. Reading it never waits.
+//! Whether a lock is held, readable without waiting for a mutex. Programs may call `is_held` very often.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -16,21 +16,21 @@ pub struct HoldStatus {
     is_held: AtomicBool,
     /// When the lock was last granted.
     granted: AtomicUptime,
-    /// The confirmed time of the hold, and its timeouts. They are replaced only while the lock is not held.
+    /// When the server last confirmed the hold, and the hold's timeouts. The pair is replaced only while the lock is not held.
     confirmed: RwLock<Option<(Arc<AtomicUptime>, HoldTimeouts)>>,
-    /// By how much its session has become shorter since then.
+    /// By how much the session timeout was shortened after the join.
     shortened_by: AtomicUptime,
     /// When the hold reaches its time limit. Zero if it has none.
     ends: AtomicUptime,
 }
 
 impl HoldStatus {
-    /// Notes a join on a connection that has this confirmed time.
+    /// Prepares for the hold that this join may get. `of_connection` is when the server last confirmed the connection.
     pub fn joins_on(&self, join: &Join, of_connection: &Arc<AtomicUptime>) {
         let (timeouts, usage) = join.kind;
         let confirmed = match usage {
             Usage::Plain => of_connection.clone(),
-            // Only its reservation confirms such a hold, on whichever connection.
+            // A hold with a reservation is confirmed by the renewals of that reservation, not by answers on its connection.
             Usage::Reserving => Arc::default(),
             Usage::Returning => return,
         };
@@ -40,7 +40,7 @@ impl HoldStatus {
             Some((confirmed, timeouts));
     }
 
-    /// Follows a notice of the machine.
+    /// Updates the copy from a notice of the machine.
     pub fn note(&self, notice: &Notice, now: impl FnOnce() -> Duration) {
         match notice {
             Notice::Granted { .. } => {
@@ -72,7 +72,7 @@ impl HoldStatus {
         let (confirmed, timeouts) =
             confirmed.as_ref().filter(|_| self.is_held.load(Ordering::Acquire))?;
         let timeouts = timeouts.shorter_by(self.shortened_by.get());
-        // The clock comes last: a thread that stands still in between must not go by an old time.
+        // Read the clock last. If the thread is suspended in between, an earlier reading would make an expired hold look certain.
         let (deadline, granted) = (Deadline::after(confirmed.get(), timeouts), self.granted.get());
         let (ends, now) = (self.ends.get(), now());
         let certainty = deadline.certainty(granted, now);

@@ -1,5 +1,5 @@
-//! The locks of a client that stay members after their release, until their periods end. Only that keeps clients out that
-//! do not know periods.
+//! The locks of a client that linger: they stay on the lock channel after their release, until their periods end. Nothing else
+//! keeps out clients that do not know periods.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
@@ -8,10 +8,12 @@ use super::lock_core::LockCore;
 use crate::base::mutex::lock;
 use crate::base::pruning::push_weak;
 
-/// How many such locks have connections of their own. All further ones share.
+/// How many locks that may linger get connections of their own. Further ones share, so that periods cannot use up the
+/// descriptors.
 const OWN_CONNECTIONS: usize = 8;
 
-/// The client and these locks own it. With the last of them, the server alone keeps the periods.
+/// The client and its lock objects with `hold_at_least` own this list. When the last owner is dropped, the lingering members
+/// leave, and only the server's entries keep the periods.
 #[derive(Default)]
 pub(crate) struct Lingering(Mutex<Locks>);
 

@@ -28,38 +28,38 @@ use crate::protocol::{Entry, HoldTimeouts, HolderId, Names};
 use crate::redis::transport::Address;
 use crate::runtime::{uptime, wake};
 
-/// One lock. Its program, its driver and its connections share it.
+/// A single lock: the state that the program's threads, the keep-alive thread and the connections share.
 pub(crate) struct LockCore {
     pub(super) own: Weak<Self>,
     pub(super) pool: Arc<Pool>,
     pub(super) names: Arc<Names>,
     pub(crate) handle: Arc<Handle>,
     pub(super) status: HoldStatus,
-    /// It runs while the keep-alive thread has a job to drive.
+    /// Wakes the keep-alive thread for this lock. Runs only while that thread has a job to drive.
     pub(super) alarm: Alarm,
-    /// The started acquire, which that thread drives. Its driver keeps this locked, before the mutex of any connection.
+    /// The acquire that the keep-alive thread drives. A thread keeps this locked while it drives, before any connection's mutex.
     pub(super) started: Mutex<Option<HoldId>>,
-    /// Its reservation time, for the pauses of the client's other lock objects.
+    /// How long this lock's reservations last. While it is kept here, the client's other lock objects include it in their pauses.
     pub(super) own_time: Mutex<Option<Arc<Duration>>>,
-    /// Whether another acquire has met this one, since a recipe last asked.
+    /// Whether another acquire has met this lock's member, since a recipe last called `take_met`.
     pub(super) was_met: AtomicBool,
-    /// Whether it has got a new subscription, since a recipe last asked.
+    /// Whether this lock has subscribed anew, since a recipe last called `take_joined`.
     pub(super) has_joined: AtomicBool,
     /// Locked after the mutex of a connection.
     inner: Mutex<Inner>,
     changed: Condvar,
 }
 
-/// The data under the mutex.
 pub(super) struct Inner {
     pub(super) machine: Machine<Arc<Connection>>,
-    /// The address that the latest look-up has put first.
+    /// The address for the next new connection: the first one that the latest look-up has returned.
     pub(super) server: Option<Address>,
-    /// What the present acquire knows of logins: how many facts about the server, and its refusals.
+    /// How many facts the client had learned about the server's login when the acquire last looked, and the acquire's refused
+    /// logins.
     pub(super) login: (u8, LoginRetry),
-    /// Called at each change, in addition to the threads that sleep.
+    /// Woken at each change, in addition to the threads that sleep: the composite, or a thread that waits on the lock's socket.
     pub(super) watcher: Option<Weak<dyn Watcher>>,
-    /// Why an unused period could not be removed, until somebody asks.
+    /// Why the removal of an unused period has failed. Kept until `await_removals` returns it.
     pub(super) unremoved: Option<Box<Error>>,
     /// When the latest count was sent that found no waiting writer.
     pub(super) no_writer_at: Option<Instant>,
@@ -67,15 +67,14 @@ pub(super) struct Inner {
     /// The alarms of started verifications and releases. They are woken like the threads that sleep.
     operations: Vec<Weak<Alarm>>,
     listed: Option<ProcessHold>,
-    /// Whether the tally counts it as away.
+    /// Whether the tally counts this lock as away.
     is_away: bool,
     /// Alive while a witness of an eviction is open.
     witness: Weak<()>,
 }
 
-/// Learns of changes of a lock's state.
 pub(super) trait Watcher: Send + Sync {
-    /// Schedules a look at the state on another thread. Called while the state is locked.
+    /// Makes another thread read the lock's state again. Called under the lock's mutex, so it must not read the state itself.
     fn wake(&self);
 }
 
@@ -143,7 +142,7 @@ impl LockCore {
         lock(&self.inner)
     }
 
-    /// Gives the machine an input that is no answer of a driver.
+    /// Calls the machine outside `drive`, and then passes on its notices and schedules its upkeep.
     pub(super) fn change<R>(
         &self,
         inner: &mut Inner,
@@ -155,7 +154,7 @@ impl LockCore {
         result
     }
 
-    /// Like [`change`](Self::change), and wakes all who wait if the machine asks for that.
+    /// Like [`change`](Self::change), and wakes all waiting threads if the machine returns `true`.
     pub(super) fn tell(
         &self,
         inner: &mut Inner,
@@ -231,13 +230,13 @@ impl LockCore {
         for alarm in inner.operations.iter().filter_map(Weak::upgrade) {
             alarm.by(Some(Instant::now()));
         }
-        // This costs a system call.
+        // Waking costs a system call, so skip it if no thread sleeps.
         if inner.sleepers > 0 {
             wake(self.own.clone());
         }
     }
 
-    /// Reports a pause that the acquire of this lock has not met itself.
+    /// Reports a pause that a recipe has learned of, and not this lock's own acquire.
     pub(super) fn report_pause(&self, until: Instant) {
         self.announce(&Notice::Deferred(until), self.id());
     }
@@ -246,7 +245,7 @@ impl LockCore {
     fn announce(&self, notice: &Notice, id: Option<HolderId>) {
         let channel = self.names.channel();
         match notice {
-            // The locks of a semaphore or a set all meet the same pause, again and again.
+            // Report each pause once for the client. The parts of a semaphore or a set all meet the same one, again and again.
             Notice::Deferred(until) if !self.pool.note_pause(*until) => return,
             Notice::Deferred(until) => {
                 let left = until.saturating_duration_since(Instant::now());
@@ -293,7 +292,7 @@ impl LockCore {
                 handle.count(Tally::holds_no_more);
                 // Threads that wait for a verification can return now.
                 self.wake_sleepers(inner);
-                // Otherwise the timer of a time limit would keep the lock object until it fires.
+                // Let the upkeep end now. Otherwise the timer for `hold_at_most` would keep the lock object alive until it fires.
                 self.alarm.wake();
             }
             Notice::Period(Storage::Invisible) => warn_of_invisible_period(),
@@ -319,7 +318,7 @@ impl LockCore {
         }
     }
 
-    /// Tells the tally what only a single lock knows, also if it is a part.
+    /// Tells the tally of waits, stalls and returns. Parts do this too, because their composite does not see these notices.
     fn count(&self, inner: &mut Inner, notice: &Notice) {
         let tally = &self.handle.tally;
         match *notice {
@@ -361,7 +360,7 @@ impl RequestObserver for LockCore {
         let is_confirmed = matches!(event, RequestEvent::Granted { .. } | RequestEvent::Renewed(_));
         let mut inner = self.inner();
         self.tell(&mut inner, |machine, now| machine.notify(attempt, event, now));
-        // The nodes of a cluster tell their setting with each claim.
+        // A cluster node reports its node timeout with each claim. If that was lowered, the hold needs a shorter session timeout.
         if is_confirmed {
             self.shorten(&mut inner);
         }
@@ -400,7 +399,8 @@ impl RequestObserver for LockCore {
         self.pool.connector.is_replaced(master, session, now)
     }
 
-    /// Opens a witness, unless one is open. If an operator ends it, the holds of the eviction end.
+    /// Opens a witness, unless one is open. The operator ends that connection to prove the right to evict, and the holds then
+    /// end.
     fn asked_to_evict(&self, eviction: Eviction) {
         let mut inner = self.inner();
         if inner.witness.strong_count() == 0 {

@@ -1,4 +1,4 @@
-//! What differs between one lock and a [`Composite`](super::Composite) of several.
+//! The operations that a single lock and a [`Composite`](super::Composite) each implement in their own way.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,20 +25,21 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         wait: Wait,
         done: Option<AcquiredCallback>,
     ) -> Result<HoldId>;
-    /// Returns `true` if the lock is held. Otherwise the event queue gets the result.
+    /// Like `start`, but a single lock first tries on the calling thread. Returns `true` if the lock is held already. Otherwise
+    /// the event queue gets the result.
     fn start_here(self: Arc<Self>, mode: Mode, wait: Wait) -> Result<bool> {
         self.start(mode, wait, None).map(|_| false)
     }
-    /// A started acquire that `only` names has ended when this returns. It may have got the lock first.
+    /// Cancels the acquire. One that was begun by `start` and is named by `only` has ended on return, perhaps with a grant.
     fn cancel(&self, only: Option<HoldId>);
 
     /// `None` if the lock is not held. Does not wait.
     fn certainty(&self) -> Option<Certainty>;
-    /// Waits until this time for a health check. Without a time it asks the server only in doubt.
+    /// Asks the server whether the lock is held, and waits until this time. Without a time, asks only if the hold is in doubt.
     fn check(self: Arc<Self>, until: Option<Instant>) -> Operation;
-    /// The single locks of the hold. Without a hold, all that it has used.
+    /// The single locks of the hold. Without a hold, all single locks that the object has built.
     fn parts(&self) -> Vec<Arc<LockCore>>;
-    /// Adds its single locks to those that may linger, also those that it builds later.
+    /// Adds the object's single locks to the client's list of those that may linger, including parts that are built later.
     fn report_parts_to(&self, lingering: &Arc<Lingering>) {
         self.parts().iter().for_each(|part| lingering.add(part));
     }
@@ -55,11 +56,12 @@ pub(crate) trait Lockable: Send + Sync + 'static {
         if how == Release::Abandon || is_other || self.handle().options.hold_at_least.is_zero() {
             return self.end_hold(only, how);
         }
-        // A lock with a period stays for a while, so no answer to its release can tell whether it was held until now.
+        // A lock with a period stays on the lock channel after its release, so no reply to the release can show that it was held
+        // until now. Check that first.
         let parts = self.parts();
         let lingering =
             parts.iter().filter(|core| core.inner().machine.lingers_until(now()).is_some());
-        // A confirmed release needs a new answer of the server. The others ask only in doubt.
+        // A confirmed release needs a new answer of the server. Other releases ask only if the hold is in doubt.
         let checks = match how {
             Release::Confirmed(until) => Operation::checks(lingering, Some(until)),
             Release::Unconfirmed => {

@@ -14,19 +14,18 @@ use crate::base::mutex::lock;
 use crate::lock::state::Job;
 use crate::runtime::Task;
 
-/// How long an operation waits for the removal of reservations and unused periods.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(2);
 
 #[must_use = "a release does not end unless it is awaited or started"]
 pub(crate) struct Operation {
     /// The first error so far.
     outcome: Result<()>,
-    /// The commands for all of them have been sent.
+    /// The locks whose results are still missing. Their commands have been sent already.
     awaited: VecDeque<(Arc<LockCore>, Awaited)>,
     next: Option<Box<dyn FnOnce(Result<()>) -> Self + Send>>,
 }
 
-/// What an operation expects of one single lock.
+/// What an operation waits for at a single lock.
 pub(super) enum Awaited {
     Check(Check),
     Release(Job),
@@ -40,7 +39,7 @@ impl From<Result<()>> for Operation {
 }
 
 impl Operation {
-    /// Begins the same work on all these locks, before it waits for any. `begin` returns `None` if the work is done.
+    /// Calls `begin` for all these locks before it waits for any. `begin` returns `None` if there is nothing to wait for.
     pub(super) fn on_all<'a>(
         cores: impl IntoIterator<Item = &'a Arc<LockCore>>,
         begin: impl Fn(&LockCore) -> Result<Option<Awaited>>,
@@ -70,7 +69,7 @@ impl Operation {
         Self::on_all(cores, |_| Ok(Some(Awaited::Removals { until })))
     }
 
-    /// Goes on with the result. `next` can run on the keep-alive thread, so it must not block.
+    /// Adds a step that gets this operation's result. `next` can run on the keep-alive thread, so it must not block.
     pub(crate) fn then(mut self, next: impl FnOnce(Result<()>) -> Self + Send + 'static) -> Self {
         if self.awaited.is_empty() {
             return next(self.outcome);
@@ -130,7 +129,7 @@ impl Operation {
             Some((core, Awaited::Check(check))) if self.outcome.is_ok() => {
                 core.finish_check(check, caller)
             }
-            // These have to end also after an error.
+            // Releases and removals have to finish even after another lock's error. Only checks are skipped then.
             Some((core, Awaited::Release(job))) => drive(core, *job, caller),
             Some((core, Awaited::Removals { until })) => core.await_removals(*until, caller),
             _ => Progress::Ended(Ok(())),
@@ -156,7 +155,7 @@ struct Started {
 struct State {
     operation: Operation,
     report: Box<dyn FnOnce(Result<()>) + Send>,
-    /// The latest lock that has been told to ring the alarm.
+    /// The lock that was last told to wake this operation, so that it is not told again at each poll.
     watched: Weak<LockCore>,
 }
 
@@ -170,7 +169,7 @@ impl Started {
 
 impl Task for Started {
     fn poll(&self) {
-        // Unset first: every later change sets the timer again.
+        // Clear the timer before reading the locks. Clearing it afterwards would drop the wake-up of a change in between.
         self.alarm.set(None);
         let mut state = lock(&self.state);
         let Some(State { operation, watched, .. }) = &mut *state else { return };

@@ -1,24 +1,25 @@
-//! What the acquires of one lock object know of an outage. Callers that wait behind them must not be told "busy" then.
+//! Tracks whether the acquires of one lock object can reach the server. A binding asks on behalf of threads that wait for their
+//! turn at the object: during an outage they must get the server's error, and not "locked".
 
 use std::time::{Duration, Instant};
 
 use crate::base::error::{Error, Status};
 
-/// How long the server may take for its first answer.
+/// After this time without a first answer, the server counts as unresponsive.
 const SILENCE: Duration = Duration::from_millis(500);
-/// How long the knowledge outlasts an acquire. The acquire of the next caller needs a moment to meet the outage itself.
+/// How long an outage is remembered after an acquire has ended. The next acquire needs a moment to meet the outage itself.
 const MEMORY: Duration = Duration::from_millis(250);
 
-/// A time in which acquires have had no answer of the server. Usually it lasts for one round trip.
+/// A span of time in which acquires have had no answer from the server. Usually it lasts for one round trip.
 pub(super) struct Unanswered {
     since: Instant,
     pub(super) error: Option<Error>,
-    /// When the latest acquire has ended, unless one is running.
+    /// When the latest acquire ended. `None` while one is running.
     pub(super) ended: Option<Instant>,
 }
 
 impl Unanswered {
-    /// Begins such a time, or goes on with a recent one.
+    /// Continues the `earlier` span if its acquire has ended recently, and otherwise begins a new one.
     pub(super) fn after(earlier: Option<Self>, now: Instant) -> Self {
         match earlier {
             Some(earlier) if earlier.is_recent(now) => Self { ended: None, ..earlier },

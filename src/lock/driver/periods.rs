@@ -11,8 +11,8 @@ use crate::protocol::StoredEntry;
 use crate::protocol::hold::Storage;
 
 impl LockCore {
-    /// Begins a period of this length, unless the hold has one. Returns what the server has done with it, as soon as that is
-    /// known. With `defers_release`, the membership lasts as long.
+    /// Begins a period of this length, unless the hold has one. Returns the server's answer, or `None` if that has not come yet.
+    /// With `defers_release`, the member stays on the lock channel until the period ends.
     pub(crate) fn begin_period(&self, span: Duration, defers_release: bool) -> Option<Storage> {
         let mut inner = self.inner();
         let call =
@@ -32,7 +32,7 @@ impl LockCore {
         true
     }
 
-    /// Whether it holds on a connection that is open.
+    /// Whether the current acquire or hold has a connection that is open.
     pub(crate) fn is_connected(&self) -> bool {
         self.connection().is_some_and(|connection| connection.is_open())
     }
@@ -49,7 +49,8 @@ impl LockCore {
         });
     }
 
-    /// Waits for the removal of its reservations and unused periods. This polls, so that ordinary releases need not wake anybody.
+    /// Waits until the lock's old reservations and unused periods are removed. It polls, so that ordinary releases need not wake
+    /// anybody.
     pub(super) fn await_removals(&self, until: Instant, caller: Caller) -> Progress {
         while self.inner().machine.is_removing() {
             if until < Instant::now() {
@@ -57,7 +58,7 @@ impl LockCore {
                 return Progress::Ended(Err(Error::new(Status::Timeout, text)));
             }
             if caller != Caller::Waiting {
-                // The keep-alive thread may have thousands of these.
+                // Poll seldom: the keep-alive thread may have thousands of these operations.
                 return Progress::Pending(Some(Instant::now() + Duration::from_millis(50)));
             }
             std::thread::sleep(Duration::from_millis(2));
@@ -65,7 +66,6 @@ impl LockCore {
         Progress::Ended(self.inner().unremoved.take().map_or(Ok(()), |error| Err(*error)))
     }
 
-    /// The reservation of the hold.
     pub(crate) fn reservation(&self) -> Option<StoredEntry> {
         let (attempt, _) = self.inner().machine.held().ok()?;
         let entry = self.connection()?.entry_of(&self.names, attempt)?;
@@ -73,12 +73,12 @@ impl LockCore {
         Some(StoredEntry { channel, mode: entry.mode, holder, is_period: false })
     }
 
-    /// Ends the grace of holds that are over.
+    /// Lets the members of lost holds leave the lock channel now, without waiting for the rest of their grace.
     pub(crate) fn end_grace(&self) {
         self.change(&mut self.inner(), |machine, now| machine.end_grace(now.instant));
     }
 
-    /// Leaves the periods of holds that are over to the server.
+    /// Lets the members of released holds leave as soon as the server has stored their periods.
     pub(super) fn stop_lingering(&self) {
         self.change(&mut self.inner(), |machine, now| machine.stop_lingering(now.instant));
     }

@@ -9,12 +9,12 @@ use crate::base::mutex::lock;
 use crate::lock::state::{HoldId, THIS_PROCESS};
 use crate::redis::transport::Address;
 
-/// The hash of the lock channel saves a copy of it at each grant. A collision changes only a message.
+/// The hash of the lock channel, and the hold. Hashing saves copying the name at each grant; a collision only changes a message.
 type Key = (u64, HoldId);
 
 static HOLDS: PerProcess<Mutex<BTreeMap<Key, Address>>> = PerProcess::new();
 
-/// Lists a hold until it is dropped.
+/// Keeps a hold in the list of this process, until this value is dropped.
 pub(super) struct ProcessHold(Key);
 
 impl ProcessHold {
@@ -43,7 +43,7 @@ pub(super) fn describe_holder(channel: &str, server: &Address) -> &'static str {
     } else if own.any(|(_, address)| address.is_same(server)) {
         THIS_PROCESS
     } else {
-        // One server can have several addresses.
+        // This process holds the name at another address, which may still be the same server.
         "another client or this process"
     }
 }

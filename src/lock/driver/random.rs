@@ -12,10 +12,9 @@ use crate::lock::state::Arrival;
 /// How many numbers to get from the system at once.
 const BLOCK: usize = 64;
 
-/// Numbers that no id has used yet. A forked child gets its own.
+/// Random numbers that no id has used yet. A forked child gets its own, or it would make the same ids as its parent.
 static UNUSED: PerProcess<Mutex<Vec<u64>>> = PerProcess::new();
 
-/// The time of day.
 pub(super) fn clock() -> Arrival {
     Arrival::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }

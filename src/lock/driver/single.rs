@@ -36,7 +36,7 @@ impl LockCore {
         Ok(hold)
     }
 
-    /// Leaves an acquire to the keep-alive thread. Returns `false` if it has got the lock already.
+    /// Hands an acquire over to the keep-alive thread. Returns `false` if the lock was granted meanwhile.
     fn leave_to_keep_alive(
         self: &Arc<Self>,
         hold: HoldId,
@@ -58,7 +58,7 @@ impl LockCore {
         Ok(true)
     }
 
-    /// The result for the thread of a granted acquire. The close of a lock object has released its hold.
+    /// Turns a grant into `Cancelled` if another thread has closed the lock object meanwhile, which has released the hold.
     fn unless_closed(&self, hold: HoldId) -> Result<()> {
         if !self.handle.is_closed() {
             return Ok(());
@@ -67,7 +67,7 @@ impl LockCore {
         Err(cancelled_error())
     }
 
-    /// Ends the hold for the program, and sends the release. Returns what is left if that has to wait for the server.
+    /// Ends the hold for the program, and sends the release. Returns what to wait for, if the server still has to answer.
     pub(super) fn send_release(
         &self,
         only: Option<HoldId>,
@@ -118,7 +118,7 @@ impl Lockable for LockCore {
         let Some(hold) = only else { return };
         let started = lock(&self.started);
         if *started == only {
-            // A cancelled acquire does not wait for anything.
+            // One call is enough, because a cancelled acquire ends without waiting.
             drive(self, Job::Acquire(hold), Caller::Polling);
         }
     }

@@ -11,8 +11,8 @@ use crate::base::stats::Counters;
 
 /// The counts of one lock object. The parts of a composite share that of the whole, and only say what they meet.
 ///
-/// A binding lets threads take turns at one object. Their calls reach the library late or never, so the binding reports
-/// them as callers.
+/// A binding can let several threads take turns at one lock object. A thread that waits for its turn has not called the library
+/// yet, and may never do so. So the binding reports it here, as a "caller".
 pub(crate) struct Tally {
     counters: Arc<Counters>,
     state: Mutex<State>,
@@ -28,13 +28,13 @@ struct State {
     acquire: Option<Acquire>,
     unanswered: Option<Unanswered>,
     is_held: bool,
-    /// How many of its single locks need another connection.
+    /// How many of the object's single locks are away.
     away: usize,
 }
 
 struct Acquire {
     begun: Instant,
-    /// The wait for its turn, before `begun`.
+    /// How long the caller had waited for its turn at the lock object, before `begun`.
     turn: Duration,
     has_waited: bool,
     is_hand_over: bool,
@@ -63,7 +63,7 @@ impl Tally {
         self.counters.begins();
     }
 
-    /// Notes that one of its single locks has waited for others. If it was granted, this says whether by a hand-over.
+    /// Notes that a single lock has waited for others. `is_hand_over` is `None` if that lock was not granted.
     pub(super) fn note_wait(&self, is_hand_over: Option<bool>) {
         if let Some(acquire) = &mut lock(&self.state).acquire {
             acquire.has_waited = true;
@@ -71,14 +71,14 @@ impl Tally {
         }
     }
 
-    /// Lets a cancel of the present acquire count as a timeout.
+    /// Makes a cancel of the present acquire count as a timeout, for a binding that enforces the timeout by cancelling.
     pub(crate) fn note_overdue(&self) {
         if let Some(acquire) = &mut lock(&self.state).acquire {
             acquire.is_overdue = true;
         }
     }
 
-    /// Notes that one of its single locks has to wait for the server.
+    /// Notes that a single lock of the object has to wait for the server.
     pub(super) fn note_stall(&self, error: &Error) {
         let mut state = lock(&self.state);
         let Some(acquire) = &mut state.acquire else { return };
@@ -87,7 +87,7 @@ impl Tally {
         state.unanswered.get_or_insert_with(begin).error = Some(error.clone());
     }
 
-    /// Notes that the server has answered one of its single locks.
+    /// Notes that the server has answered a single lock of the object, which ends an outage.
     pub(super) fn note_answer(&self) {
         let mut state = lock(&self.state);
         state.unanswered = None;
@@ -102,7 +102,7 @@ impl Tally {
         }
     }
 
-    /// Why its acquires cannot use the server at present.
+    /// The error that keeps the object's acquires from using the server at present, if there is one.
     pub(crate) fn outage(&self) -> Option<Error> {
         lock(&self.state).unanswered.as_ref()?.outage(Instant::now())
     }
@@ -139,12 +139,13 @@ impl Tally {
         self.counters.lost();
     }
 
-    /// Notes that one of its single locks needs another connection.
+    /// Notes that a single lock of the object has lost its connection, and tries to return.
     pub(super) fn note_away(&self) {
         lock(&self.state).away += 1;
     }
 
-    /// Notes that such a lock has returned, or is no longer held. The hold has returned with the last of them.
+    /// Notes that a lock that was away has returned, or is no longer held. A composite counts one return, when its last part is
+    /// back.
     pub(super) fn end_away(&self, has_returned: bool) {
         let mut state = lock(&self.state);
         state.away -= 1;
@@ -162,7 +163,7 @@ impl Tally {
         }
     }
 
-    /// Lets the next acquire count for a caller, together with its wait.
+    /// Notes that a waiting caller makes the next acquire. The two count as one, and the caller's wait is added to the acquire's.
     pub(crate) fn caller_has_turn(&self, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -171,7 +172,7 @@ impl Tally {
         }
     }
 
-    /// Counts the outcome of a caller that makes no acquire.
+    /// Counts the outcome of a caller that has stopped waiting without making an acquire.
     pub(crate) fn caller_ends(&self, status: Status, waited: Option<Duration>) {
         let mut state = lock(&self.state);
         if state.callers > 0 {
@@ -180,7 +181,7 @@ impl Tally {
         }
     }
 
-    /// Counts the callers as cancelled, because their binding can no longer report them.
+    /// Counts all waiting callers as cancelled, because the binding cannot report their end after the close.
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.is_closed = true;
@@ -189,7 +190,7 @@ impl Tally {
     }
 
     fn count(&self, status: Status, waited: Option<Duration>, is_hand_over: bool) {
-        // An acquire that gives up at once has not waited.
+        // `Locked` means that the acquire gave up at once, so it does not count as a wait.
         self.counters.ends(status, waited.filter(|_| status != Status::Locked));
         if status == Status::Ok && is_hand_over {
             self.counters.handed_over();

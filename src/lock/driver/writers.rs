@@ -11,8 +11,8 @@ use crate::connection::session::{Inquirer, Inquiry, Question, Response, WriterSi
 use crate::protocol::Mode;
 
 impl LockCore {
-    /// Asks the server only if a writer has pinged since the server last counted none. Without an answer within
-    /// `timeout`, that writer may still wait, so the result is `true`.
+    /// Whether a writer waits for the lock. Asks the server only if a writer has pinged since the server last counted no writer.
+    /// Without an answer within `timeout`, that writer may still wait, so the result is `true`.
     pub(crate) fn writer_waits(&self, timeout: Duration) -> bool {
         let inner = self.inner();
         let connection = inner.machine.held().ok().and(inner.machine.connection().cloned());

@@ -1,4 +1,4 @@
-//! The acquire of a composite, and its loss. The keep-alive thread looks at it after each change of a part.
+//! The acquire of a composite, and its loss. The keep-alive thread runs `look` after each change of a part.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,7 +15,7 @@ use crate::protocol::Mode;
 use crate::runtime::{Task, uptime};
 
 impl Composite {
-    /// Begins an acquire. If that succeeds, `report` tells the handle where its result goes.
+    /// Begins an acquire. `report` runs before the first step, and has to tell the handle where the result goes.
     pub(super) fn begin(
         self: &Arc<Self>,
         mode: Mode,
@@ -42,9 +42,9 @@ impl Composite {
         Ok(hold)
     }
 
-    /// Acts on the changes of the parts.
+    /// Lets the recipe continue the acquire, or checks whether a part of the hold is lost.
     pub(super) fn look(&self, inner: &mut Inner) {
-        // Unset first: every later change sets the timer again.
+        // Clear the timer before reading the parts. Clearing it afterwards would drop the wake-up of a change in between.
         self.alarm.set(None);
         match inner.state {
             State::Acquiring(limit) => match inner.recipe.step(&mut inner.parts, limit) {
@@ -81,7 +81,7 @@ impl Composite {
         self.handle.acquired(Ok(()));
     }
 
-    /// Ends the acquire without any part.
+    /// Gives up all parts, and ends the acquire with this error.
     pub(super) fn fail(&self, inner: &mut Inner, error: Error) {
         self.alarm.end();
         inner.restart();
@@ -89,7 +89,7 @@ impl Composite {
         self.handle.acquired(Err(error));
     }
 
-    /// The loss of one part is that of the whole. The others keep their locks during the grace.
+    /// Ends the hold because one part is lost. The other parts stay held for the grace, while the program stops its work.
     pub(super) fn lose(&self, inner: &mut Inner, loss: Loss) {
         self.alarm.end();
         let grant = lock(&self.grant).take();

@@ -92,7 +92,8 @@ impl Lockable for Composite {
         wait: Wait,
         mut done: Option<AcquiredCallback>,
     ) -> Result<HoldId> {
-        // The callback is dropped outside the mutex if this fails: its drop runs code of the program.
+        // `take` leaves the callback here if `begin` fails. Dropping it runs code of the program, which must not happen under the
+        // mutex.
         self.begin(mode, wait, || self.handle.report_to(done.take()))
     }
 
@@ -113,7 +114,7 @@ impl Lockable for Composite {
         self.held()?.cores.iter().map(|core| core.certainty()).reduce(|a, b| Some(least(a?, b?)))?
     }
 
-    /// Asks for all parts, and only then waits for the server.
+    /// Sends the checks of all parts before it waits for any answer.
     fn check(self: Arc<Self>, until: Option<Instant>) -> Operation {
         let grant = self.held();
         let checks = Operation::checks(grant.iter().flat_map(|grant| &grant.cores), until);

@@ -9,7 +9,8 @@ use crate::base::mutex::lock;
 use crate::connection::session::{Backlog, Inquirer, Inquiry, Question, Response};
 use crate::protocol::Names;
 
-/// The questions of a recipe on one connection. After it is dropped, those that are not sent yet can be withdrawn.
+/// Sends a recipe's questions on one connection, and collects the responses. Dropping the mailbox lets the connection skip the
+/// questions that it has not sent yet.
 pub(crate) struct Mailbox {
     pub(crate) connection: ConnectionId,
     inbox: Arc<Inbox>,
@@ -17,7 +18,7 @@ pub(crate) struct Mailbox {
 
 struct Inbox {
     responses: Mutex<VecDeque<Response>>,
-    /// What its latest question has had to wait for.
+    /// Set if the connection could not send the latest question at once, because of earlier ones.
     backlog: Mutex<Option<Backlog>>,
     waker: Waker,
 }
@@ -43,12 +44,13 @@ impl Mailbox {
         );
     }
 
-    /// Whether its latest question had to wait for many others.
+    /// Whether the latest question had to wait because the connection had too many unanswered commands.
     pub(crate) fn is_delayed(&self) -> bool {
         lock(&self.inbox.backlog).as_ref().is_some_and(|backlog| backlog.is_window_full)
     }
 
-    /// Whether that question was not sent at once, and the server has answered others since the last call.
+    /// Whether the latest question had to queue, and the server has answered others since the last call. The server is then busy,
+    /// not silent.
     pub(crate) fn moves_up(&self) -> bool {
         lock(&self.inbox.backlog).as_mut().is_some_and(Backlog::moves)
     }

@@ -22,16 +22,16 @@ use crate::lock::driver::lockable::Lockable;
 use crate::lock::driver::random::random;
 use crate::lock::state::{Job, Release, pause_error};
 
-/// The parts that have been used so far. A semaphore has hundreds, and most acquires need three.
+/// The parts of a composite, each built at its first use: a semaphore can have hundreds, and most acquires need three.
 pub(super) struct BuiltParts {
     pool: Arc<Pool>,
     whole: Arc<Handle>,
     alarm: Arc<Alarm>,
     blueprint: Blueprint,
-    /// Learns of each new part, if holds have periods.
+    /// The client's list of locks that may linger, to which each new part is added. Unset without `hold_at_least`.
     pub(super) lingering: Weak<Lingering>,
     built: BTreeMap<usize, Part>,
-    /// The connections that the recipe has asked for, by rising ids.
+    /// The connections whose ids the recipe has asked for, sorted by id.
     connections: Vec<(ConnectionId, Weak<Connection>)>,
 }
 
@@ -65,7 +65,7 @@ impl BuiltParts {
         granted.map(|part| part.core.clone()).collect()
     }
 
-    /// Builds the first so many parts.
+    /// Builds the first `count` parts now, and not at their first use.
     pub(super) fn build(&mut self, count: usize) -> Result<()> {
         (0..count).try_for_each(|part| self.part(part).map(drop))
     }
@@ -108,7 +108,7 @@ impl Parts for BuiltParts {
         let acquire = match part.acquire.take() {
             Some(acquire) => acquire,
             None if part.is_held() => return Ok(true),
-            // The composite learns of the loss next.
+            // Do not acquire a lost part again: that would erase the loss before `Recipe::step` has seen it.
             None if part.loss().is_some() => return Ok(false),
             None => Job::Acquire(part.core.begin(part.core.handle.options.mode, wait)?),
         };
@@ -195,7 +195,7 @@ impl Part {
     fn give_up(&mut self) {
         if let Some(acquire) = self.acquire.take() {
             self.core.cancel(None);
-            // A cancelled acquire does not wait for anything.
+            // One call is enough, because a cancelled acquire ends without waiting.
             drive(&self.core, acquire, Caller::Polling);
         }
         let _ = self.core.clone().release(None, Release::Abandon).wait();
@@ -210,7 +210,7 @@ impl Part {
     }
 }
 
-/// The loss of a part as that of the whole. Its message names the semaphore, or the lock of a set.
+/// Turns the loss of a part into that of its composite, by adding the name of the semaphore or of the set's lock to the message.
 pub(super) fn loss_of_whole(part: &LockCore, loss: &Loss) -> Loss {
     let message = match &part.handle.options.semaphore {
         Some(name) => format!("{} (semaphore {name:?})", loss.message),

@@ -11,15 +11,15 @@ use crate::connection::session::Inquiry;
 use crate::lock::state::Machine;
 use crate::protocol::Names;
 
-/// The way from no parts to those that make a hold.
+/// Decides which parts a composite acquires, in which order, and when they make a hold.
 pub trait Recipe: Send {
     /// Forgets the progress. No part is held or being acquired.
     fn restart(&mut self, parts: &mut dyn Parts);
 
-    /// Goes on as far as possible without blocking. `None` until the parts that are held make a hold.
+    /// Continues the acquire as far as possible without blocking. Returns `None` until the parts that are held make a hold.
     fn advance(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>>;
 
-    /// Learns that the releases of its hold are on their way.
+    /// Called after the releases of the hold's parts have been sent.
     fn released(&mut self, _parts: &mut dyn Parts) {}
 }
 
@@ -30,7 +30,7 @@ impl dyn Recipe {
         self.restart(parts);
     }
 
-    /// Goes on, and begins again if a part is lost on the way.
+    /// Calls `advance`, and restarts the recipe if a part was lost during the acquire.
     pub fn step(&mut self, parts: &mut dyn Parts, limit: Limit) -> Result<Option<Granted>> {
         loop {
             let granted = self.advance(parts, limit)?;
@@ -44,14 +44,14 @@ impl dyn Recipe {
     }
 }
 
-/// Returns the names and the options of the part with a number.
+/// Given the number of a part, returns its names and options.
 pub type Blueprint = Box<dyn Fn(usize) -> Result<(Names, LockOptions)> + Send>;
 
 /// All that a composite is made from.
 pub struct Plan {
-    /// What it does.
+    /// Chooses the parts to acquire.
     pub recipe: Box<dyn Recipe>,
-    /// Its parts. Each is built when it is first acquired.
+    /// Describes the parts. Each is built when it is first acquired.
     pub blueprint: Blueprint,
 }
 
@@ -62,10 +62,11 @@ impl Plan {
     ) -> Self {
         let blueprint = move |number| {
             let (names, mut options) = part(number)?;
-            // Only a hold of the whole is kept, and not the parts of an acquire that fails.
+            // The composite begins the periods at its own grant. Otherwise an acquire that fails would leave periods on its
+            // parts.
             (options.expects_periods, options.hold_at_least) =
                 (options.has_periods(), Duration::ZERO);
-            // The limit counts from the grant of the whole, too.
+            // The composite also sets `hold_at_most` at its own grant, so that waiting for later parts does not use it up.
             options.hold_at_most = Duration::ZERO;
             Ok((names, options))
         };
@@ -73,15 +74,16 @@ impl Plan {
     }
 }
 
-/// The ordinary locks of a composite, by their numbers. No function blocks. Each change makes the composite ask its recipe again.
+/// The ordinary locks of a composite, by their numbers. No function blocks. After each change of a part, the composite calls
+/// [`Recipe::advance`] again.
 pub trait Parts {
     /// Returns the time.
     fn now(&self) -> Instant;
     /// Returns a random number.
     fn random(&mut self) -> u64;
-    /// Has the recipe asked again by this time. Each call of the recipe has to repeat that.
+    /// Makes the composite call the recipe again by this time. The request lasts for one call, so each call has to repeat it.
     fn wake_at(&mut self, time: Instant);
-    /// Returns a waker that has the recipe asked again.
+    /// Returns a waker that makes the composite call the recipe again.
     fn waker(&self) -> Waker;
 
     /// Begins or continues to acquire a part, in the mode of its options. Returns whether it is held.
@@ -104,14 +106,15 @@ pub trait Parts {
     /// Sends an inquiry, unless the connection has ended.
     fn send(&mut self, connection: ConnectionId, inquiry: Inquiry);
 
-    /// Tells the client the time that a holder of the part's semaphore announces. A new master has to wait for that long.
+    /// Tells the client the time that a holder of the part's semaphore announces. The pause of a new master has to last that
+    /// long, so that the holder can return.
     fn meet_holder(&mut self, part: usize, announced: Duration);
     /// Reports that the part's semaphore pauses until this time, and returns the error for an acquire that ends before.
     fn report_pause(&mut self, part: usize, until: Instant) -> Error;
     /// Counts the acquire as one that has waited, although none of its parts may have.
     fn note_wait(&mut self);
 
-    /// Returns whether this time has come. Otherwise the recipe is asked again then.
+    /// Returns whether this time has come. If not, arranges for the recipe to be called again then.
     fn is_due(&mut self, time: Instant) -> bool {
         let is_due = time <= self.now();
         if !is_due {
@@ -130,18 +133,18 @@ pub struct ConnectionId(pub usize);
 pub struct PartProgress {
     /// Another member, or an entry, is known to come first.
     pub(crate) is_queued: bool,
-    /// How many waiters come first, as far as it knows.
+    /// How many waiters come first. 0 if that is unknown.
     pub(crate) ahead: usize,
-    /// The end of a new master's pause for which it waits.
+    /// The end of a new master's pause, if the part waits for one.
     pub(crate) pause_ends: Option<Instant>,
-    /// It cannot use its server, and goes on trying.
+    /// The part cannot use its server, and keeps trying.
     pub(crate) is_stalled: bool,
-    /// Since when it scans for silent members. Only a few waiters of a lock do that.
+    /// Since when the part scans for silent members. Only a few waiters of a lock do that.
     pub(crate) scans_since: Option<Instant>,
 }
 
 impl PartProgress {
-    /// Asks the machine of a part.
+    /// Reads the progress from the machine of a part.
     pub fn of<C: Clone>(machine: &Machine<C>, now: Instant) -> Self {
         Self {
             is_queued: machine.is_queued(),
@@ -157,12 +160,12 @@ impl PartProgress {
     }
 }
 
-/// What a hold is, beside its parts.
+/// What a recipe tells the composite about a hold, in addition to the parts that are held.
 #[derive(Default)]
 pub struct Granted {
-    /// The part whose fencing token is that of the whole.
+    /// The part whose fencing token the composite reports as its own.
     pub main: Option<usize>,
-    /// The slots of its permits.
+    /// The slots that are held, for a semaphore.
     pub slots: Vec<u32>,
 }
 
@@ -171,9 +174,9 @@ pub struct Granted {
 pub enum Limit {
     /// The acquire does not wait.
     Once,
-    /// It waits until this time.
+    /// The acquire waits until this time.
     Until(Instant),
-    /// It waits without a limit.
+    /// The acquire waits without a limit.
     None,
 }
 
@@ -198,12 +201,12 @@ impl Limit {
         }
     }
 
-    /// Acquires a part within the rest of the time.
+    /// Begins or continues to acquire a part, with the remaining time as its timeout.
     pub(crate) fn acquire(self, parts: &mut dyn Parts, part: usize) -> Result<bool> {
         parts.acquire(part, self.rest(parts.now()))
     }
 
-    /// This time, or the timeout if that comes first.
+    /// `time`, or the end of the timeout if that is earlier.
     pub(crate) fn bounded(self, time: Instant) -> Instant {
         if let Self::Until(end) = self { end.min(time) } else { time }
     }
@@ -213,7 +216,7 @@ impl Limit {
         matches!(self, Self::Until(end) if end <= now)
     }
 
-    /// Whether it is too late to begin again.
+    /// Whether no further attempt may begin: the acquire has only one, or its timeout has passed.
     pub(crate) fn is_over(self, now: Instant) -> bool {
         self == Self::Once || self.has_expired(now)
     }

@@ -1,5 +1,5 @@
-//! What has just been refused to the semaphores of a client. Most programs make a new lock object for each acquire, which would
-//! repeat the same costly questions.
+//! The refusals that a client's semaphores have met recently. The client keeps them, because most programs make a new lock object
+//! for each acquire, and each object would repeat the same costly questions.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -8,7 +8,6 @@ use std::time::Instant;
 use crate::base::mutex::lock;
 use crate::base::pruning::prune_if_full;
 
-/// What was refused.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Refused {
     /// The server has refused the script for offers.
@@ -22,7 +21,7 @@ pub(crate) enum Refused {
 pub struct Refusals(Mutex<HashMap<Refused, Instant>>);
 
 impl Refusals {
-    /// Notes a refusal, unless an earlier one still counts. So the costly question is repeated at that time.
+    /// Notes a refusal that counts until `until`. An earlier one is not extended, or the question might never be asked again.
     pub(crate) fn note(&self, what: Refused, now: Instant, until: Instant) {
         let mut all = lock(&self.0);
         prune_if_full(&mut all, |end| now < *end);

@@ -16,7 +16,7 @@ use crate::lock::state::HoldId;
 pub(crate) struct Composite {
     pub(super) handle: Arc<Handle>,
     pub(super) pool: Arc<Pool>,
-    /// It runs while the object is acquired or held.
+    /// Wakes the keep-alive thread for this composite. Runs only during an acquire or a hold.
     pub(super) alarm: Arc<Alarm>,
     /// Locked before the mutex of any connection, and never while a thread waits for the server.
     pub(super) inner: Mutex<Inner>,
@@ -28,7 +28,8 @@ pub(super) struct Inner {
     pub(super) state: State,
     pub(super) recipe: Box<dyn Recipe>,
     pub(super) parts: BuiltParts,
-    /// The parts of the latest acquire's grant, also after its end, with the numbers of their holds.
+    /// The parts of the latest grant, with the numbers of their holds. Kept after a loss, so that their periods can be given
+    /// back.
     pub(super) granted: Vec<(Arc<LockCore>, HoldId)>,
 }
 
@@ -37,7 +38,7 @@ pub(super) enum State {
     Acquiring(Limit),
     Held,
     Releasing,
-    /// It stays until a release has returned the loss, or until the next acquire begins.
+    /// This state lasts until a release has returned the loss, or until the next acquire begins.
     Lost(Loss),
 }
 
@@ -50,7 +51,7 @@ pub(super) struct Grant {
 }
 
 impl Composite {
-    /// Makes a composite, and builds its first so many parts at once.
+    /// Makes a composite, and builds its first `built` parts at once. The others are built at their first use.
     pub(crate) fn new(
         pool: &Arc<Pool>,
         handle: Handle,
