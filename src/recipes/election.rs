@@ -20,14 +20,14 @@ const RELEASE: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Term {
-    /// It is the leader now.
+    /// The candidate is the leader now.
     Began {
         /// The fencing token, with the option `fencing`.
         token: Option<u64>,
     },
-    /// It has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
+    /// The candidate has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
     Lost(Loss),
-    /// Its term ends because it resigns. It still leads until the callback has returned.
+    /// The term ends because the candidate resigns. It still leads until the callback has returned.
     Resigned,
     /// The campaign has ended with this error, for example a timeout or a refused login.
     Failed(Error),
@@ -37,10 +37,10 @@ pub enum Term {
 #[derive(Debug)]
 pub struct Election {
     lock: Arc<Lock>,
-    /// The client whose event queue is the candidate's alone.
+    /// A clone of the client with an event queue of its own, which only the election's thread reads.
     client: Client,
     thread: ThreadId,
-    /// Its sender is dropped at the end of the thread.
+    /// Becomes ready when the election's thread ends.
     ended: Arc<Oneshot<()>>,
 }
 
@@ -64,11 +64,12 @@ impl Client {
         if options.mode == Mode::Shared {
             return Err(Error::new(Status::Invalid, "an election has no shared mode"));
         }
-        // Callbacks would wait for those of all other locks. And the program's queue is for locks that it knows.
+        // Use a separate event queue. A callback would have to wait for the callbacks of all other locks, and the program's own
+        // queue must not get events of a lock that the program does not know.
         let client = self.without_events();
         let lock = Arc::new(client.lock(name, options)?);
         client.event_descriptor()?;
-        // A campaign that this call has accepted must not end for lack of a thread.
+        // Start the keep-alive thread now, so that a lack of threads fails this call and not the campaign later.
         KeepAlive::get()?;
         let ((end, ended), (start, started)) = (Oneshot::with_sender(), Oneshot::with_sender());
         let candidate = Candidate { lock: lock.clone(), client: client.clone(), wait };
@@ -87,7 +88,7 @@ impl Client {
 }
 
 impl Election {
-    /// Returns whether it leads, like [`Lock::is_held`].
+    /// Returns whether the candidate is the leader, like [`Lock::is_held`].
     pub fn is_leader(&self) -> bool {
         self.lock.is_held()
     }
@@ -128,7 +129,7 @@ impl Candidate {
             news = match news {
                 Ok(EventKind::Acquired(Ok(()))) => {
                     let token = self.lock.fencing_token();
-                    // A grant that is lost already is no term.
+                    // If the lock is lost again already, the program is not told of a term, and the period is given back.
                     if self.lock.holder_id().is_some() {
                         leads = true;
                         tell(&Term::Began { token });
@@ -157,7 +158,7 @@ impl Candidate {
             tell(&Term::Resigned);
             let _ = self.lock.release_wait(RELEASE);
         } else {
-            // A grant may have crossed the resignation.
+            // The lock may have been granted just as the candidate resigned. Then its period has to be given back.
             self.lock.close_unused();
         }
     }
@@ -179,7 +180,7 @@ impl Candidate {
 }
 
 impl Drop for Candidate {
-    /// Also after a panic of the callback.
+    /// Closes the lock when the thread ends, even if the callback has panicked.
     fn drop(&mut self) {
         self.lock.close();
     }

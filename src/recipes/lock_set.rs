@@ -13,13 +13,13 @@ use crate::protocol::{Mode, Names};
 /// The most names that a lock set can have.
 pub const MAX_SET_NAMES: usize = 256;
 
-/// Up to so many names have a connection each, as single locks do: portalocker cannot reap a shared connection.
+/// A set with up to this many names has a connection for each, as single locks do. portalocker cannot reap a shared connection.
 const FEW_NAMES: usize = 4;
-/// How many locks a set asks for at once after a wait. It gives them up again if it has to wait for an earlier one.
+/// How many locks a set asks for at once after a wait. Few, because it gives up the later ones whenever it has to wait again.
 const AFTER_WAIT: usize = 4;
-/// The pause before a set that has let go of its locks begins again.
+/// How long a set waits before it starts over, after it has given up all its locks because one could not use the server.
 const PAUSE: Duration = Duration::from_millis(250);
-/// The pause before a set that does not wait asks again for a lock that a rival may be about to give up.
+/// How long a set that does not wait pauses before it asks again for a lock that a rival set may be about to give up.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 impl Client {
@@ -46,10 +46,10 @@ impl Client {
         if options.mode == Mode::Shared {
             return invalid("a lock set has a mode for each name, not in its options".into());
         }
-        // All clients take the locks in this order. So no waits form a circle.
+        // The map sorts the names. All clients take the locks in that order, so sets cannot deadlock.
         let mut modes = BTreeMap::new();
         for (name, mode) in locks {
-            // Before the copy, which takes long for huge names.
+            // Check the name before copying it, because copying a huge name takes long.
             self.names_of(name.as_ref())?;
             let known = modes.entry(name.as_ref().to_owned()).or_insert(mode);
             if mode == Mode::Exclusive {
@@ -73,7 +73,7 @@ impl Client {
     }
 }
 
-/// Returns the plan of a set. Its locks are in the order of their names.
+/// Returns the plan of a set. `locks` has to be sorted by name.
 pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
     let recipe = InOrder {
         count: locks.len(),
@@ -88,37 +88,38 @@ pub fn plan(locks: Vec<(Names, Mode)>, options: LockOptions) -> Plan {
     })
 }
 
-/// Asks for many locks at once. But as soon as it has to wait for one, it keeps only those before it.
+/// The recipe of a lock set. It asks for many locks at once, but while it waits for one, it keeps only the locks before that one.
+/// Holding later ones could deadlock with another set.
 struct InOrder {
-    /// The number of its locks.
     count: usize,
-    /// How long it keeps later locks while one is undecided, and how long after the timeout it still takes free ones.
+    /// How long the set keeps later locks while an earlier one is neither granted nor known to be taken. Also how long after its
+    /// timeout the set still takes locks that are free.
     patience: Duration,
     fails_when_locked: bool,
     step: Step,
-    /// A set that does not wait may have made a rival fail, by a lock that it had out of turn. Then one of them has to win. So
-    /// it asks again until this time, by which the rival has let go.
+    /// Until when a set that does not wait asks again for a refused lock. The set may have refused a rival set at a later lock
+    /// while that rival refused it here. Without a retry both would fail; by this time the rival has given up its locks.
     insists_until: Option<Instant>,
 }
 
 enum Step {
     Start,
     Taking(Batch),
-    /// It holds nothing until the lock with this number can use its server again.
+    /// The lock with this number cannot use its server. The set holds nothing until it can.
     Stalled(usize),
-    /// It holds the locks before the one with this number, and asks for that again at this time.
+    /// The set holds the locks before this number, and asks for the refused lock again at this time.
     Insisting(usize, Instant),
-    /// It begins again at this time.
+    /// The set holds nothing, and starts over at this time.
     Resting(Instant),
 }
 
 /// The locks that the set asks for at once. It holds all locks before them.
 struct Batch {
     range: Range<usize>,
-    /// The first lock that it does not hold, and since when that is the first.
+    /// The first lock that the set does not hold yet, and since when the set has been waiting for it.
     next: usize,
     since: Instant,
-    /// How many locks the next batch has. After a wait the batches grow slowly, so that few joins are in vain.
+    /// How many locks the next batch has. After a wait the batches start small and double, so that few joins are wasted.
     next_size: usize,
 }
 
@@ -133,7 +134,8 @@ impl Recipe for InOrder {
             self.step = match &mut self.step {
                 Step::Start => {
                     (0..self.count).for_each(|part| _ = parts.take_met(part));
-                    // Two equal sets that do not wait must not take one half each, and both fail.
+                    // A set that does not wait takes its first lock alone. Otherwise two equal sets could take half each, and
+                    // both fail.
                     let is_try = self.fails_when_locked || matches!(limit, Limit::Once);
                     let size = if is_try { 1 } else { self.count };
                     Step::Taking(Batch::new(0..size, self.count, now))
@@ -182,13 +184,13 @@ impl Batch {
         Self { next: range.start, range, since: now, next_size }
     }
 
-    /// The time in which the rival that has just refused the next lock lets go, if it fails too. Its answer has shown how far
-    /// away it is.
+    /// How long a rival set that has just refused us a lock needs to give it up, if the rival fails too. The time that the
+    /// refusal took shows how slow the rival's connection is.
     fn rivals_time(&self, patience: Duration, now: Instant) -> Duration {
         patience.min(ASK_AGAIN * 5 + now.saturating_duration_since(self.since) * 3)
     }
 
-    /// The batch after this one, which is complete.
+    /// The batch that follows this completed one. Fails if the timeout has passed by more than `overtime`.
     fn following(
         &self,
         count: usize,
@@ -204,7 +206,7 @@ impl Batch {
         Ok(Self::new(self.next..count.min(self.next + self.next_size), self.next_size * 2, now))
     }
 
-    /// Goes on with each lock. If one cannot use its server, lets go of all others and returns its number.
+    /// Continues the acquire of each lock in the batch. If one cannot use its server, gives up all others and returns its number.
     fn take(
         &mut self,
         parts: &mut dyn Parts,
@@ -224,12 +226,12 @@ impl Batch {
                     return Ok(Some(at));
                 }
                 Ok(false) if part.is_queued || part.is_stalled => self.cut(parts, at + 1),
-                // A member may be silent.
+                // The lock is undecided for too long, so a member may be silent. Do not keep later locks during that wait.
                 Ok(false) if is_next && parts.is_due(self.since + patience) => {
                     self.range.start = at;
                     self.cut(parts, at + 1);
                 }
-                // The others would all look up the server, too.
+                // This lock has no connection yet. Begin the others later, or each would look up the server too.
                 Ok(false) if parts.connection(at).is_none() => break,
                 Ok(false) => {}
                 Err(error)
@@ -237,9 +239,11 @@ impl Batch {
                 {
                     return Err(error);
                 }
-                // It has another attempt when its turn has come. A rival may have asked for it out of turn, too.
+                // Try this lock again once all earlier ones are held. A rival set may have had it only briefly, as a part of its
+                // batch.
                 Err(_) => {
-                    // Whoever has refused this lock has also refused those that met it.
+                    // Rivals that met us at this lock were refused by its holder, not by this set. So they are no reason to
+                    // insist.
                     parts.take_met(at);
                     self.cut(parts, at);
                 }

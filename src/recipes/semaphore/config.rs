@@ -1,4 +1,4 @@
-//! What the acquires of one lock object want, and the parts that they have for it.
+//! The settings of a semaphore, and the numbers, names and options of the locks that it consists of.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,11 +9,11 @@ use crate::lock::driver::{Limit, Refusals, Refused};
 use crate::protocol::shape::{Role, Shape};
 use crate::protocol::{Mode, Names};
 
-/// The numbers of the parts. The plain lock comes twice: with the program's options, and for an acquire that does not wait
-/// for a permit, but for its turn at the gate.
+/// The numbers of the parts. `PLAIN` is the lock with the semaphore's own name: the gate. `BUSY_GATE` is the same lock without
+/// `fail_when_locked`, for a try that has to wait for its turn at the gate.
 pub(super) const PLAIN: usize = 0;
 pub(super) const BUSY_GATE: usize = 1;
-/// All clients can read this lock at once. It only provides the connection for their counts.
+/// All clients can hold the lobby at once, as readers. It only gives them a connection on which to count the slots.
 pub(super) const LOBBY: usize = 2;
 pub(super) const SIZE: usize = 3;
 pub(super) const SLOTS: usize = 4;
@@ -46,7 +46,7 @@ impl SemaphoreConfig {
                 options.take
             )));
         }
-        // The parts are built later. These two have the longest names.
+        // Check the two longest names now. The parts are built later, and a name that is too long would only fail an acquire.
         let size =
             shape.size().map(|size| size.under(&plain)).transpose().map_err(Error::invalid)?;
         Role::Slot(permits - 1).under(&plain).map_err(Error::invalid)?;
@@ -95,7 +95,8 @@ impl SemaphoreConfig {
             options.fencing(false).fencing_clock(false);
         }
         if matches!(self.shape, Shape::Semaphore(_)) && part < SIZE {
-            // The gate excludes nobody from a slot. Its reservation would stop the queue after a waiter's crash.
+            // The gate needs no reservation, since only the slots limit the holders. One would block the queue after a waiter's
+            // crash.
             options.reconnect(false).is_gate = true;
         }
         options.fail_when_locked &= part != BUSY_GATE;
@@ -110,8 +111,8 @@ impl SemaphoreConfig {
         Ok((names.with_size_of(&self.plain), options))
     }
 
-    /// Whether an acquire may be refused by a mere count, because the holders have just refused another one of this client.
-    /// Asking all slots takes ten commands for each, but only that finds silent holders and pauses.
+    /// Whether a try may fail after merely counting the slots, because the holders have just refused another try of this client.
+    /// Otherwise it joins all slots. That takes ten commands for each, but is the only way to find silent holders and pauses.
     pub(super) fn repeats_refusal(&self, limit: Limit, now: Instant) -> bool {
         self.is_try(limit) && self.refusals.has(&self.refusal(), now)
     }
@@ -120,7 +121,7 @@ impl SemaphoreConfig {
         Refused::Permit(self.name.clone(), self.shape.slots())
     }
 
-    /// Notes the end of an acquire, and returns its error. That of a part would speak of one lock.
+    /// Rewords a part's error so that it speaks of permits and not of one lock. Also notes a refusal, for `repeats_refusal`.
     pub(super) fn fail(&self, error: Error, now: Instant) -> Error {
         let (name, take) = (&self.name, self.take());
         let text = match (error.status(), take) {

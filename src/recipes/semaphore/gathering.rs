@@ -6,12 +6,12 @@ use super::config::{PLAIN, SLOTS, SemaphoreConfig, is_taken};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// The search for slots. It takes a free slot only when enough others are free or held, and no more than it needs. So it is
-/// in nobody's way for longer than necessary.
+/// The search for slots. It joins a free slot only when enough others are free or already its own, and never more than it needs.
+/// Otherwise it would keep slots from other clients while it waits for the rest.
 pub(super) struct Gathering {
-    /// The slots that it waits for or holds.
+    /// The slots that the acquire waits for or holds.
     open: Vec<OpenSlot>,
-    /// Those that it has not asked for yet: the ones that looked free, in the order of its choice, and the others.
+    /// The slots that the acquire has not asked for yet: those that looked free, in order of preference, and the others.
     free: Vec<usize>,
     used: Vec<usize>,
 }
@@ -19,7 +19,8 @@ pub(super) struct Gathering {
 #[derive(Clone, Copy)]
 struct OpenSlot {
     slot: usize,
-    /// If it looked free: until when its grant is expected. After that, a member may be silent.
+    /// For a slot that looked free: by when the grant should have come. After that a member may be silent, so another slot is
+    /// tried.
     expected_by: Option<Instant>,
 }
 
@@ -29,7 +30,7 @@ impl Gathering {
         Self { open: Vec::new(), free, used }
     }
 
-    /// Goes on. Returns the slots in their order when they are held. Fails when too few are left to wait for.
+    /// Continues the search. Returns the sorted slots once enough are held. Fails when too few are left to wait for.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,
@@ -64,7 +65,8 @@ impl Gathering {
                     return Ok(Some(held));
                 }
             }
-            // One after the other, the slots of a new master would take a round trip each.
+            // During a new master's pause no slot is free. Wait at all of them at once: trying each in turn would take a round
+            // trip each.
             if is_paused {
                 self.used.append(&mut self.free);
             }
@@ -84,7 +86,7 @@ impl Gathering {
         }
     }
 
-    /// Returns at how many slots it knows that it waits for a holder.
+    /// The number of slots at which the acquire is known to wait for another client, and not for a pause.
     pub(super) fn queued(&self, parts: &dyn Parts) -> usize {
         let progress = self.open.iter().map(|open| parts.progress(SLOTS + open.slot));
         progress.filter(|slot| slot.is_queued && slot.pause_ends.is_none()).count()

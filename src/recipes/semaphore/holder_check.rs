@@ -1,8 +1,8 @@
 //! Asks the holders of all slots for a sign of life, for the whole queue. A client does that with its own slots in hand,
 //! or while it waits in the queue.
 //!
-//! It waits at each used slot until the holder answers. At a silent one that begins a reap scan, whose note on the server lets a
-//! later check end the holder.
+//! The client waits at each used slot until the holder answers. A silent holder makes it begin a reap scan, which leaves a note
+//! on the server. A later check finds the note, and can reap the holder.
 
 use std::time::{Duration, Instant};
 
@@ -11,24 +11,24 @@ use super::slot_count::{Counting, Scope};
 use crate::lock::driver::{ConnectionId, Limit, Parts};
 use crate::protocol::HoldTimeouts;
 
-/// The acquire keeps its permit from the program during the check. So that lasts only as long as a scan needs to leave a note,
-/// or to act on one: a fixed time, and some round trips.
+/// The check delays the grant of a permit. So it lasts only as long as a reap scan needs to leave a note or act on one: a fixed
+/// time, plus some round trips.
 const NOTE_TIME: Duration = Duration::from_millis(250);
 const NOTE_ROUND_TRIPS: u32 = 20;
 const LONGEST: Duration = Duration::from_millis(1_500);
 
 pub(super) struct HolderCheck {
-    /// `None` once it knows which slots are used. Joining a free one would spoil its offer.
+    /// The count that finds the used slots; `None` once it is done. Joining a free slot would spoil another waiter's offer of it.
     counting: Option<Counting>,
     unanswered: Vec<usize>,
-    /// The connection on which it has joined slots.
+    /// The connection on which the check has joined slots.
     pub(super) connection: Option<ConnectionId>,
     begun: Instant,
     ends_at: Instant,
 }
 
 impl HolderCheck {
-    /// It counts the slots on the connection of `part`, and leaves out the `own` ones.
+    /// Begins a check of all slots but the `own` ones. The slots are counted on the connection of `part`.
     pub(super) fn new(
         part: usize,
         own: &[usize],
@@ -51,7 +51,8 @@ impl HolderCheck {
         }
     }
 
-    /// Goes on, and returns `true` when it has left all other slots. No failure here may cost the acquire its permit.
+    /// Continues the check, and returns `true` once it has left all checked slots. Errors are ignored, so that they cannot cost
+    /// the acquire its permit.
     pub(super) fn advance(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) -> bool {
         let (limit, is_over) = (Limit::Until(self.ends_at), parts.is_due(self.ends_at));
         if let Some(counting) = &mut self.counting {

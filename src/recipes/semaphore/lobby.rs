@@ -1,4 +1,5 @@
-//! While nobody waits, clients look for a free slot side by side. That stores nothing on the server.
+//! The fast path of a semaphore: while nobody waits, clients skip the gate and look for free slots in parallel. That stores
+//! nothing on the server.
 
 use super::config::{LOBBY, SemaphoreConfig};
 use super::queue::Entrance;
@@ -12,7 +13,7 @@ const MOST_TRIES: usize = 16;
 
 /// How a client leaves the lobby.
 pub(super) enum Exit {
-    /// It holds this slot.
+    /// The client holds this slot.
     Seated(usize),
     Queued(Entrance),
 }
@@ -53,7 +54,8 @@ impl Lobby {
                     self.step = Step::Counting(Counting::new(LOBBY, scope));
                 }
                 Step::Counting(counting) => {
-                    // The first count travels with the join, which has its own time limit.
+                    // The first count is sent together with the join, which has its own time limit. So start the count's limit
+                    // after the join.
                     if !has_joined {
                         counting.postpone();
                     }
@@ -80,7 +82,8 @@ impl Lobby {
         }
     }
 
-    /// Chooses the lowest slot at first. After that it chooses by chance, so that a crowd spreads.
+    /// Chooses the next step after a count. The first try takes the lowest free slot, and later tries a random one, so that many
+    /// clients do not all collide again.
     fn choose(
         &mut self,
         count: SlotCount,

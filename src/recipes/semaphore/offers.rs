@@ -11,21 +11,22 @@ use crate::protocol::Names;
 use crate::protocol::shape::Role;
 use crate::redis::resp::{OfferNews, OfferStep};
 
-/// The time between two calls of the waiter that holds the gate. They find the slots of holders that have crashed, or have
-/// left without a call.
+/// How often the waiter that holds the gate runs the script for offers. These runs find the slots of holders that have crashed,
+/// or have released without running the script.
 const FIRST_CALLS_EVERY: Duration = Duration::from_millis(22);
-/// The most such calls. Then it waits at all slots, which costs about as much as two calls for each.
+/// After at most this many runs, the gate's holder waits at all slots instead. That costs about as much as two runs for each
+/// slot.
 const FIRST_CALLS: usize = 10;
-/// The same time for other waiters, in case the first one has stalled. It is multiplied by their place, and doubles with each
-/// call that finds them at the same place.
+/// How often other waiters run the script, in case the gate's holder has stalled. The time is multiplied by the waiter's place in
+/// the queue, and doubles with each run that finds it at the same place.
 const OTHERS_CALL_EVERY: Duration = Duration::from_secs(1);
 const MOST_DOUBLINGS: u32 = 6;
-/// At how many slots the script looks for a release, on average.
+/// How many slots the script examines after a release, on average. Most releases name one slot, and a few have it examine all.
 const SLOTS_PER_RELEASE: usize = 8;
 /// For how long a client does without offers after the server has forbidden them.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(60);
 
-/// The queue of one semaphore, on one connection.
+/// Runs the script for offers of one semaphore, on one connection.
 pub(super) struct OfferQueue {
     lobby: Arc<Names>,
     connection: ConnectionId,
@@ -36,8 +37,8 @@ impl OfferQueue {
         Some(Self { lobby: Arc::new(Role::Lobby.under(&config.plain).ok()?), connection })
     }
 
-    /// Has the slots of a release offered, of which this is the first. Some releases have all free slots offered, because not all
-    /// holders make this call.
+    /// Tells the server to offer the slots that were just released; `slot` is the first of them. Now and then it asks to offer
+    /// all free slots, because not every holder makes this call.
     pub(super) fn pass(&self, slot: u32, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         let is_for_all =
             config.take() > 1 || parts.random() as usize % config.permits() < SLOTS_PER_RELEASE;
@@ -61,21 +62,21 @@ impl OfferQueue {
     }
 }
 
-/// What a waiter has in the queue.
+/// One waiter's state in the queue for offers.
 pub(super) struct Offers {
-    /// Otherwise its ticket only keeps later waiters from passing it.
+    /// Whether the waiter accepts offers. If not, its ticket only keeps later waiters from passing it.
     takes_offers: bool,
-    /// Whether it has to do without a ticket.
+    /// Whether the waiter draws no ticket: the server forbids the script, or there is only one permit.
     is_off: bool,
     ticket: Option<Ticket>,
-    /// How many of its tickets the server has lost or refused, and when it draws the next one.
+    /// How many of the waiter's tickets the server has lost or refused, and when the waiter draws the next one.
     lost: u32,
     draws_at: Instant,
-    /// How many more eager calls it makes.
+    /// How many more times the waiter may run the script at the short interval `FIRST_CALLS_EVERY`.
     calls_left: usize,
-    /// How many offers it could not use.
+    /// How many offers the waiter could not use.
     declined: u32,
-    /// Whether the server has chosen it to check the holders.
+    /// Whether the server has chosen this waiter to check the holders of the slots.
     pub(super) has_to_check: bool,
 }
 
@@ -83,26 +84,26 @@ pub(super) struct Offers {
 struct Ticket {
     queue: OfferQueue,
     mailbox: Mailbox,
-    /// `None` while it is being drawn.
+    /// `None` until the server has answered the draw.
     number: Option<u64>,
-    /// When the latest call was answered. `None` while one is on its way.
+    /// When the latest run of the script was answered. `None` while an answer is outstanding.
     answered_at: Option<Instant>,
-    /// When it enters the queue, for the first time or again.
+    /// When to send `OfferStep::Enter`: after the draw, and again after a declined offer.
     enters_at: Option<Instant>,
-    /// Its offer, until it declines it.
+    /// The slot that the server has offered, until the waiter declines it.
     offer: Option<usize>,
     ahead: u64,
-    /// How many calls have found it at that place.
+    /// How many runs in a row have found `ahead` unchanged.
     stays: u32,
     is_full: bool,
     is_behind_blocked: bool,
-    /// Whether it shows later waiters that it is blocked itself.
+    /// Whether later waiters have been told that this one waits for holders.
     is_blocked: bool,
 }
 
 impl Offers {
     pub(super) fn new(takes_offers: bool, config: &SemaphoreConfig, now: Instant) -> Self {
-        // A single permit has nothing to be handed out side by side.
+        // Offers let several waiters take slots at once, which is of no use with a single permit.
         let is_off = config.permits() == 1 && !config.options.resizable
             || config.refusals.has(&Refused::Offers, now);
         Self {
@@ -117,8 +118,8 @@ impl Offers {
         }
     }
 
-    /// Reads the news, and makes the call that is due. `gate` is the part whose connection it uses. The holder of the gate
-    /// `is_eager`, and so is an acquire that does not wait.
+    /// Reads the server's responses, and runs the script if that is due, on the connection of the part `gate`. With `is_eager` it
+    /// runs at short intervals: for the holder of the gate, and for a try.
     pub(super) fn poll(
         &mut self,
         gate: usize,
@@ -196,7 +197,7 @@ impl Offers {
         }
     }
 
-    /// The slot that it was offered.
+    /// The slot that the server has offered to this waiter.
     pub(super) fn offer(&self) -> Option<usize> {
         self.ticket.as_ref()?.offer
     }
@@ -209,17 +210,17 @@ impl Offers {
         self.ticket.is_some()
     }
 
-    /// Whether all slots were held, or offered to earlier waiters, at its latest call.
+    /// Whether all slots were held, or offered to earlier waiters, at the latest run of the script.
     pub(super) fn is_full(&self) -> bool {
         self.ticket.as_ref().is_some_and(|ticket| ticket.is_full)
     }
 
-    /// Whether an earlier waiter was waiting for holders at its latest call. Nobody may pass that one.
+    /// Whether an earlier waiter was waiting for holders at the latest run of the script. Nobody may pass that waiter.
     pub(super) fn is_behind_blocked(&self) -> bool {
         self.ticket.as_ref().is_some_and(|ticket| ticket.is_behind_blocked)
     }
 
-    /// Shows later waiters whether it waits for holders.
+    /// Tells later waiters whether this one waits for holders. Tries behind it then fail at once, although slots look free.
     pub(super) fn show_blocked(
         &mut self,
         is_blocked: bool,
@@ -234,7 +235,7 @@ impl Offers {
         }
     }
 
-    /// Whether the holder of the gate had better wait for an offer than look for itself.
+    /// Whether an offer is still likely enough that the gate's holder should wait for one, and not join the slots itself.
     pub(super) fn is_promising(&self) -> bool {
         let may_hear = |ticket: &Ticket| {
             (self.calls_left > 0 || ticket.answered_at.is_none()) && !ticket.mailbox.is_delayed()
@@ -242,7 +243,8 @@ impl Offers {
         self.takes_offers && self.declined < 2 && self.ticket.as_ref().is_some_and(may_hear)
     }
 
-    /// Asks for another offer. In a pause the same slot comes again and again, so each request waits longer.
+    /// Rejects the offer, and asks for another. During a pause the server offers the same slot again and again, so each request
+    /// is delayed longer.
     pub(super) fn decline(&mut self, now: Instant) {
         if let Some(ticket) = &mut self.ticket {
             let delay = back_off(FIRST_CALLS_EVERY, self.declined);
@@ -251,7 +253,7 @@ impl Offers {
         }
     }
 
-    /// Takes no more offers, and keeps its place.
+    /// Stops accepting offers, but keeps the ticket, so that later waiters cannot pass.
     pub(super) fn refrain(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) {
         if std::mem::take(&mut self.takes_offers)
             && let Some(Ticket { queue, number: Some(number), .. }) = &self.ticket
@@ -260,7 +262,8 @@ impl Offers {
         }
     }
 
-    /// Gives up the ticket. If it `has_blocked` slots or later waiters, the free slots are offered to those.
+    /// Gives up the ticket. With `has_blocked`, the waiter has kept slots from later waiters, so the free slots are offered to
+    /// them.
     pub(super) fn leave(
         &mut self,
         has_blocked: bool,
@@ -276,7 +279,7 @@ impl Offers {
     }
 }
 
-/// The delay after so many earlier failures. The first one costs no time.
+/// A delay that doubles with the number of earlier failures. It is zero if there were none.
 fn back_off(unit: Duration, failures: u32) -> Duration {
     unit * ((1 << failures.min(MOST_DOUBLINGS)) - 1)
 }

@@ -1,14 +1,14 @@
-//! The pauses of new masters that a single attempt has met. Nobody may hold a permit then, so the attempt must not end with the
-//! next failover. Its slots go on by themselves, as any lock does, but the gate and the counts know of no pause.
+//! Lets a semaphore's single attempt survive failovers. During a new master's pause all permits may be free, so the attempt must
+//! not fail. Its slots retry by themselves, as any lock does, but the gate and the counts know nothing of the pause.
 
 use std::time::{Duration, Instant};
 
 use super::config::SemaphoreConfig;
 use crate::lock::state::MOST_PAUSES;
 
-/// Reports of the end of one pause differ by less than this.
+/// Two reported ends that differ by less than this belong to the same pause.
 const SAME_PAUSE: Duration = Duration::from_secs(1);
-/// For how many times its patience it goes on after a pause. With default options, a plain lock has as long.
+/// For how many unavailable timeouts after a pause the attempt still retries. With default options, a plain lock has as long.
 const AFTER_PAUSE: u32 = 7;
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
@@ -25,7 +25,7 @@ impl Pauses {
         }
     }
 
-    /// Returns when the attempt begins again after a failure, if it does.
+    /// When to begin again after a failure. `None` if the attempt has met no pause, or the latest one ended too long ago.
     pub(super) fn retry_at(&self, config: &SemaphoreConfig, now: Instant) -> Option<Instant> {
         (now < self.latest_end? + config.patience() * AFTER_PAUSE).then_some(now + RETRY_EVERY)
     }

@@ -1,7 +1,8 @@
 //! The places of a job: a resizable semaphore whose slot 0 is also the plain lock with its name.
 //!
-//! So the limit holds between all numbers, and beside clients that use a lock for 1 and a semaphore for more. The name of the gate
-//! is taken, so waiters queue at the slots. Holders read a size under another name: a semaphore's would make those clients fail.
+//! So the limit also holds between clients with different numbers of places, and beside clients that use a plain lock for one
+//! place and a semaphore for more. The plain lock cannot serve as a gate, so waiters queue at the slots. The size lock has
+//! another name than a semaphore's, because a different number there would make those clients fail.
 
 use std::sync::Arc;
 
@@ -94,7 +95,7 @@ impl Places {
                         return Ok(None);
                     };
                     count.refuse_again(config, limit, parts.now())?;
-                    // It prefers the lowest slot. After that it chooses by chance, so that a crowd spreads.
+                    // Prefer the lowest slot, and then a random one, so that many clients do not all collide again.
                     if let [_, rest @ ..] = &mut count.free[..] {
                         rest.rotate_left(parts.random() as usize % rest.len().max(1));
                     }

@@ -19,45 +19,47 @@ use crate::redis::resp::OfferStep;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entrance {
     ForOffers,
-    /// It needs several slots, or its number of permits is in doubt. Reading a wrong size, however briefly, would make clients
-    /// with the right one fail.
+    /// The client needs several slots, or others may have another number of permits. Taking an offer would join the size lock,
+    /// and a wrong size there, however briefly, would make clients with the right one fail.
     WithoutOffers,
-    /// It has given up a slot for such a doubt, and may have refused another client before. One of the two has to get that slot.
+    /// The client has given up a slot because another client may have a different number of permits. It may have refused that
+    /// client meanwhile, so it must not fail at once, or neither would get the slot.
     AfterYielding,
 }
 
 pub(super) struct Queue {
-    /// Before this time a count of the slots cannot refuse a try. The client to which it has yielded may still give the slot up.
+    /// Before this time, a try does not fail because the slots look full: the client to which it has yielded may give its slot
+    /// up.
     refusable_at: Instant,
     step: Step,
     offers: Offers,
-    /// Whether it knows that it has to wait. Until then a ticket would be a needless write.
+    /// Whether the client knows that it has to wait. Until then, drawing a ticket would be a needless write on the server.
     needs_ticket: bool,
-    /// Whether it has had a ticket. Later waiters then probably have one too.
+    /// Whether the client has had a ticket. Later waiters then probably have one too, so its release offers the slot to them.
     pub(super) had_ticket: bool,
-    /// Only for an acquire that does not wait for a permit, and has met others at the gate.
+    /// Set for a try that has met others at the gate, and waits for its turn there.
     turn: Option<Turn>,
     /// `None` without the option `reconnect`.
     reservations: Option<Reservations>,
-    /// Until when it waits for an offer as the holder of the gate.
+    /// Until when the client waits for an offer once it holds the gate. After that it joins the slots itself.
     offered_by: Option<Instant>,
     size: SizeCheck,
-    /// Whether the holders of all slots have answered it.
+    /// Whether the client has waited behind the holders of all slots. They have answered then, so no `HolderCheck` is needed.
     has_met_holders: bool,
-    /// When it last began to check the slots from the gate.
+    /// When the client last began a `HolderCheck` while it waited at the gate.
     checked_at: Option<Instant>,
 }
 
 enum Step {
-    /// It waits for the gate, or for an offer.
+    /// The client waits for the gate, or for an offer.
     Waiting,
-    /// It waits likewise, and meanwhile looks for silent members of the slots.
+    /// Like `Waiting`, but the client meanwhile looks for silent members of the slots.
     Checking(HolderCheck),
     Offered(Trial),
-    /// In the next two steps it holds the gate.
+    /// In `Counting` and `Gathering` the client holds the gate.
     Counting(Counting),
     Gathering(Gathering),
-    /// It holds these slots, and checks the size.
+    /// The client holds these slots, and checks that nobody has another number of permits.
     Seated(Vec<usize>),
     Done(Vec<usize>),
 }
@@ -89,7 +91,7 @@ impl Queue {
         }
     }
 
-    /// Goes on, and returns the slots when they are held.
+    /// Continues the wait, and returns the slots once they are held.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,
@@ -117,12 +119,12 @@ impl Queue {
         parts.give_up(self.gate());
     }
 
-    /// Whether it has to check the holders of the other slots, now that it has its own.
+    /// Whether the client has to check the holders of the other slots before it reports its own grant.
     pub(super) fn has_to_check(&self) -> bool {
         self.offers.has_to_check && !self.has_met_holders
     }
 
-    /// The end of a new master's pause that it has met.
+    /// The end of a new master's pause that the client has met, at a slot or at the gate.
     pub(super) fn pause_ends(
         &self,
         config: &SemaphoreConfig,
@@ -152,7 +154,8 @@ impl Queue {
             self.size.advance(config, parts, limit)?;
         }
         Ok(match (&mut self.step, &self.size) {
-            // The count at the gate decides who is wrong.
+            // Somebody has another number of permits. Give up the slots and count again as the gate's holder, which decides who
+            // fails.
             (_, SizeCheck::Disputed) => {
                 parts.give_up_from(SIZE);
                 self.offers.show_blocked(false, config, parts);
@@ -193,13 +196,14 @@ impl Queue {
                 let slots = gathering.advance(config, parts, limit)?;
                 let left = config.permits() - gathering.queued(parts);
                 self.has_met_holders |= left == 0;
-                // Otherwise later waiters see by a count that no slot is free.
+                // A plain waiter for one permit need not say that it is blocked: later waiters see from a count that no slot is
+                // free.
                 if config.take() > 1 || config.options.resizable {
                     self.offers.show_blocked(left < config.take(), config, parts);
                 }
                 slots.map(Step::Seated)
             }
-            // The gate stays shut until the next one there can see the number of permits.
+            // Keep the gate until the size lock is held. Otherwise the gate's next holder would not see our number of permits.
             (Step::Seated(_), SizeCheck::Open { is_held: false, .. }) | (Step::Done(_), _) => None,
             (Step::Seated(slots), size) => {
                 let done = matches!(size, SizeCheck::Agreed).then(|| Step::Done(slots.clone()));
@@ -222,7 +226,7 @@ impl Queue {
         if limit == Limit::Once { Limit::None } else { limit }.acquire(parts, BUSY_GATE)
     }
 
-    /// Waits while another client holds the gate.
+    /// One step of waiting while another client holds the gate. Returns `Step::Waiting` when a ticket has to be drawn now.
     fn follow(&mut self, config: &SemaphoreConfig, parts: &mut dyn Parts) -> Result<Option<Step>> {
         let gate = self.gate();
         if let Some(reservations) = &mut self.reservations {
@@ -236,8 +240,9 @@ impl Queue {
         Ok(draws_now.then_some(Step::Waiting))
     }
 
-    /// Begins a check of the slots if the server has ordered one, or during a lasting silence at the gate. A dead host often has
-    /// members at both. With the notes of the check, their times to be reaped run side by side, and not one after the other.
+    /// Begins a check of the slots if the server has asked for one, or if a member of the gate stays silent. A dead host often
+    /// has members at both. The check leaves notes at the slots, so that all are reaped after one wait, and not after two in a
+    /// row.
     fn check_slots(
         &mut self,
         config: &SemaphoreConfig,
@@ -247,7 +252,8 @@ impl Queue {
         let silent_since = parts.progress(self.gate()).scans_since;
         let is_due = self.offers.has_to_check
             || silent_since.is_some_and(|since| {
-                // A check can end before it has left its notes. So it is repeated, ever less often.
+                // A check can end before it has left its notes. So it is repeated whenever the silence has lasted four times as
+                // long.
                 let latest = self.checked_at.unwrap_or(since).saturating_duration_since(since);
                 parts.is_due(since + (latest * 4).max(config.patience() / 2))
             });
@@ -258,8 +264,8 @@ impl Queue {
         Some(HolderCheck::new(self.gate(), &[], config, limit, parts.now()))
     }
 
-    /// Leaves the slots. Those that were released meanwhile have not looked free, so it has them offered. On their own
-    /// `connection` that call cannot overtake the leaves.
+    /// Leaves the checked slots, and tells the server to offer the free ones: a slot that was released during the check has
+    /// looked used. The request goes on the slots' `connection`, so that it cannot overtake the leaves.
     fn end_check(
         &self,
         connection: Option<ConnectionId>,
@@ -276,8 +282,8 @@ impl Queue {
         Step::Waiting
     }
 
-    /// Decides when the holder of the gate stops waiting for an offer. Only at the slots does it find silent holders, so a short
-    /// acquire spends most of its time there.
+    /// Decides when the gate's holder stops waiting for an offer, and counts the slots. It can find silent holders only by
+    /// joining their slots, so it waits for an offer for at most a quarter of its remaining time.
     fn lead(
         &mut self,
         config: &SemaphoreConfig,
@@ -312,12 +318,12 @@ impl Queue {
         }
         count.refuse_again(config, limit, now)?;
         self.needs_ticket |= count.free.len() < config.take() && !config.is_try(limit);
-        // An offer may have crossed the count. The other free slots are then probably offered to others.
+        // Prefer a slot that was offered during the count. The other free slots are then probably offered to other waiters.
         count.free.sort_by_key(|slot| Some(*slot) != self.offers.offer());
         Ok(Step::Gathering(Gathering::new(config, count.free)))
     }
 
-    /// Names the pause, if that is why the time is up.
+    /// Replaces a timeout with the error for a new master's pause, if the client was waiting for that.
     fn explain(&self, error: Error, parts: &mut dyn Parts) -> Error {
         match (&self.step, &self.reservations) {
             (Step::Waiting | Step::Checking(_) | Step::Offered(_), Some(reservations))

@@ -1,8 +1,8 @@
 //! A semaphore: one lock for each slot, and one, the gate, at which waiters queue.
 //!
 //! The slots alone limit the holders. A client looks for a free one from the [`Lobby`], and goes into the [`Queue`] if there is
-//! none, or if others wait. Each holder of a slot also reads a lock whose name has the number of permits, so that the next client
-//! sees another number.
+//! none, or if others wait. Each holder of a slot also holds the size lock as a reader. Its name contains the number of permits,
+//! so that a client with another number notices the conflict.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -67,11 +67,11 @@ enum Step {
     Idle,
     Lobby(Lobby),
     Queue(Box<Queue>),
-    /// It has these slots.
+    /// The client holds these slots, and checks the holders of the others before it reports the grant.
     Checking(Box<HolderCheck>, Vec<usize>),
     /// A single attempt begins again at this time.
     Resting(Instant),
-    /// It holds after a wait. So others probably wait too, and its release has its slot offered to them.
+    /// The client holds this slot after a wait. Others probably wait too, so its release tells the server to offer them the slot.
     Holding(OfferQueue, u32),
 }
 
@@ -91,12 +91,12 @@ impl Recipe for Semaphore {
         let main = self.config.main_part(slots[0]);
         parts.give_up(LOBBY);
         let has_checked = matches!(self.step, Step::Checking(..));
-        // On the connection of the slot, the call cannot overtake the release.
+        // Use the slot's own connection, so that the request to offer the slot cannot overtake its release.
         if (self.leave(parts) || has_checked)
             && let Some(connection) = parts.connection(main)
             && let Some(offers) = OfferQueue::new(&self.config, connection)
         {
-            // Slots that were released during the check have not looked free.
+            // A slot that was released during the check has looked used, and so has not been offered yet.
             if has_checked {
                 offers.tell(OfferStep::Serve(0), &self.config, parts);
             }
@@ -116,7 +116,7 @@ impl Recipe for Semaphore {
 }
 
 impl Semaphore {
-    /// Ends the present step. Returns whether it has had a ticket there.
+    /// Ends the present step. Returns whether the client was in the queue and had a ticket for offers there.
     fn leave(&mut self, parts: &mut dyn Parts) -> bool {
         let Step::Queue(mut queue) = std::mem::replace(&mut self.step, Step::Idle) else {
             return false;
@@ -125,7 +125,8 @@ impl Semaphore {
         queue.had_ticket
     }
 
-    /// Lets a single attempt begin again if the server fails it around a pause. Returns whether it does.
+    /// Restarts a single attempt that has failed because of the server, during a pause or soon after. Returns whether it
+    /// restarts.
     fn retries(&mut self, error: Option<&Error>, parts: &mut dyn Parts) -> bool {
         if let Step::Queue(queue) = &self.step {
             self.pauses.note(queue.pause_ends(&self.config, parts));

@@ -1,4 +1,5 @@
-//! What a waiter at the gate of a semaphore with reservations learns of the slots: the times of their holders, and a pause.
+//! With `reconnect`, a waiter at a semaphore's gate asks about the slots' reservations. It learns how many permits are held,
+//! whether a new master pauses, and the holders' announced times, which its own pause has to cover after a failover.
 
 use std::time::{Duration, Instant};
 
@@ -8,9 +9,9 @@ use crate::connection::session::{Question, Response};
 use crate::lock::driver::{Mailbox, Parts};
 use crate::protocol::shape::slots_under;
 
-/// The time between two questions of the first waiters.
+/// The time between two questions, for the waiters at the front of the queue.
 const EVERY: Duration = Duration::from_secs(1);
-/// It grows by that for so many waiters ahead. So a long queue costs the server little more than a short one.
+/// The time grows by `EVERY` for each so many waiters ahead. So a long queue costs the server little more than a short one.
 const WAITERS: usize = 4;
 
 /// The questions of one wait at the gate.
@@ -25,7 +26,7 @@ pub(super) struct Reservations {
 
 #[derive(Clone, Copy)]
 struct Answer {
-    /// When its question was sent.
+    /// When the question for this answer was sent.
     asked: Instant,
     is_full: bool,
     /// The end of the latest pause that this wait has seen.
@@ -71,8 +72,9 @@ impl Reservations {
         }
     }
 
-    /// Takes a count of the slots, and returns whether all permits are held. Members of a slot need not hold it: in a pause
-    /// the first waiter is a member of all, and needs some time to leave them. Holders may also have no reservation.
+    /// Whether all permits are really held, after a count has found too few free slots (`is_crowded`). A member of a slot need
+    /// not hold it: in a pause the first waiter joins all slots, and needs some time to leave them. But a holder may also have no
+    /// reservation, so slots that stay crowded count as held in the end.
     pub(super) fn are_all_held(
         &mut self,
         is_crowded: bool,
@@ -98,7 +100,7 @@ impl Reservations {
         self.latest.filter(|answer| !answer.is_full)?.pause_ends
     }
 
-    /// The error for the pause, while that is the reason for the wait.
+    /// Reports the pause and returns its error, if the client waits because of a pause that has not ended.
     pub(super) fn pause(&self, gate: usize, parts: &mut dyn Parts) -> Option<Error> {
         let end = self.pause_ends()?;
         (parts.now() < end).then(|| parts.report_pause(gate, end))

@@ -12,16 +12,16 @@ use crate::redis::resp::ChannelList;
 /// The time before a count that the server has refused is repeated.
 const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 
-/// What a count covers. Its reply is cheapest to read if none of that is in use.
+/// Which channels and keys a count asks about. The reply is cheapest to read if none of them is in use.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scope {
-    /// The members of the slots, the own number of permits, and the queue.
+    /// The slots, the size lock for our own number of permits, and the gate with its line.
     pub(super) slots: bool,
     /// Also the periods and reservations of the slots. If there are some, that takes a second round trip.
     pub(super) entries: bool,
-    /// The numbers of permits that other clients have. They are most of the cost.
+    /// The size locks for all other numbers of permits. These are most of the cost.
     pub(super) sizes: bool,
-    /// The queue, even without the slots.
+    /// The gate with its line, even without `slots`.
     pub(super) queue: bool,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct SlotCount {
 }
 
 impl SlotCount {
-    /// Refuses an acquire that needs no more than this count to be refused.
+    /// Fails a try at once if too few slots look free, and the holders have just refused another try of this client.
     pub(super) fn refuse_again(
         &self,
         config: &SemaphoreConfig,
@@ -53,11 +53,12 @@ impl SlotCount {
     }
 }
 
-/// A count on its way. It uses the connection of a part, and is repeated if that gets another one.
+/// A count in progress. It is sent on the connection of a part, and sent again if that part gets another connection.
 pub(super) struct Counting {
     part: usize,
     scope: Scope,
-    /// Whether other commands of the connection come first. The whole queue waits for a count of the gate's holder.
+    /// Whether the connection may send other commands first. Not for the gate's holder, since the whole queue waits for its
+    /// count.
     pub(super) is_of_crowd: bool,
     mailbox: Option<Mailbox>,
     /// When the server has to have answered, and when it may be asked again after a refusal.
@@ -80,17 +81,18 @@ impl Counting {
         }
     }
 
-    /// Gives the server its whole time again.
+    /// Restarts the time that the server has for its answer.
     pub(super) fn postpone(&mut self) {
         self.answer_by = None;
     }
 
-    /// Drops a count that is on its way or has come, so that it is sent again.
+    /// Discards the count that was sent, even if its answer has come, so that it is sent again.
     pub(super) fn repeat(&mut self) {
         self.mailbox = None;
     }
 
-    /// Goes on. Fails if the server has had its time, and the limit of the acquire is over too.
+    /// Returns the count once it has come. Fails with `Unresponsive` when both the server's time and the acquire's limit are
+    /// over.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,
@@ -105,7 +107,8 @@ impl Counting {
                     return Ok(Some(count));
                 }
             }
-            // While a cluster moves a hash slot, it refuses commands with several keys. The locks themselves find the entries.
+            // A cluster refuses commands with several keys while it moves their hash slot. Count without the entries: acquiring a
+            // slot finds its entry anyway.
             Some(Response::Refused(_)) if self.scope.entries => {
                 (self.mailbox, self.partial, self.scope.entries) = (None, None, false);
             }
@@ -178,7 +181,7 @@ impl Counting {
         Question::Count { channels, keys, is_of_crowd }
     }
 
-    /// Reads the answer to [`question`](Self::question). `None` if another one is needed.
+    /// Reads the answer to [`question`](Self::question). `None` if a second question has to find out which slots have entries.
     fn read(
         &mut self,
         config: &SemaphoreConfig,

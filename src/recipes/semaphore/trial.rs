@@ -7,8 +7,9 @@ use super::slot_count::{Counting, Scope};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
-/// Reads the lock with the own number of permits, and counts the other numbers in the same round trip. The server runs the count
-/// after the join. So of two clients that come at the same time with different numbers, at least one sees the other.
+/// Takes the size lock for our number of permits as a reader, and counts the members of the other size locks in the same round
+/// trip. The server runs the count after the join. So of two clients that come at the same time with different numbers, at least
+/// one sees the other.
 pub(super) enum SizeCheck {
     Open { counting: Counting, is_held: bool },
     Agreed,
@@ -16,7 +17,7 @@ pub(super) enum SizeCheck {
 }
 
 impl SizeCheck {
-    /// If the check `yields`, any client at the gate counts as one with another number.
+    /// With `yields`, any client at the gate also counts as one with another number of permits.
     pub(super) fn new(yields: bool) -> Self {
         let scope = Scope { sizes: true, queue: yields, ..Scope::default() };
         Self::Open { counting: Counting::new(SIZE, scope), is_held: false }
@@ -36,7 +37,8 @@ impl SizeCheck {
             }
             return Ok(());
         }
-        // While the part was off its lock channel, a client with another number may have come and seen nobody.
+        // Count again after each join. While we were off the size lock, a client with another number may have come and seen
+        // nobody.
         if parts.take_joined(SIZE) {
             counting.repeat();
         }
@@ -50,7 +52,6 @@ impl SizeCheck {
     }
 }
 
-/// How a trial has ended.
 pub(super) enum Outcome {
     Held,
     /// Another client comes first, or the server pauses.
@@ -59,22 +60,22 @@ pub(super) enum Outcome {
     OtherSize,
 }
 
-/// The attempt at one slot. It does not wait for other members.
+/// An attempt to take one slot, without waiting for other members.
 pub(super) struct Trial {
     pub(super) slot: usize,
     size: SizeCheck,
-    /// When the slot's members have to have answered.
+    /// By when the slot's members have to answer. After that the slot counts as taken.
     answer_by: Option<Instant>,
 }
 
 impl Trial {
-    /// A trial `is_first` if no other client had its number of permits, and then yields to the gate. Up to version 0.4.0, the
-    /// holder of the gate counts the numbers only before it reads its own. So it may have seen none.
+    /// `is_first` says that no other client has our number of permits. The attempt then yields to any client at the gate: up to
+    /// version 0.4.0, the gate's holder counts the size locks only before it takes its own, and so may have missed ours.
     pub(super) fn new(slot: usize, is_first: bool) -> Self {
         Self { slot, size: SizeCheck::new(is_first), answer_by: None }
     }
 
-    /// Goes on. If it ends without the slot, it has given up its parts.
+    /// Continues the attempt. If it ends without the slot, the slot and the size lock are given up.
     pub(super) fn advance(
         &mut self,
         config: &SemaphoreConfig,
@@ -105,7 +106,7 @@ impl Trial {
         Ok(match self.size {
             SizeCheck::Disputed => Some(Outcome::OtherSize),
             SizeCheck::Agreed if is_held => Some(Outcome::Held),
-            // The server has answered by now. So a member may be silent.
+            // The server has answered the size check, but the slot is still undecided. So a member of the slot may be silent.
             SizeCheck::Agreed => {
                 let answer_by = *self.answer_by.get_or_insert(parts.now() + config.patience());
                 parts.is_due(answer_by).then_some(Outcome::Taken)

@@ -1,5 +1,5 @@
-//! An acquire that does not wait for a permit, behind others at the gate. It waits for its turn as long as enough slots look free,
-//! and the queue moves.
+//! A try that meets other clients at the gate. That does not mean that no permit is free, so it waits for its turn as long as
+//! enough slots look free and the queue moves.
 
 use std::time::{Duration, Instant};
 
@@ -12,22 +12,21 @@ use crate::lock::driver::{Limit, Parts};
 
 /// The time between two counts of the slots.
 const COUNT_EVERY: Duration = Duration::from_millis(100);
-/// For how many times its patience the slots may look the same. Each waiter ahead adds one: the counts can miss its short hold,
-/// and a waiter in the line hardly learns that it moves up.
+/// After how many unavailable timeouts without a change of the free slots the try fails. Each waiter ahead adds one, because the
+/// counts can miss its short hold, and a waiter in the line rarely learns that it has moved up.
 const STANDSTILL: usize = 3;
-/// The most. Members that do not answer get that long, so that they can be reaped.
+/// The upper limit for that number. It also applies while a waiter at the gate does not answer, so that it can be reaped.
 const LONGEST: usize = 60;
 
-/// The wait for the turn.
 pub(super) struct Turn {
     counting: Counting,
-    /// When that count begins.
+    /// When the next count of the slots is due.
     counts_at: Instant,
-    /// Which slots were free. `None` before the first count.
+    /// Which slots were free at the latest count. `None` before the first one.
     seen: Option<Vec<usize>>,
-    /// When that has last changed.
+    /// When the queue last seemed to move, or had a reason to stand still.
     moved: Instant,
-    /// The most waiters that were ahead since then.
+    /// The highest number of waiters ahead since `moved`.
     ahead: usize,
 }
 
@@ -37,7 +36,8 @@ impl Turn {
         Self { counting, counts_at, seen: None, moved: counts_at, ahead: 0 }
     }
 
-    /// Goes on waiting at the gate. Fails if the acquire has to end, and returns `true` once a count has let it stay.
+    /// Continues the wait at the gate. Fails if no permit is left, or if the queue stands still. Returns `true` once a count has
+    /// shown that waiting makes sense.
     pub(super) fn wait(
         &mut self,
         offers: &Offers,
