@@ -31,7 +31,7 @@ pub struct Client {
     sharing: Arc<OnceBox<Arc<Pool>>>,
     pub(crate) lingering: Arc<Lingering>,
     pub(crate) refusals: Arc<Refusals>,
-    /// Ends the calls that change nothing at the server.
+    /// Lets another thread end calls that only wait or ask, such as `ping` and `flush`.
     pub(crate) cancellation: Cancellation,
 }
 
@@ -104,7 +104,8 @@ impl Client {
         Ok(Lock::new(LockCore::new(pool, handle, names), &self.lingering))
     }
 
-    /// Makes a lock object of several locks, of which the first so many are `built` at once.
+    /// Makes a lock object that consists of several locks. The first `built` parts are made at once, the others at their first
+    /// use.
     pub(crate) fn composite(
         &self,
         pool: &Arc<Pool>,
@@ -201,8 +202,8 @@ impl Client {
         self.sharing.get_or_init(|| Box::new(self.pool.sharing()))
     }
 
-    /// The pool for a few locks with these options. A program can have any number of periods, also after it has dropped
-    /// their locks.
+    /// The pool for this number of new locks with these options. Locks that linger keep their connections even after they are
+    /// dropped, so beyond a few they share one. Otherwise many periods would use up the descriptors.
     pub(crate) fn pool_for(&self, locks: usize, options: &LockOptions) -> &Arc<Pool> {
         let lingers = options.linger && !options.hold_at_least.is_zero();
         if lingers && !self.lingering.has_room_for(locks) {
@@ -212,17 +213,16 @@ impl Client {
         }
     }
 
-    /// Returns the same client, whose locks put nothing into its event queue.
+    /// Returns a clone of the client with a separate event queue, so that the program sees no events of its locks.
     pub(crate) fn without_events(&self) -> Self {
         Self { events: Arc::default(), ..self.clone() }
     }
 
-    /// Returns the same client, with a cancellation of its own.
+    /// Returns a clone of the client whose calls can be cancelled without affecting the original.
     pub(crate) fn cancellable(&self) -> Self {
         Self { cancellation: Cancellation::new(), ..self.clone() }
     }
 
-    /// Returns the target of the URL.
     pub(crate) fn target(&self) -> &Arc<Target> {
         self.pool.target()
     }
@@ -254,7 +254,7 @@ impl Client {
         )
     }
 
-    /// Does the same at any master, and can be cancelled.
+    /// Like [`converse`](Self::converse), but at any master, and it can be cancelled.
     pub(crate) fn query<T>(
         &self,
         timeout: Duration,
@@ -264,7 +264,7 @@ impl Client {
         self.converse_via(via, None, timeout, talk)
     }
 
-    /// Runs `talk` over the connection that `via` names for the deadline.
+    /// Runs `talk` with retries after redirects and refused logins. `via` gets the deadline, and chooses the connection.
     pub(crate) fn converse_via<'a, T>(
         &self,
         via: impl FnOnce(Instant) -> Via<'a>,

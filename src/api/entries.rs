@@ -1,5 +1,5 @@
-//! For the command: what a hold has on the server, and its removal when the job is known to be dead. Not part of the
-//! stable interface.
+//! For the `portalock` command: access to a hold's periods and reservations, and their removal once the job is known to be dead.
+//! Not part of the stable interface.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,8 +11,8 @@ use crate::protocol::StoredEntry;
 use crate::protocol::hold::Storage;
 
 impl Lock {
-    /// Keeps the held lock taken for `span`, as `hold_at_least` does, but leaves the release as it is. Returns whether the
-    /// server has stored that. Fails as [`verify`](Self::verify), and can then be called again.
+    /// Stores a period of `span` for the held lock, as `hold_at_least` does, but the release still leaves the lock channel at
+    /// once. Returns whether the server has stored it. Fails as [`verify`](Self::verify), and can then be called again.
     #[doc(hidden)]
     pub fn store_period(&self, span: Duration, timeout: Duration) -> Result<bool> {
         let until = Instant::now() + timeout.min(MAX_SPAN);
@@ -47,7 +47,8 @@ impl Lock {
 }
 
 impl Client {
-    /// Removes entries, also those of another process. Nothing may work under their holds any more.
+    /// Removes reservations and periods, even those of another process. The work under their holds must have stopped, because
+    /// other clients can get the locks at once.
     #[doc(hidden)]
     pub fn remove_entries(&self, entries: &[StoredEntry], timeout: Duration) -> Result<()> {
         let until = Instant::now() + timeout.min(MAX_SPAN);

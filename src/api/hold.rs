@@ -48,7 +48,8 @@ impl Lock {
     pub async fn hold_mode_async(&self, mode: Mode, wait: Wait) -> Result<Hold<'_>> {
         self.check_process()?;
         let (id, end) = start_async(self.core.clone(), mode, wait)?;
-        // If this future is dropped, the acquire ends first. Then the guard releases what it has got.
+        // If this future is dropped, `end` is dropped first and cancels the acquire. Then `unseen` releases a grant that came
+        // before.
         let unseen = Unseen { lock: self, id };
         end.await?;
         std::mem::forget(unseen);
@@ -62,12 +63,12 @@ impl Lock {
 }
 
 impl<'a> Hold<'a> {
-    /// The hold with a number that C owns.
+    /// Wraps a hold number from the C interface. C still owns the hold, so dropping the result releases nothing.
     pub(crate) fn from_raw(lock: &'a Lock, id: u64) -> ManuallyDrop<Self> {
         ManuallyDrop::new(Self { lock, id: HoldId(id) })
     }
 
-    /// Gives up the guard without a release.
+    /// Returns the hold's number for the C interface, without releasing the lock.
     pub(crate) fn into_raw(self) -> u64 {
         ManuallyDrop::new(self).id.0
     }
@@ -109,7 +110,7 @@ impl<'a> Hold<'a> {
         self.begin_check(Some(timeout)).wait()
     }
 
-    /// Without a timeout it asks the server only in doubt.
+    /// Begins `verify` with a timeout, or `check` without one.
     pub(crate) fn begin_check(&self, timeout: Option<Duration>) -> Operation {
         let (core, hold) = (self.lock.core.clone(), self.id);
         let until = timeout.map(|timeout| Instant::now() + timeout.min(MAX_SPAN));
@@ -142,7 +143,7 @@ impl<'a> Hold<'a> {
     }
 
     pub(crate) fn begin_release_unused(&self) -> Operation {
-        // In C a number outlives its release. The job of such a hold may have run.
+        // C can pass the number of a hold that it has released already. That hold's job may have run, so its period must stay.
         match self.verify(Duration::ZERO) {
             Err(error) if error.status() == Status::NotHeld => Err(error).into(),
             _ => self.lock.begin_end_unused(Some(self.id)),
@@ -155,13 +156,14 @@ impl<'a> Hold<'a> {
         hold.lock.end(Some(hold.id), Release::Confirmed(Instant::now() + timeout.min(MAX_SPAN)))
     }
 
-    /// Asked after a look at the lock object, it shows that the look was at this hold.
+    /// Whether the lock object has begun no later acquire. Call this after reading the object's state: `true` then proves that
+    /// the state was that of this hold.
     fn is_latest(&self) -> bool {
         self.lock.handle().latest_hold() == self.id
     }
 }
 
-/// The hold of a future that has not returned it.
+/// Releases a grant and gives its period back, if the future is dropped before it has returned the `Hold`.
 struct Unseen<'a> {
     lock: &'a Lock,
     id: HoldId,
@@ -169,7 +171,7 @@ struct Unseen<'a> {
 
 impl Drop for Unseen<'_> {
     fn drop(&mut self) {
-        // A future must not block.
+        // Do not wait for the removal of the period, as `release_unused` may: dropping a future must not block.
         if self.lock.check_process().is_ok() {
             self.lock.core.give_period_back(Some(self.id));
             let _ = self.lock.end(Some(self.id), Release::Abandon);

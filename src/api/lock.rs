@@ -23,7 +23,7 @@ use crate::protocol::Mode;
 /// A [semaphore](crate::Client::semaphore) and a [lock set](crate::Client::lock_set) are objects of this type too.
 pub struct Lock {
     pub(super) core: Arc<dyn Lockable>,
-    /// Only a lock with `hold_at_least` has it.
+    /// Keeps the client's lingering members on their lock channels while this object lives. Set only with `hold_at_least`.
     _lingering: Option<Arc<Lingering>>,
 }
 
@@ -94,14 +94,14 @@ impl Lock {
         Operation::removals(&self.core.parts()).wait()
     }
 
-    /// Has `listener` called with the reasons for waits. Like a log handler, it must neither block nor call the library. Only the
-    /// first one counts. For the command.
+    /// For the command: sets a function that is told why an acquire waits. Like a log handler, it must neither block nor call the
+    /// library. A second listener is ignored.
     #[doc(hidden)]
     pub fn on_wait(&self, listener: fn(WaitReason<'_>)) {
         let _ = self.core.handle().on_wait.set(Box::new(listener));
     }
 
-    /// Ends a hold without a question to the server. So nothing can clear the doubt about a hold that is past its deadline.
+    /// Ends a hold without asking the server. A hold that is past its deadline may have been lost, so that returns `Timeout`.
     pub(super) fn end_nowait(&self, only: Option<HoldId>) -> Result<()> {
         self.check_process()?;
         let is_overdue = self.core.certainty().is_some_and(|hold| hold.left.is_none());
@@ -113,21 +113,22 @@ impl Lock {
         Ok(())
     }
 
-    /// Closes a lock whose job has not started. After a mere cancel, a grant could still come behind the release.
+    /// Closes a lock whose job has not started, and gives its period back. A cancel and a release would not do: the grant could
+    /// arrive after the release.
     pub(crate) fn close_unused(&self) {
         self.close_by(|| self.end_unused(None));
     }
 
     fn close_by(&self, release: impl FnOnce() -> Result<()>) {
         if self.handle().generation.is_ours() {
-            // The callbacks go first, so that none reports the cancelled acquire.
+            // Remove the callbacks first, so that none reports the cancelled acquire.
             let acquired = self.core.begin_close();
             let _ = release();
             self.handle().end_close(acquired);
         }
     }
 
-    /// Ends the hold, if it is `only` or that is `None`.
+    /// Ends the hold, unless `only` names another one.
     pub(super) fn end(&self, only: Option<HoldId>, how: Release) -> Result<()> {
         self.check_process()?;
         self.begin_end(only, how).wait()
@@ -200,7 +201,7 @@ impl Lock {
         self.core.clone().start_here(self.check_start(mode, false)?, wait)
     }
 
-    /// Checks that an acquire can report its end, and returns its mode.
+    /// Checks that the result of a started acquire has a callback or an event queue to go to. Returns the acquire's mode.
     pub(super) fn check_start(&self, mode: Option<Mode>, called_back: bool) -> Result<Mode> {
         self.handle().generation.check()?;
         if !called_back && self.handle().events.get().is_none() {
@@ -411,7 +412,8 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Only here is an earlier close sure to be over. A second call of `close` has to wait for the callbacks, too.
+        // The check cannot be in `close`: another thread's close may still be running there, and a second call has to wait for
+        // the callbacks too. In `drop`, an earlier close is certainly over.
         if !self.handle().is_closed() {
             self.close();
         }

@@ -35,7 +35,8 @@ impl<'kvs> VisitSource<'kvs> for Line {
     }
 }
 
-/// Copies a record. Its kind is the place in the sources that has logged it, and the status that it reports.
+/// Copies a log record for the event queue. `kind` is a hash of the source line and the status, so repeats of one message share
+/// it.
 pub(crate) fn log_entry(record: &Record) -> LogEntry {
     let mut fields = Fields(Vec::new());
     let _ = record.key_values().visit(&mut fields);

@@ -5,7 +5,8 @@ use crate::base::error::Result;
 use crate::lock::driver::{EventKind, Operation};
 
 impl Hold<'_> {
-    /// Begins an operation. Returns `true` if it goes on, and the event queue gets its result.
+    /// Begins a verification or release. Returns `false` if it has succeeded at once, and `true` if the event queue gets its
+    /// result.
     pub(crate) fn start(
         &self,
         begin: impl FnOnce(&Self) -> Operation,
