@@ -13,7 +13,7 @@ use crate::base::options::{ClientOptions, LockOptions, MAX_SPAN, check_length};
 use crate::base::stats::Stats;
 use crate::connection::{Pool, Via};
 use crate::lock::driver::{
-    Composite, Event, EventQueue, Events, Handle, Lingering, LockCore, Plan, Refusals,
+    Composite, Event, EventQueue, Events, Handle, LingeringLocks, LockCore, Plan, Refusals,
 };
 use crate::lock::state::pause_hint;
 use crate::protocol::Names;
@@ -29,7 +29,7 @@ pub struct Client {
     pub(crate) pool: Arc<Pool>,
     pub(crate) events: Arc<EventQueue>,
     sharing: Arc<OnceBox<Arc<Pool>>>,
-    pub(crate) lingering: Arc<Lingering>,
+    pub(crate) lingering: Arc<LingeringLocks>,
     pub(crate) refusals: Arc<Refusals>,
     /// Lets another thread end calls that only wait or ask, such as `ping` and `flush`.
     pub(crate) cancellation: Cancellation,

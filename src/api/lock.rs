@@ -8,7 +8,7 @@ use crate::base::error::{Error, Result, Status};
 use crate::base::first_time::warn_once;
 use crate::base::options::{MAX_SPAN, Wait};
 use crate::lock::driver::{
-    AcquiredCallback, Handle, Lingering, Lockable, LostCallback, Operation, Tally, WaitReason,
+    AcquiredCallback, Handle, LingeringLocks, Lockable, LostCallback, Operation, Tally, WaitReason,
 };
 use crate::lock::state::{HoldId, Release};
 use crate::protocol::Mode;
@@ -24,7 +24,7 @@ use crate::protocol::Mode;
 pub struct Lock {
     pub(super) core: Arc<dyn Lockable>,
     /// Keeps the client's lingering members on their lock channels while this object lives. Set only with `hold_at_least`.
-    _lingering: Option<Arc<Lingering>>,
+    _lingering: Option<Arc<LingeringLocks>>,
 }
 
 impl fmt::Debug for Lock {
@@ -34,7 +34,7 @@ impl fmt::Debug for Lock {
 }
 
 impl Lock {
-    pub(crate) fn new(core: Arc<dyn Lockable>, lingering: &Arc<Lingering>) -> Self {
+    pub(crate) fn new(core: Arc<dyn Lockable>, lingering: &Arc<LingeringLocks>) -> Self {
         let channel = &*core.handle().name;
         if channel.ends_with('\r') {
             log::warn!(

@@ -11,14 +11,14 @@ use crate::base::log_entry::{LogEntry, LogField};
 /// Formats a log record as one line: its text, and then its fields as ` key=value`. A value with spaces,
 /// quotes, `=` or non-ASCII characters is in double quotes, and escaped as in Rust.
 pub fn log_line(record: &Record) -> String {
-    let mut line = Line(record.args().to_string());
+    let mut line = LogLine(record.args().to_string());
     let _ = record.key_values().visit(&mut line);
     line.0
 }
 
-struct Line(String);
+struct LogLine(String);
 
-impl<'kvs> VisitSource<'kvs> for Line {
+impl<'kvs> VisitSource<'kvs> for LogLine {
     fn visit_pair(
         &mut self,
         key: Key<'kvs>,

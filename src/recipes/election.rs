@@ -14,7 +14,7 @@ use crate::protocol::Mode;
 use crate::runtime::{Awaiting, KeepAlive, spawn};
 
 /// How long the server has to confirm a resignation.
-const RELEASE: Duration = Duration::from_secs(2);
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a candidate is told.
 #[derive(Clone, Debug)]
@@ -156,7 +156,7 @@ impl Candidate {
         }
         if leads {
             tell(&Term::Resigned);
-            let _ = self.lock.release_wait(RELEASE);
+            let _ = self.lock.release_wait(RESIGN_TIMEOUT);
         } else {
             // The lock may have been granted just as the candidate resigned. Then its period has to be given back.
             self.lock.close_unused();

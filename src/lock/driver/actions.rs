@@ -10,14 +10,14 @@ use crate::base::error::{Error, Result};
 use crate::base::mutex::lock;
 use crate::connection::session::{Ask, AttemptId, Membership, Stopped, Usage};
 use crate::connection::{Connection, Reader, Service, Waiter};
-use crate::lock::state::{Action, Call, HoldId, Input, Job, Join, Remedy};
+use crate::lock::state::{Action, Call, HoldId, Input, Job, Join, LoginChange};
 use crate::protocol::hold::EntryTerm;
 use crate::protocol::{Entry, Names};
 use crate::redis::transport::Address;
 use crate::runtime::{KeepAlive, Task, Waker};
 
 /// How long `begin_acquire` serves the connection on the calling thread, before the keep-alive thread takes over.
-const DRIVE: Duration = Duration::from_millis(3);
+const BRIEF_WAIT: Duration = Duration::from_millis(3);
 /// How long a waiting thread polls for the reply to its join before it sets up a waker. A time shorter than the kernel's timer
 /// tick would make each join set a hardware timer.
 const JOIN_WAIT: Duration = Duration::from_millis(12);
@@ -84,12 +84,12 @@ pub(super) fn perform(core: &LockCore, action: Action<Arc<Connection>>, caller: 
             if let Some(connection) = connection.as_ref().filter(|its| !its.has_logged_in()) {
                 pool.missed(connection.address(), &error);
             }
-            let remedy = remedy(core, &error, is_waiter);
-            if doubts_topology && !matches!(remedy, Some(Remedy::OtherLogin)) {
+            let login_change = login_change(core, &error, is_waiter);
+            if doubts_topology && !matches!(login_change, Some(LoginChange::OtherLogin)) {
                 pool.target()
                     .doubt(core.names.slot(), connection.as_deref().map(Connection::address));
             }
-            return Input::Diagnosed(error, remedy);
+            return Input::Diagnosed(error, login_change);
         }
         Action::Resolve => resolve(core),
         Action::StopResolving => resolved(core, Err(pool.target().not_found_in_time())),
@@ -139,14 +139,14 @@ fn call(core: &LockCore, connection: Arc<Connection>, attempt: AttemptId, call: 
     Input::Woken
 }
 
-fn remedy(core: &LockCore, error: &Error, is_waiter: bool) -> Option<Remedy> {
+fn login_change(core: &LockCore, error: &Error, is_waiter: bool) -> Option<LoginChange> {
     let (pool, learned) = (&core.pool, core.pool.target().learned());
-    if std::mem::replace(&mut core.inner().login.0, learned) != learned {
-        return Some(Remedy::OtherLogin);
+    if std::mem::replace(&mut core.inner().login_facts, learned) != learned {
+        return Some(LoginChange::OtherLogin);
     }
     pool.credentials()
-        .retry_after(&mut core.inner().login.1, error, is_waiter)
-        .map(Remedy::NewCredentials)
+        .retry_after(&mut core.inner().login_retry, error, is_waiter)
+        .map(LoginChange::NewCredentials)
 }
 
 /// Whether a join may skip asking the router. With `reconnect`, the client first has to know how long a failover takes, and that
@@ -180,9 +180,10 @@ fn resolved(core: &LockCore, found: Result<Vec<Address>>) {
 fn join(core: &LockCore, plan: &Join, caller: Caller) -> Input {
     let Some(own) = core.own.upgrade() else { return Input::NoConnection };
     let (pool, membership) = (&core.pool, |connection: &_| membership(&own, plan, connection));
+    let (_, usage) = plan.kind;
     // A holder always returns on a new connection: whatever has ended its old one may have broken the open ones too.
     let may_reuse =
-        plan.kind.1 != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
+        usage != Usage::Returning && (plan.connect_within.is_some() || is_prepared(core));
     if may_reuse && let Some(reader) = pool.join_open(core.names.slot(), plan.kind, membership) {
         serve(core, plan, reader, caller);
         return Input::Joined { is_new: false };
@@ -233,14 +234,15 @@ fn membership(core: &Arc<LockCore>, plan: &Join, connection: &Arc<Connection>) -
 /// Reads and writes the connection of a join on the calling thread, for as long as `caller` may block.
 fn serve(core: &LockCore, plan: &Join, reader: Reader, caller: Caller) {
     let Reader::Caller(connection) = reader else { return };
-    if plan.kind.1 == Usage::Returning {
+    let (_, usage) = plan.kind;
+    if usage == Usage::Returning {
         return connection.serve_in_background(plan.attempt);
     }
     let now = Instant::now();
     let within = |span| plan.answer_by.map_or(now + span, |limit| limit.min(now + span));
     let service = match caller {
         Caller::Polling => Service::Join(now),
-        Caller::Brief => Service::Join(within(DRIVE)),
+        Caller::Brief => Service::Join(within(BRIEF_WAIT)),
         Caller::Waiting => Service::Wait { join_by: within(JOIN_WAIT), until: plan.deadline },
     };
     connection.serve(&Serving { core, attempt: plan.attempt }, service);

@@ -15,7 +15,7 @@ const OWN_CONNECTIONS: usize = 8;
 /// The client and its lock objects with `hold_at_least` own this list. When the last owner is dropped, the lingering members
 /// leave, and only the server's entries keep the periods.
 #[derive(Default)]
-pub(crate) struct Lingering(Mutex<Locks>);
+pub(crate) struct LingeringLocks(Mutex<Locks>);
 
 #[derive(Default)]
 struct Locks {
@@ -23,7 +23,7 @@ struct Locks {
     sharing: Vec<Weak<LockCore>>,
 }
 
-impl Lingering {
+impl LingeringLocks {
     /// Tells whether this number of further locks can have connections of their own.
     pub(crate) fn has_room_for(&self, locks: usize) -> bool {
         let own = &mut lock(&self.0).with_own_connection;
@@ -38,7 +38,7 @@ impl Lingering {
     }
 }
 
-impl Drop for Lingering {
+impl Drop for LingeringLocks {
     fn drop(&mut self) {
         let Ok(Locks { with_own_connection, sharing }) = self.0.get_mut() else { return };
         let cores = with_own_connection.iter().chain(&*sharing).filter_map(Weak::upgrade);
@@ -48,7 +48,7 @@ impl Drop for Lingering {
     }
 }
 
-impl fmt::Debug for Lingering {
+impl fmt::Debug for LingeringLocks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lingering").finish_non_exhaustive()
     }

@@ -54,9 +54,10 @@ pub(super) struct Inner {
     pub(super) machine: Machine<Arc<Connection>>,
     /// The address for the next new connection: the first one that the latest look-up has returned.
     pub(super) server: Option<Address>,
-    /// How many facts the client had learned about the server's login when the acquire last looked, and the acquire's refused
-    /// logins.
-    pub(super) login: (u8, LoginRetry),
+    /// How many facts about logins the client knew when the acquire last checked. A new fact justifies another attempt.
+    pub(super) login_facts: u8,
+    /// Tracks the refused logins of the present acquire.
+    pub(super) login_retry: LoginRetry,
     /// Woken at each change, in addition to the threads that sleep: the composite, or a thread that waits on the lock's socket.
     pub(super) watcher: Option<Weak<dyn Watcher>>,
     /// Why the removal of an unused period has failed. Kept until `await_removals` returns it.
@@ -89,7 +90,8 @@ impl LockCore {
         let inner = Inner {
             machine: Machine::new(settings),
             server: None,
-            login: (0, pool.credentials().begin()),
+            login_facts: 0,
+            login_retry: pool.credentials().begin(),
             watcher: None,
             unremoved: None,
             no_writer_at: None,

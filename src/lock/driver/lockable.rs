@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::callbacks::{AcquiredCallback, Retired};
 use super::handle::Handle;
-use super::lingering::Lingering;
+use super::lingering::LingeringLocks;
 use super::lock_core::{LockCore, now};
 use super::operation::Operation;
 use crate::base::error::Result;
@@ -40,7 +40,7 @@ pub(crate) trait Lockable: Send + Sync + 'static {
     /// The single locks of the hold. Without a hold, all single locks that the object has built.
     fn parts(&self) -> Vec<Arc<LockCore>>;
     /// Adds the object's single locks to the client's list of those that may linger, including parts that are built later.
-    fn report_parts_to(&self, lingering: &Arc<Lingering>) {
+    fn report_parts_to(&self, lingering: &Arc<LingeringLocks>) {
         self.parts().iter().for_each(|part| lingering.add(part));
     }
     fn fencing_token(&self) -> Option<u64>;

@@ -42,7 +42,7 @@ pub(crate) use events::{EventQueue, Events};
 pub(crate) use handle::Handle;
 #[cfg(feature = "simulation")]
 pub use hold_status::HoldStatus;
-pub(crate) use lingering::Lingering;
+pub(crate) use lingering::LingeringLocks;
 pub(crate) use lock_core::LockCore;
 pub(crate) use lockable::Lockable;
 pub(crate) use operation::Operation;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use crate::base::error::{Error, Status};
 
 /// After this time without a first answer, the server counts as unresponsive.
-const SILENCE: Duration = Duration::from_millis(500);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(500);
 /// How long an outage is remembered after an acquire has ended. The next acquire needs a moment to meet the outage itself.
-const MEMORY: Duration = Duration::from_millis(250);
+const REMEMBERED_FOR: Duration = Duration::from_millis(250);
 
 /// A span of time in which acquires have had no answer from the server. Usually it lasts for one round trip.
 pub(super) struct Unanswered {
@@ -28,7 +28,7 @@ impl Unanswered {
     }
 
     fn is_recent(&self, now: Instant) -> bool {
-        self.ended.is_none_or(|ended| now < ended + MEMORY)
+        self.ended.is_none_or(|ended| now < ended + REMEMBERED_FOR)
     }
 
     pub(super) fn outage(&self, now: Instant) -> Option<Error> {
@@ -36,6 +36,6 @@ impl Unanswered {
             return None;
         }
         let silence = || Error::new(Status::Unresponsive, "the server does not answer");
-        self.error.clone().or_else(|| (now >= self.since + SILENCE).then(silence))
+        self.error.clone().or_else(|| (now >= self.since + UNRESPONSIVE_AFTER).then(silence))
     }
 }

@@ -21,8 +21,9 @@ use crate::runtime::uptime;
 impl LockCore {
     /// Begins an acquire, which the caller has to drive. Fails if the lock object is closed or in use.
     pub(super) fn begin(&self, mode: Mode, wait: Wait) -> Result<HoldId> {
-        let (login, random) =
-            ((self.pool.target().learned(), self.pool.credentials().begin()), random());
+        let login_facts = self.pool.target().learned();
+        let login_retry = self.pool.credentials().begin();
+        let random = random();
         let mut inner = self.inner();
         let hold = self.handle.begin(wait, |hold, wait| {
             let mut contention = self.pool.busy_locks.contention(self.names.channel(), uptime);
@@ -31,8 +32,9 @@ impl LockCore {
             inner.machine.expect(contention);
             inner.machine.acquire(hold, mode, wait, arrival(), random, Instant::now())
         })?;
-        inner.login = login;
-        inner.login.1.follows_term = self.handle.follows_term();
+        inner.login_facts = login_facts;
+        inner.login_retry = login_retry;
+        inner.login_retry.follows_term = self.handle.follows_term();
         Ok(hold)
     }
 

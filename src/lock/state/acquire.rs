@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::arrival::Arrival;
 use super::errors::{cancelled_error, orphan_error, pause_error};
-use super::io::{Action, Call, Input, Notice, Remedy};
+use super::io::{Action, Call, Input, LoginChange, Notice};
 use super::join::{Expected, Join, Purpose};
 use super::removals::Removals;
 use super::retry::{Next, RetryPolicy, is_passing};
@@ -17,7 +17,7 @@ use crate::protocol::{HolderId, Mode, Stop};
 
 /// How long connecting to one of several addresses may take. The network can drop all packets of one address family,
 /// for example.
-const BRIEF: Duration = Duration::from_secs(1);
+const CONNECT_PER_ADDRESS: Duration = Duration::from_secs(1);
 
 /// How soon a try is repeated if this lock object's own old reservation may be what has refused it.
 const AFTER_ORPHAN: Duration = Duration::from_millis(20);
@@ -310,13 +310,15 @@ impl<C: Clone> Acquire<C> {
                 self.has_alternative = false;
                 self.diagnose(error, doubts_topology)
             }
-            Input::Diagnosed(error, remedy) => match self.after_failure(error, remedy, cx) {
-                Next::Retry(at) => {
-                    self.stage = Stage::BackingOff(at);
-                    self.go_on(cx)
+            Input::Diagnosed(error, login_change) => {
+                match self.after_failure(error, login_change, cx) {
+                    Next::Retry(at) => {
+                        self.stage = Stage::BackingOff(at);
+                        self.go_on(cx)
+                    }
+                    Next::End(error) => Action::End(Err(error), None),
                 }
-                Next::End(error) => Action::End(Err(error), None),
-            },
+            }
         }
     }
 
@@ -334,8 +336,11 @@ impl<C: Clone> Acquire<C> {
             &Stage::Resolving(Resolving::Answered(Ok(addresses))) => {
                 self.addresses = addresses.max(1);
                 self.policy.stepped(cx.now);
-                let limit =
-                    if self.has_other_address() { BRIEF } else { cx.settings.connect_timeout };
+                let limit = if self.has_other_address() {
+                    CONNECT_PER_ADDRESS
+                } else {
+                    cx.settings.connect_timeout
+                };
                 self.join(Some(limit), cx)
             }
             &Stage::BackingOff(until) => match self.policy.bounded(1, until) {
@@ -470,10 +475,10 @@ impl<C: Clone> Acquire<C> {
     fn after_failure(
         &mut self,
         error: Error,
-        remedy: Option<Remedy>,
+        login_change: Option<LoginChange>,
         cx: &mut Context<'_>,
     ) -> Next {
-        if let Some(Remedy::OtherLogin) = remedy {
+        if let Some(LoginChange::OtherLogin) = login_change {
             return match error.status() {
                 // Another acquire has changed the login. Keep this error, to report it if no time is left for a retry.
                 Status::Locked | Status::Timeout | Status::Unresponsive => {
@@ -494,7 +499,7 @@ impl<C: Clone> Acquire<C> {
             Some(next) => next,
             None => self.policy.failed(error.clone(), self.has_alternative, cx.now),
         };
-        if let Some(Remedy::NewCredentials(pause)) = remedy {
+        if let Some(LoginChange::NewCredentials(pause)) = login_change {
             return self.policy.postpone(error, cx.now + pause);
         }
         let status = error.status();

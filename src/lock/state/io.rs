@@ -105,7 +105,7 @@ pub enum Input {
     /// Opening a new connection has failed at once.
     NotJoined(Error),
     /// The error of the attempt, and a change of the login that may let the next attempt succeed.
-    Diagnosed(Error, Option<Remedy>),
+    Diagnosed(Error, Option<LoginChange>),
     /// The time of the server's latest progress.
     Progressed(Option<Instant>),
     /// The attempt has stopped.
@@ -125,7 +125,7 @@ pub enum Input {
 
 /// A change of the login that justifies another attempt, even after an error that would end the acquire.
 #[derive(Clone, Copy, Debug)]
-pub enum Remedy {
+pub enum LoginChange {
     /// The client has just found out that the server needs another login.
     OtherLogin,
     /// New credentials may be there after this time.

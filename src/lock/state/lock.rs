@@ -257,7 +257,10 @@ impl<C: Clone> Machine<C> {
         self.period.take_if(|_| has_run);
         if self.is_overdue(now) && !matches!(how, Release::At(_)) {
             let message = "the server has not confirmed the lock within the session timeout";
-            self.desert(Loss { reason: LossReason::Unresponsive, message: message.to_owned() });
+            self.lose_and_end_hold(Loss {
+                reason: LossReason::Unresponsive,
+                message: message.to_owned(),
+            });
         }
         let (hold, returning) = match replace(&mut self.state, State::Idle) {
             State::Held(hold) => (hold, None),
@@ -401,7 +404,7 @@ impl<C: Clone> Machine<C> {
                 returning.connection = Some(connection);
             }
             // The hold has ended while its return was connecting.
-            _ => self.outbox.chores.extend(returning::desert(connection, join.attempt)),
+            _ => self.outbox.chores.extend(returning::end_try(connection, join.attempt)),
         }
     }
 
@@ -638,7 +641,7 @@ impl<C: Clone> Machine<C> {
             reason: LossReason::Unresponsive,
             message: "the process has stalled".to_owned(),
         };
-        self.desert(match &self.state {
+        self.lose_and_end_hold(match &self.state {
             State::Suspended(_, returning) => returning.loss(),
             _ => returning::late_loss(&cause, None),
         });
@@ -684,10 +687,10 @@ impl<C: Clone> Machine<C> {
     }
 
     /// Reports a loss that the connection has not noticed yet, and tells the connection to end the hold.
-    fn desert(&mut self, loss: Loss) {
+    fn lose_and_end_hold(&mut self, loss: Loss) {
         if let State::Held(hold) = &self.state {
-            let desert = Action::Call(hold.connection.clone(), self.member.attempt, Call::Desert);
-            self.outbox.chores.push_back(desert);
+            let end = Action::Call(hold.connection.clone(), self.member.attempt, Call::Desert);
+            self.outbox.chores.push_back(end);
         }
         self.lose(loss);
     }

@@ -32,7 +32,7 @@ pub(super) struct RetryPolicy {
     started: Instant,
     deadline: Option<Instant>,
     /// Extends the deadline for the first attempt.
-    first: Option<First>,
+    first: Option<FirstAttempt>,
     /// The end of a new master's pause. Even an acquire that does not wait for members waits for that.
     pause_ends: Option<Instant>,
     /// How many pauses have restarted the time limit of a single attempt, and from when that limit counts now.
@@ -47,7 +47,7 @@ pub(super) struct RetryPolicy {
 
 /// The time for the first attempt. It can exceed the deadline while the server shows progress.
 #[derive(Clone, Copy)]
-struct First {
+struct FirstAttempt {
     /// How long the server may take for each step.
     step: Duration,
     /// When the time for the first attempt ends, even if the server still shows progress.
@@ -56,7 +56,7 @@ struct First {
     end: Instant,
 }
 
-impl First {
+impl FirstAttempt {
     /// By when the server has to have taken `steps` more steps.
     fn limit(self, steps: u32) -> Instant {
         self.end.min(self.stepped + self.step * steps)
@@ -100,7 +100,7 @@ impl RetryPolicy {
             non_blocking: once || non_blocking,
             started: now,
             deadline,
-            first: Some(First { step, stepped: now, end }),
+            first: Some(FirstAttempt { step, stepped: now, end }),
             pause_ends: None,
             pauses: 0,
             timed_from: now,

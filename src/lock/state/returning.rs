@@ -80,13 +80,13 @@ impl<C: Clone> Return<C> {
     pub(super) fn give_up(self, old: C, attempt: AttemptId, chores: &mut VecDeque<Action<C>>) {
         chores.push_back(Action::Call(old, attempt, Call::Desert));
         if let Some(connection) = self.connection {
-            chores.extend(desert(connection, attempt));
+            chores.extend(end_try(connection, attempt));
         }
     }
 }
 
 /// The actions that end a try to return that is no longer wanted, and close its connection.
-pub(super) fn desert<C: Clone>(connection: C, attempt: AttemptId) -> [Action<C>; 2] {
+pub(super) fn end_try<C: Clone>(connection: C, attempt: AttemptId) -> [Action<C>; 2] {
     [Action::Call(connection.clone(), attempt, Call::Desert), Action::Discard(connection)]
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// After this time the user is told of silent members, even if a reap may still succeed. By default that takes up to 21 s.
-const LONG: Duration = Duration::from_secs(30);
+const REPORT_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Silence {
@@ -35,7 +35,7 @@ impl Silence {
 
     /// Whether the silence has lasted so long that the user has to be told while the acquire still waits.
     pub(super) fn is_lasting(&self, unavailable: Duration, now: Instant) -> bool {
-        self.has_lasted(if self.hindrance.is_some() { unavailable / 2 } else { LONG }, now)
+        self.has_lasted(if self.hindrance.is_some() { unavailable / 2 } else { REPORT_AFTER }, now)
     }
 
     /// Whether silent members are why an acquire gives up. If it `knows_place`, all members have answered, even the late ones.

@@ -3,8 +3,8 @@
 
 use super::config::{LOBBY, SemaphoreConfig};
 use super::queue::Entrance;
+use super::slot_attempt::{Outcome, SlotAttempt};
 use super::slot_count::{Counting, Scope, SlotCount};
-use super::trial::{Outcome, Trial};
 use crate::base::error::Result;
 use crate::lock::driver::{Limit, Parts};
 
@@ -28,7 +28,7 @@ pub(super) struct Lobby {
 enum Step {
     Arriving,
     Counting(Counting),
-    Trying(Trial),
+    Trying(SlotAttempt),
 }
 
 impl Lobby {
@@ -67,14 +67,14 @@ impl Lobby {
                         return Ok(Some(exit));
                     }
                 }
-                Step::Trying(trial) => match trial.advance(config, parts, limit)? {
+                Step::Trying(attempt) => match attempt.advance(config, parts, limit)? {
                     None => return Ok(None),
-                    Some(Outcome::Held) => return Ok(Some(Exit::Seated(trial.slot))),
+                    Some(Outcome::Held) => return Ok(Some(Exit::Seated(attempt.slot))),
                     Some(Outcome::OtherSize) => {
                         return Ok(Some(Exit::Queued(Entrance::AfterYielding)));
                     }
                     Some(Outcome::Taken) => {
-                        self.tried.push(trial.slot);
+                        self.tried.push(attempt.slot);
                         self.step = Step::Arriving;
                     }
                 },
@@ -106,7 +106,7 @@ impl Lobby {
             (self.has_counted_sizes, self.step) = (true, Step::Arriving);
         } else {
             let chance = if self.tried.is_empty() { 0 } else { parts.random() as usize };
-            self.step = Step::Trying(Trial::new(free[chance % free.len()], !has_own_size));
+            self.step = Step::Trying(SlotAttempt::new(free[chance % free.len()], !has_own_size));
         }
         None
     }

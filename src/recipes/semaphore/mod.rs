@@ -10,6 +10,6 @@ pub(crate) mod places;
 mod queue;
 pub(crate) mod recipe;
 mod reservations;
+mod slot_attempt;
 mod slot_count;
-mod trial;
 mod turn;

@@ -8,9 +8,9 @@ use super::gathering::Gathering;
 use super::holder_check::HolderCheck;
 use super::offers::{OfferQueue, Offers};
 use super::reservations::Reservations;
+use super::slot_attempt::{Outcome, SizeCheck, SlotAttempt};
 use super::slot_count::{Counting, Scope, SlotCount};
-use super::trial::{Outcome, SizeCheck, Trial};
-use super::turn::Turn;
+use super::turn::TurnAtGate;
 use crate::base::error::{Error, Result, Status};
 use crate::lock::driver::{ConnectionId, Limit, Parts};
 use crate::redis::resp::OfferStep;
@@ -38,7 +38,7 @@ pub(super) struct Queue {
     /// Whether the client has had a ticket. Later waiters then probably have one too, so its release offers the slot to them.
     pub(super) had_ticket: bool,
     /// Set for a try that has met others at the gate, and waits for its turn there.
-    turn: Option<Turn>,
+    turn: Option<TurnAtGate>,
     /// `None` without the option `reconnect`.
     reservations: Option<Reservations>,
     /// Until when the client waits for an offer once it holds the gate. After that it joins the slots itself.
@@ -55,7 +55,7 @@ enum Step {
     Waiting,
     /// Like `Waiting`, but the client meanwhile looks for silent members of the slots.
     Checking(HolderCheck),
-    Offered(Trial),
+    Offered(SlotAttempt),
     /// In `Counting` and `Gathering` the client holds the gate.
     Counting(Counting),
     Gathering(Gathering),
@@ -164,7 +164,7 @@ impl Queue {
             }
             (Step::Waiting, _) => match self.offers.offer() {
                 Some(slot) if self.offers.takes_offers() => {
-                    Some(Step::Offered(Trial::new(slot, false)))
+                    Some(Step::Offered(SlotAttempt::new(slot, false)))
                 }
                 _ if holds_gate => self.lead(config, parts, limit),
                 _ => match self.check_slots(config, parts, limit) {
@@ -180,9 +180,9 @@ impl Queue {
                 (holds_gate || has_offer || is_done || self.follow(config, parts)?.is_some())
                     .then(|| self.end_check(connection, config, parts))
             }
-            (Step::Offered(trial), _) => trial.advance(config, parts, limit)?.map(|outcome| {
+            (Step::Offered(attempt), _) => attempt.advance(config, parts, limit)?.map(|outcome| {
                 match outcome {
-                    Outcome::Held => return Step::Done(vec![trial.slot]),
+                    Outcome::Held => return Step::Done(vec![attempt.slot]),
                     Outcome::Taken => self.offers.decline(parts.now()),
                     Outcome::OtherSize => self.offers.refrain(config, parts),
                 }
@@ -218,7 +218,7 @@ impl Queue {
             match limit.acquire(parts, PLAIN) {
                 // Others at the gate do not mean that no permit is free.
                 Err(error) if error.status() == Status::Locked => {
-                    self.turn = Some(Turn::new(self.refusable_at))
+                    self.turn = Some(TurnAtGate::new(self.refusable_at))
                 }
                 is_held => return is_held,
             }

@@ -10,9 +10,9 @@ use crate::lock::driver::{Mailbox, Parts};
 use crate::protocol::shape::slots_under;
 
 /// The time between two questions, for the waiters at the front of the queue.
-const EVERY: Duration = Duration::from_secs(1);
-/// The time grows by `EVERY` for each so many waiters ahead. So a long queue costs the server little more than a short one.
-const WAITERS: usize = 4;
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The time grows by `ASK_EVERY` for each so many waiters ahead. So a long queue costs the server little more than a short one.
+const WAITERS_PER_STEP: usize = 4;
 
 /// The questions of one wait at the gate.
 #[derive(Default)]
@@ -50,8 +50,8 @@ impl Reservations {
                 Some(Answer { asked, is_full: holders.held >= config.permits(), pause_ends });
             self.pause(gate, parts);
         }
-        let gap = EVERY.saturating_mul(
-            u32::try_from(parts.progress(gate).ahead / WAITERS + 1).unwrap_or(u32::MAX),
+        let gap = ASK_EVERY.saturating_mul(
+            u32::try_from(parts.progress(gate).ahead / WAITERS_PER_STEP + 1).unwrap_or(u32::MAX),
         );
         if self.asked.is_none_or(|asked| parts.is_due(asked + gap)) {
             self.ask(gate, config, parts);

@@ -18,7 +18,7 @@ const STANDSTILL: usize = 3;
 /// The upper limit for that number. It also applies while a waiter at the gate does not answer, so that it can be reaped.
 const LONGEST: usize = 60;
 
-pub(super) struct Turn {
+pub(super) struct TurnAtGate {
     counting: Counting,
     /// When the next count of the slots is due.
     counts_at: Instant,
@@ -30,7 +30,7 @@ pub(super) struct Turn {
     ahead: usize,
 }
 
-impl Turn {
+impl TurnAtGate {
     pub(super) fn new(counts_at: Instant) -> Self {
         let counting = Counting::new(BUSY_GATE, Scope { slots: true, ..Scope::default() });
         Self { counting, counts_at, seen: None, moved: counts_at, ahead: 0 }

@@ -11,7 +11,7 @@ use crate::base::oneshot::Oneshot;
 use crate::base::options::Wait;
 use crate::lock::driver::callbacks::{AcquiredCallback, Retired};
 use crate::lock::driver::handle::Handle;
-use crate::lock::driver::lingering::Lingering;
+use crate::lock::driver::lingering::LingeringLocks;
 use crate::lock::driver::lock_core::LockCore;
 use crate::lock::driver::lockable::Lockable;
 use crate::lock::driver::operation::Operation;
@@ -126,7 +126,7 @@ impl Lockable for Composite {
         self.held().map_or_else(all, |grant| grant.cores.clone())
     }
 
-    fn report_parts_to(&self, lingering: &Arc<Lingering>) {
+    fn report_parts_to(&self, lingering: &Arc<LingeringLocks>) {
         let parts = &mut lock(&self.inner).parts;
         parts.cores().for_each(|core| lingering.add(core));
         parts.lingering = Arc::downgrade(lingering);

@@ -16,7 +16,7 @@ use crate::connection::{Connection, Pool};
 use crate::lock::driver::actions::{Caller, Progress, drive};
 use crate::lock::driver::alarm::Alarm;
 use crate::lock::driver::handle::Handle;
-use crate::lock::driver::lingering::Lingering;
+use crate::lock::driver::lingering::LingeringLocks;
 use crate::lock::driver::lock_core::LockCore;
 use crate::lock::driver::lockable::Lockable;
 use crate::lock::driver::random::random;
@@ -29,7 +29,7 @@ pub(super) struct BuiltParts {
     alarm: Arc<Alarm>,
     blueprint: Blueprint,
     /// The client's list of locks that may linger, to which each new part is added. Unset without `hold_at_least`.
-    pub(super) lingering: Weak<Lingering>,
+    pub(super) lingering: Weak<LingeringLocks>,
     built: BTreeMap<usize, Part>,
     /// The connections whose ids the recipe has asked for, sorted by id.
     connections: Vec<(ConnectionId, Weak<Connection>)>,

@@ -61,14 +61,14 @@ pub(super) enum Outcome {
 }
 
 /// An attempt to take one slot, without waiting for other members.
-pub(super) struct Trial {
+pub(super) struct SlotAttempt {
     pub(super) slot: usize,
     size: SizeCheck,
     /// By when the slot's members have to answer. After that the slot counts as taken.
     answer_by: Option<Instant>,
 }
 
-impl Trial {
+impl SlotAttempt {
     /// `is_first` says that no other client has our number of permits. The attempt then yields to any client at the gate: up to
     /// version 0.4.0, the gate's holder counts the size locks only before it takes its own, and so may have missed ours.
     pub(super) fn new(slot: usize, is_first: bool) -> Self {
