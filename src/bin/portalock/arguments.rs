@@ -296,7 +296,8 @@ impl Run {
         if self.nonblock {
             return Some(Duration::ZERO);
         }
-        // A host that starts late and still waits at the end of the period would run the job again.
+        // `--once-per` waits only a tenth of the period: a host that starts late and still waits at the end of the period would
+        // run the job again.
         let within_period = (self.period().unwrap_or_default() / 10).min(ONCE_PER_WAIT);
         self.wait.or(self.once_per.map(|_| within_period))
     }
@@ -313,7 +314,7 @@ impl Run {
         all.filter(move |name| seen.insert(*name))
     }
 
-    /// Whether the run holds exactly the lock with its name.
+    /// Whether the run takes one ordinary lock, and neither a semaphore nor a lock set.
     pub fn is_plain(&self) -> bool {
         self.permits.is_none() && self.names().count() == 1
     }
@@ -473,7 +474,7 @@ fn session_seconds(text: &str) -> Result<Duration, String> {
 
 /// Parses a time from `least` seconds to a year: a number of seconds, or a time with units.
 fn time_from(text: &str, least: f64, in_words: &str) -> Result<Duration, String> {
-    // To humantime, `5M` is five months.
+    // humantime reads `5M` as five months, where a user probably means minutes. So `M` is refused.
     let with_units = || humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
     let number = text.parse().ok().or_else(|| Some(with_units()?.as_secs_f64()));
     let number = number.ok_or("not a number of seconds, nor a time such as 500ms, 5s, 5m or 1h")?;

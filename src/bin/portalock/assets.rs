@@ -31,7 +31,8 @@ pub fn make() {
     println!("cargo:rustc-env={FOLDER}={}", folder.display());
 }
 
-/// The command without its hidden options. clap_complete offers hidden options too, and portalock refuses these.
+/// The command line without its hidden options, for the completions. clap_complete would offer those too, although portalock
+/// refuses them.
 fn offered() -> Command {
     Arguments::command().mut_subcommands(|subcommand| {
         let mut names = pages::SUBCOMMANDS.iter().map(|(name, _)| *name);

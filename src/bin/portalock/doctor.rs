@@ -13,7 +13,7 @@ use crate::output::{plain, print, quote, scope_line};
 
 /// How many times `--stats` acquires and releases its lock.
 const ROUNDS: usize = 20;
-/// The result of a trial lock that was not begun, or not finished.
+/// The word that is shown for a trial lock that was not begun, or not finished.
 const SKIPPED: &str = "skipped";
 
 /// Prints the findings, the worst first. The exit status is that of the worst one.
@@ -35,7 +35,7 @@ pub fn doctor(client: &Client, arguments: &Doctor) -> Outcome {
         false => None,
     };
     let left = arguments.timeout.saturating_sub(begun.elapsed());
-    // A lock is known to fail after a danger, and may take all the time to do so.
+    // After a finding of danger, skip the trial lock: it is expected to fail, and could use up the whole timeout.
     let mut trial = (status(&findings) != exit::DANGER)
         .then(|| logging::muted(|| client.try_a_lock(arguments.lock.as_deref(), left)));
     let verdict = trial.as_ref().map_or(SKIPPED, trial_word);
@@ -110,7 +110,7 @@ fn as_text(findings: &[Finding], trial: Option<&Finding>, usage: Option<&Usage>)
         let more = [("why", &finding.why), ("fix", &finding.fix)];
         let more = more.iter().filter(|(_, text)| !text.is_empty());
         let lines = more.map(|(what, text)| format!("         {what}: {text}\n"));
-        // A finding may quote the server, and the server must not control this terminal.
+        // A finding may quote the server. Replace control characters, so that the server cannot control this terminal.
         let lines = std::iter::once(head).chain(lines);
         lines.map(|line| plain(line.trim_end()) + "\n").collect::<String>()
     };
@@ -147,7 +147,7 @@ fn as_json(findings: &[Finding], trial: &str, usage: Option<&Usage>) -> Value {
             "found": finding.found,
             "why": finding.why,
             "fix": finding.fix,
-            // Scripts read it under both names.
+            // `mend` repeats `fix`, because existing scripts read the advice under either name.
             "mend": finding.fix,
         })
     };

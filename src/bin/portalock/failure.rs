@@ -15,7 +15,7 @@ pub struct Failure {
     message: String,
 }
 
-/// The outcome of a subcommand: its exit status.
+/// The result of a subcommand: its exit status, or a failure to report.
 pub type Outcome = Result<u8, Failure>;
 
 impl Failure {

@@ -22,10 +22,10 @@ const EVERY: Duration = Duration::from_secs(1);
 /// A lock, and the result of one check.
 struct Look<'a> {
     name: &'a str,
-    /// Those that have answered, also if others have not.
+    /// The members that have answered or have an entry on the server, even if others are silent.
     known: Permits,
     error: Option<Error>,
-    /// It is looked up only if some clients do not answer.
+    /// The connections that do not answer. They are looked up only if some answers are missing.
     silence: Silence,
 }
 
@@ -34,7 +34,8 @@ impl Look<'_> {
         self.known.total.is_some() || self.known.in_use() > 0
     }
 
-    /// The error, if it ends the subcommand. With `--watch`, an error that may pass does not.
+    /// The error of this check, if it has to end the subcommand. Silent members never end it, and with `--watch` neither does
+    /// an error that may pass.
     fn failure(&self, arguments: &Holders) -> Option<&Error> {
         let may_pass = |error: &Error| {
             error.status() == Status::Unclear || (arguments.watch && error.is_retryable())
@@ -93,7 +94,8 @@ fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Fa
     arguments.names.iter().map(one).collect()
 }
 
-/// Prints the checks. JSON also has those that failed; the text leaves them to standard error.
+/// Prints the results. JSON includes the checks that failed; as text, the caller reports those on standard error. Returns
+/// `false` if the reader has closed the pipe.
 fn show(client: &Client, looks: &[Look], arguments: &Holders) -> Result<bool, Failure> {
     if arguments.json {
         return print(&format!("{}\n", Value::from_iter(looks.iter().map(as_json))));
@@ -142,7 +144,7 @@ fn as_text(look: &Look) -> String {
     format!("{name}:{summary}\n{table}{remarks}{}", of_databases(members))
 }
 
-/// A line that warns of different databases, or nothing.
+/// A line that warns if the members use different databases. Empty if they all use one.
 fn of_databases(members: &[Member]) -> &'static str {
     let databases: BTreeSet<_> = members.iter().filter_map(|member| member.database).collect();
     match databases.len() {

@@ -38,7 +38,8 @@ pub fn list(client: &Client, arguments: &List) -> Outcome {
     Ok(exit::OK)
 }
 
-/// The table also has the locks that are only paused. JSON does not, because programs take each object for a lock in use.
+/// The rows of the table, including locks that have a pause but no member. JSON leaves those out, because programs take each of
+/// its objects for a lock in use.
 fn rows(locks: &[LockInUse], mut pauses: BTreeMap<String, Pause>, now_ms: u64) -> Vec<[String; 5]> {
     let paused = |pause| format!("paused until {}", pause::end_of(pause));
     let in_use = wholes(locks).map(|lock| row(lock, pauses.remove(&lock.name).map(paused), now_ms));
@@ -50,7 +51,7 @@ fn rows(locks: &[LockInUse], mut pauses: BTreeMap<String, Pause>, now_ms: u64) -
     rows
 }
 
-/// Leaves out the inner locks of what has a row itself.
+/// Leaves out the inner locks of each semaphore that has its own row.
 fn wholes(locks: &[LockInUse]) -> impl Iterator<Item = &LockInUse> {
     let names: HashSet<_> = locks.iter().map(|lock| &lock.name).collect();
     locks.iter().filter(move |lock| !lock.part_of.as_ref().is_some_and(|it| names.contains(it)))
@@ -65,7 +66,7 @@ fn row(lock: &LockInUse, paused: Option<String>, now_ms: u64) -> [String; 5] {
     let mut who = Vec::from_iter(lock.members().next().as_ref().map(member::who_or_period));
     who.extend((lock.holders.len() > 1).then(|| format!("{} more", lock.holders.len() - 1)));
     who.extend((lock.silent > 0).then(|| format!("{} silent", lock.silent)));
-    // Of a semaphore, the permit that is free first.
+    // If a semaphore has several periods, show the one that ends first: that is when a permit becomes free.
     let period = lock.periods.iter().flatten().min_by_key(|period| period.ends_ms);
     let end = period.map(|period| format!("; period ends {}", member::end_of(*period)));
     let who = (!who.is_empty()).then(|| who.join(" and ") + &end.unwrap_or_default());

@@ -9,8 +9,8 @@ use crate::output::plain;
 use crate::pages::LOG_VARIABLE;
 use crate::voice;
 
-/// Starts the log at the level that the environment names. Without it there are only warnings of an unsafe setup,
-/// because the command itself reports what else the user has to know.
+/// Starts the log at the level that `PORTALOCK_LOG` names. By default the log has only warnings of an unsafe setup, because the
+/// command itself reports what else the user has to know.
 pub fn start() {
     let mut builder =
         Builder::from_env(Env::new().filter_or(LOG_VARIABLE, "portalock::setup=warn"));
@@ -21,7 +21,7 @@ pub fn start() {
         writeln!(buffer, "portalock: {time} {level}: {line}")
     });
     builder.target(Target::Pipe(Box::new(Lines)));
-    // This is the only logger of the process.
+    // `try_init` fails only if the process already has a logger, and nothing else sets one.
     let _ = builder.try_init();
 }
 
@@ -34,7 +34,8 @@ pub fn muted<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Passes lines on to the thread that writes them. The library's threads keep locks alive, so they must not block.
+/// Passes log lines to the thread that writes to standard error. A direct write could block a thread of the library that keeps
+/// locks alive.
 struct Lines;
 
 impl Write for Lines {

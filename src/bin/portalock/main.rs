@@ -54,13 +54,13 @@ fn main() {
 fn perform(arguments: &Arguments) -> Outcome {
     logging::start();
     let url = server::url(arguments)?;
-    // The process ends after this, and the system closes the connections.
+    // The client is never dropped: the process exits after the subcommand, and the system closes the connections.
     let client = || server::client(&url, arguments).map(ManuallyDrop::new);
     match &arguments.command {
         Command::Run(run) => {
             let start_guard =
                 || run::Guard::start(run, &url, &|| server::second_client(&url, arguments));
-            // Threads begin with the client, or with the first message.
+            // Fork the guard first, while this process has only one thread. The client and the first message each start more.
             let guard = start_guard()?;
             run::run(&*client()?, guard, start_guard, run)
         }
@@ -83,7 +83,7 @@ fn show(help: &clap::Error) -> Outcome {
 /// Prints what is wrong with the command line, and returns the exit status.
 fn refuse(error: clap::Error) -> u8 {
     let text = match error.kind() {
-        // This text is the help alone. It has no argument of the user, so no password.
+        // This error shows only the help. It repeats none of the user's arguments, so it cannot contain a password.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => error.render().to_string(),
         _ => format!("portalock: {}", without_secrets(error).render()),
     };
@@ -101,7 +101,7 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
             ContextValue::Strings(words) => ContextValue::Strings(
                 words.iter().map(|word| secret::conceal_value(word)).collect(),
             ),
-            // A hint repeats the argument.
+            // clap's hints repeat the argument, so drop each hint that may contain a URL.
             ContextValue::StyledStrs(hints) => ContextValue::StyledStrs(
                 hints.into_iter().filter(|hint| is_harmless(&hint.to_string())).collect(),
             ),

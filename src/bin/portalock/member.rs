@@ -35,7 +35,7 @@ pub fn who(member: &Holder) -> String {
     }
 }
 
-/// Names a holder and says if it is away, or names the period that is left of it.
+/// Names a holder, and says so if it is away. If only its period is left, the text is "the period of" that holder.
 pub fn who_or_period(Member { holder, period, away, .. }: &Member) -> String {
     match period {
         Some(Period { is_alone: true, .. }) => format!("the period of {}", who(holder)),
@@ -58,7 +58,6 @@ pub fn date(ms: u64) -> Option<String> {
     (ms <= END_MS).then(|| humantime::format_rfc3339_seconds(time).to_string())
 }
 
-/// The word for a state.
 pub fn state(state: State) -> &'static str {
     match state {
         State::Held => "held",
@@ -67,7 +66,6 @@ pub fn state(state: State) -> &'static str {
     }
 }
 
-/// The word for a mode.
 pub fn mode(mode: Mode) -> &'static str {
     match mode {
         Mode::Exclusive => "exclusive",
@@ -75,7 +73,6 @@ pub fn mode(mode: Mode) -> &'static str {
     }
 }
 
-/// The fields of a member.
 pub fn as_json(Member { holder: one, period, away, .. }: &Member) -> Value {
     json!({
         "id": one.id,

@@ -30,15 +30,15 @@ pub enum News {
     Lost(Loss),
     /// The acquire has a problem with the server, and goes on trying.
     Trouble(Error),
-    /// The result of a ping of the server after this problem.
+    /// A problem that the acquire has reported, and the result of the `PING` that was then sent to the server.
     Ping(Error, Result<(), Error>),
     /// The acquire has met the pause of a new master.
     Paused,
-    /// The members of the lock, and its period.
+    /// The members and the period that keep this run waiting, as an observer has found them.
     Members(Result<Box<Obstacles>, Error>),
 }
 
-/// Collects the events.
+/// Collects signals, the lock's events and the results of other threads in one queue.
 pub struct Inbox {
     client: Client,
     signals: Signals,
@@ -105,12 +105,12 @@ impl Inbox {
         self.outbox.clone()
     }
 
-    /// Whether an event so far was a signal that ends the run.
+    /// Whether `next` has returned a signal that asks the run to end.
     pub fn was_asked_to_end(&self) -> bool {
         self.asked_to_end_by.is_some()
     }
 
-    /// The first such signal.
+    /// The first signal that has asked the run to end.
     pub fn asked_to_end_by(&self) -> Option<Notice> {
         self.asked_to_end_by
     }
@@ -125,7 +125,8 @@ impl Inbox {
         self.has_ctrl_c = false;
     }
 
-    /// Asks a slow server until it answers, the hold is lost, or a signal ends the run.
+    /// Calls `ask` again for as long as it times out, unless a signal has asked the run to end. Events that come meanwhile are
+    /// dropped.
     pub fn until_answered<T>(&mut self, ask: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
             match ask() {
@@ -137,7 +138,7 @@ impl Inbox {
         }
     }
 
-    /// Drops the events of a lock that is closed. Signals stay.
+    /// Drops all queued events but signals. Otherwise the next campaign would take the events of the closed lock for its own.
     pub fn forget_lock(&mut self) {
         self.collect();
         self.arrived.retain(|news| matches!(news, News::Signal(_)));
@@ -176,7 +177,7 @@ impl Inbox {
         self.arrived.extend(self.receiver.try_iter());
     }
 
-    /// Sleeps until something new comes, until the other file can be read, or until this time.
+    /// Sleeps until an event may have come, until `other` can be read, or until the time `until`.
     pub fn wait(&self, other: Option<BorrowedFd>, until: Option<Instant>) {
         let Ok(events) = self.client.event_descriptor() else { return };
         // SAFETY: the descriptor belongs to the client, which lives longer than this call.

@@ -1,4 +1,4 @@
-//! What stands in the way of `portalock run`: the members of its lock, and the periods of all that it wants.
+//! Finds what keeps `portalock run` waiting: the members, periods and pauses of the locks that it wants.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,8 @@ pub struct Wanted {
     shape: Shape,
 }
 
-/// Closes the connection of a look at its end. A thousand standbys must not keep a thousand idle connections.
+/// When dropped, closes the connections that the client keeps for an observer's questions. Otherwise a thousand waiting runs
+/// would keep a thousand idle connections.
 struct Questions<'a>(&'a Client);
 
 impl Drop for Questions<'_> {
@@ -23,11 +24,12 @@ impl Drop for Questions<'_> {
     }
 }
 
-/// The result of one look.
+/// The members and the period that an observer has found at the wanted locks.
 pub struct Obstacles {
     /// The members of all locks.
     pub members: Vec<Member>,
-    /// The period that matters most: of a semaphore the first to end, and else the last.
+    /// The period that decides how long the run waits. A semaphore needs one free permit, so this is the first to end.
+    /// Otherwise it is the last.
     pub period: Option<Blocking>,
 }
 
@@ -39,7 +41,7 @@ pub struct Blocking {
 }
 
 impl Wanted {
-    /// Reads the arguments. A name that is repeated counts in its stronger mode.
+    /// Reads the locks from the arguments. A name that is given both as shared and as exclusive counts as exclusive.
     pub fn of(arguments: &Run) -> Self {
         let with_mode = |name: &String| {
             let writes =
@@ -50,7 +52,6 @@ impl Wanted {
         Self { locks, shape: arguments.permits.map_or(Shape::Lock, Shape::Semaphore) }
     }
 
-    /// How many locks a look asks about.
     pub fn count(&self) -> usize {
         self.locks.len()
     }
@@ -85,7 +86,8 @@ impl Wanted {
         })
     }
 
-    /// Asks as an observer, within `patience`. A lock of a set that cannot be examined is left out.
+    /// Asks for the members and periods of the locks, within `patience` and without joining. In a lock set, a lock whose
+    /// question fails is left out.
     pub fn look(&self, client: &Client, patience: Duration) -> Result<Obstacles, Error> {
         let _questions = Questions(client);
         let until = Instant::now() + patience;
@@ -113,7 +115,7 @@ impl Wanted {
 }
 
 impl Blocking {
-    /// The message of `-v`.
+    /// The line that `--verbose` prints about this period.
     pub fn describe(&self) -> String {
         let (name, who) = (quote(&self.name), member::who(&self.holder));
         format!("{name} has a period of {who} that ends {}", member::end_of(self.period))

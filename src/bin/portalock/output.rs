@@ -25,7 +25,7 @@ pub fn print(text: &str) -> Result<bool, Failure> {
     is_read(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Turns the result of a write to standard output into that of [`print`].
+/// Interprets a write to standard output: `false` if the reader has closed the pipe, and a failure for any other error.
 pub fn is_read(outcome: io::Result<()>) -> Result<bool, Failure> {
     match outcome {
         Ok(()) => Ok(true),
@@ -52,8 +52,8 @@ pub fn stdout_is_interactive() -> bool {
     io::stdout().is_terminal() && !is_dumb()
 }
 
-/// A line that names the server and the prefix, because with the wrong ones every lock looks free. It is empty unless
-/// standard output is a terminal: scripts read the other output.
+/// A line that names the server and the prefix, because with the wrong ones every lock looks free. Empty unless standard output
+/// is a terminal, so that scripts do not have to skip it.
 pub fn scope_line(client: &Client) -> String {
     if io::stdout().is_terminal() { plain(&client.scope()) + "\n" } else { String::new() }
 }
@@ -82,8 +82,8 @@ pub fn plain(text: &str) -> String {
     text.chars().map(|c| if is_odd(c) { '\u{fffd}' } else { c }).collect()
 }
 
-/// Writes the characters that [`plain`] would replace as the escapes of JSON, but keeps the ends of lines. JSON has them only
-/// in its strings, so it keeps its meaning.
+/// Replaces the characters that [`plain`] would replace with JSON escapes, but keeps newlines. In JSON such characters occur
+/// only inside strings, so the text keeps its meaning.
 pub fn escaped(lines: &str) -> String {
     let mut text = String::with_capacity(lines.len());
     for c in lines.chars() {
@@ -97,7 +97,7 @@ pub fn escaped(lines: &str) -> String {
 }
 
 fn is_odd(c: char) -> bool {
-    // Joiners (U+200C, U+200D) stay: some scripts and some emoji need them.
+    // Joiners (U+200C, U+200D) stay: some writing systems and some emoji need them.
     let is_unseen = matches!(c,
         '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}'
         | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'

@@ -15,7 +15,7 @@ pub fn fit(columns: usize) {
     WIDTH.store(columns.clamp(NARROWEST, WIDEST), Ordering::Relaxed);
 }
 
-/// The end of a subcommand's page.
+/// The sections at the end of a subcommand's `--help` and of its manual page.
 pub struct Page {
     /// Exit statuses and their meaning. Those of [`COMMON`] are added.
     pub exits: &'static [(u8, &'static str)],
@@ -59,7 +59,6 @@ pub const ALL: Page = Page {
     ],
 };
 
-/// The page of `portalock run`.
 pub const RUN: Page = Page {
     exits: &[
         (exit::OK, "the command succeeded; its other exit statuses are passed on too"),
@@ -137,7 +136,6 @@ pub const RUN: Page = Page {
     ],
 };
 
-/// The page of `portalock holders`.
 pub const HOLDERS: Page = Page {
     exits: &[
         (exit::OK, "every lock is free, or only paused"),
@@ -155,7 +153,6 @@ pub const HOLDERS: Page = Page {
     ],
 };
 
-/// The page of `portalock list`.
 pub const LIST: Page = Page {
     exits: &[(exit::OK, "the list is complete")],
     environment: &[URL, LOG],
@@ -165,7 +162,6 @@ pub const LIST: Page = Page {
     ],
 };
 
-/// The page of `portalock leader`.
 pub const LEADER: Page = Page {
     exits: &[
         (exit::OK, "there is a leader"),
@@ -179,7 +175,6 @@ pub const LEADER: Page = Page {
     ],
 };
 
-/// The page of `portalock evict`.
 pub const EVICT: Page = Page {
     exits: &[
         (exit::OK, "all holds from before the call have ended, and no stored pause remains"),
@@ -190,7 +185,6 @@ pub const EVICT: Page = Page {
     examples: &[("portalock evict report", "take the lock from a job that hangs")],
 };
 
-/// The page of `portalock wait`.
 pub const WAIT: Page = Page {
     exits: &[
         (exit::OK, "the lock was free"),
@@ -207,7 +201,6 @@ pub const WAIT: Page = Page {
     )],
 };
 
-/// The page of `portalock reap`.
 pub const REAP: Page = Page {
     exits: &[
         (exit::OK, "all remaining holders and waiters have answered"),
@@ -220,7 +213,6 @@ pub const REAP: Page = Page {
     examples: &[("portalock reap report", "free a lock held by a stalled process")],
 };
 
-/// The page of `portalock doctor`.
 pub const DOCTOR: Page = Page {
     exits: &[
         (exit::OK, "no problem"),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::member;
 use crate::output::span;
 
-/// The end of a message about a stored pause.
+/// The advice that ends each message about a stored pause, which is one that a client has extended for another holder.
 pub const REMEDY: &str = "; if the last holder has ended, portalock evict ends the pause";
 
 /// Why and for how long a lock is not granted.
@@ -19,7 +19,7 @@ pub fn reason(left: Duration) -> String {
     )
 }
 
-/// The same for an observer, with what the pause means.
+/// Describes a pause for `portalock holders`: whom it delays, until when, and why.
 pub fn describe(pause: Pause) -> String {
     let (whom, remedy) =
         if pause.is_stored { ("", REMEDY) } else { (" for acquires with reconnect", "") };
@@ -29,7 +29,7 @@ pub fn describe(pause: Pause) -> String {
     )
 }
 
-/// The end, as a date and as the time that is left.
+/// The end of a pause, as a date and as the time that is left.
 pub fn end_of(pause: Pause) -> String {
     let (date, left) = (member::date(pause.ends_ms), rounded(pause.left));
     format!("{} (in {left})", date.as_deref().unwrap_or("its end"))
@@ -40,7 +40,7 @@ pub fn rounded(left: Duration) -> String {
     span(Duration::from_secs(left.as_secs() + u64::from(left.subsec_nanos() > 0)))
 }
 
-/// Adds the fields for a pause to the object of a lock.
+/// Adds the fields that describe a pause to the JSON object of a lock.
 pub fn add_to(fields: &mut Value, pause: Option<Pause>) {
     fields["pause_ends_ms"] = json!(pause.map(|pause| pause.ends_ms));
     fields["pause_stored"] = json!(pause.is_some_and(|pause| pause.is_stored));

@@ -17,7 +17,7 @@ pub fn conceal(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {
         return text;
     };
-    // A password may contain spaces and `@`.
+    // Cut at the last `@` of the whole text, because a password may itself contain spaces and `@`.
     match rest.rsplit_once('@') {
         Some((_, host)) => format!("{scheme}://{HIDDEN}@{host}"),
         None => text.split_inclusive(char::is_whitespace).map(conceal_host).collect(),
@@ -46,7 +46,8 @@ fn conceal_field(word: &str) -> String {
     format!("{}{HIDDEN}{}", &word[..start], &word[end..])
 }
 
-/// Replaces the host of a URL whose port is no number. Without an `@`, a password is in the place of the port.
+/// Hides the rest of a URL whose port is not a number. If the user has forgotten `@host`, as in `redis://me:secret`, that
+/// "port" is the password.
 fn conceal_host(word: &str) -> String {
     let Some((scheme, rest)) = word.split_once("://") else {
         return word.to_owned();

@@ -16,7 +16,8 @@ use crate::failure::Failure;
 pub const URL_VARIABLE: &str = "PORTALOCK_URL";
 const DEFAULT_URL: &str = "redis://127.0.0.1:6379";
 
-/// The URL in its plain form. It includes the prefix, so that a command that gets the URL means the same locks.
+/// The server's URL in its normalized form. It includes `--prefix`, so that a command that inherits the URL uses the same
+/// locks.
 pub fn url(arguments: &Arguments) -> Result<String, Failure> {
     let url = portalock::normalize_url(&written_url(arguments)?)?;
     let Some(prefix) = &arguments.server.prefix else { return Ok(url) };
@@ -40,7 +41,8 @@ fn written_url(arguments: &Arguments) -> Result<String, Failure> {
         return read(path);
     }
     match std::env::var(URL_VARIABLE) {
-        // Most often a script has failed to set it. The default may be another server than the intended one.
+        // An empty variable most often comes from a script that has failed to set it. Falling back to the default could take
+        // the lock on the wrong server.
         Ok(url) if url.is_empty() => {
             let why = format!(
                 "{URL_VARIABLE} is set but empty; set it to the server's URL, or unset it to use {DEFAULT_URL}"
@@ -76,7 +78,8 @@ pub fn client(url: &str, arguments: &Arguments) -> Result<Client, Failure> {
     Ok(Client::new(url, options)?)
 }
 
-/// One more client, for another process. `None` if a file cannot be read twice, as with a pipe.
+/// A client for the guard, which removes the reservations of a killed portalock. `None` if a password or TLS file cannot be
+/// read a second time, as with a pipe.
 pub fn second_client(url: &str, arguments: &Arguments) -> Option<Client> {
     let Server { password_file, tls, .. } = &arguments.server;
     let mut files = [password_file, &tls.tls_ca, &tls.tls_cert, &tls.tls_key].into_iter().flatten();

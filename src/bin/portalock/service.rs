@@ -1,4 +1,4 @@
-//! What a run knows of the service that it is. This outlasts the terms of a campaign.
+//! The state of `portalock run` as a service of systemd. This state lasts through all restarts of the job with `--campaign`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -11,20 +11,21 @@ use crate::signals::Notice;
 pub const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 /// The process that systemd has started.
 pub const MAIN_VARIABLE: &str = "SYSTEMD_EXEC_PID";
-/// The longest time between the two signals of a stop.
+/// A SIGCONT at most this long after a SIGHUP shows that the two are a request to stop.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 static IS_READY: AtomicBool = AtomicBool::new(false);
 static ASKED_FOR_WATCHDOG: AtomicBool = AtomicBool::new(false);
 
-/// Notes a line of the job that the manager hears, if its effect outlasts the job.
+/// Records a notification of the job that the manager remembers after the job has ended: `READY=1`, or a new watchdog.
 #[cfg(all(target_os = "linux", not(like_macos)))]
 pub fn note(line: &[u8]) {
     IS_READY.fetch_or(line == b"READY=1", Ordering::Relaxed);
     ASKED_FOR_WATCHDOG.fetch_or(line.starts_with(b"WATCHDOG_USEC="), Ordering::Relaxed);
 }
 
-/// Whether a job has set a watchdog, which the unit may not have had.
+/// Whether a job has asked the manager for a watchdog. portalock then has to send signs of life between jobs, even if the unit
+/// has no watchdog.
 pub fn asked_for_watchdog() -> bool {
     ASKED_FOR_WATCHDOG.load(Ordering::Relaxed)
 }
@@ -34,12 +35,12 @@ pub fn is_ready() -> bool {
     IS_READY.load(Ordering::Relaxed)
 }
 
-/// Whether the variable has the number of this process.
+/// Whether this environment variable contains the id of this process.
 pub fn names_this_process(variable: &str) -> bool {
     std::env::var(variable).is_ok_and(|pid| pid == std::process::id().to_string())
 }
 
-/// Tells the signals that end a run from those of a reload.
+/// Decides which signals ask the run to end. For a service, SIGHUP usually asks for a reload instead.
 pub struct Ends {
     is_service: bool,
     /// The latest SIGHUP of a service.
@@ -50,11 +51,12 @@ impl Ends {
     pub fn new() -> Self {
         let has_manager = std::env::var_os(SOCKET_VARIABLE).is_some_and(|name| !name.is_empty())
             || names_this_process(MAIN_VARIABLE);
-        // A shell can inherit the manager's address, and there SIGHUP means that the terminal is gone.
+        // A run with a terminal is no service. Its shell may have inherited the manager's address, but SIGHUP there means that
+        // the terminal is gone.
         Self { is_service: has_manager && std::fs::File::open("/dev/tty").is_err(), reload: None }
     }
 
-    /// Returns the signal that asks the run to end, if this one completes such a request.
+    /// Returns the signal that asks the run to end, if `notice` is one, or if it shows that the previous SIGHUP was one.
     pub fn hear(&mut self, notice: Notice) -> Option<Notice> {
         match notice.signal {
             Signal::HUP if self.is_service => {

@@ -21,9 +21,9 @@ const HAS_ORIGIN_CODES: bool =
 /// A signal that this process has received.
 #[derive(Clone, Copy, Debug)]
 pub struct Notice {
-    /// The signal.
     pub signal: Signal,
-    /// Whether all processes of the foreground job have received it: the terminal sent it.
+    /// Whether the system sent the signal, and not a process. A terminal's signal then has reached all processes of the
+    /// foreground job.
     pub is_known: bool,
     /// The process that has sent it, if one has.
     pub sender: Option<Pid>,
@@ -41,7 +41,8 @@ impl Notice {
                 && !terminal_session.is_some_and(|session| seems_typed(signal, origin, session))
         };
         let sender = if is_of_process { origin } else { None };
-        // When a terminal closes, only the process that leads the session gets these two signals.
+        // When a terminal closes, only the session's leader gets SIGHUP and SIGCONT. If that is portalock, it has to pass them
+        // on.
         let is_for_all = !matches!(signal, Signal::HUP | Signal::CONT) || !leads_session();
         Some(Self { signal, is_known: !is_of_process && is_for_all, sender })
     }
@@ -57,10 +58,11 @@ impl Notice {
     }
 }
 
-/// Guesses whether a signal comes from the terminal of this session. As its origin macOS names the terminal emulator, which
-/// lives outside the session. So does the guard, but that is a child of this process.
+/// Guesses whether a signal comes from the terminal of this session, on systems that do not say so. macOS names the terminal
+/// emulator as the sender, which is outside the session. The guard is outside too, but is a child of this process.
 ///
-/// The foreground group is no evidence: if the same key ends the parent, the shell has taken the terminal back by now.
+/// Asking whether this process is in the foreground would not help: if the same key has ended the parent, the shell has taken
+/// the terminal back by now.
 fn seems_typed(signal: Signal, origin: Option<Pid>, session: i32) -> bool {
     let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let is_child = |pid| waitid(WaitId::Pid(pid), peek).is_ok();
@@ -99,7 +101,8 @@ pub struct Signals {
     handled: Mask,
     /// For [`seems_typed`]: the session in which the process has started, if that has a terminal. The guard leaves it later.
     terminal_session: Option<i32>,
-    /// The handlers for TTIN and TTOU, while these signals have their default actions.
+    /// The handlers for SIGTTIN and SIGTTOU, kept here while these signals have their default actions, so that they can be
+    /// restored.
     parked: Vec<(i32, libc::sigaction)>,
 }
 
@@ -109,10 +112,10 @@ impl Signals {
         UnixStream::pair().and_then(|(read, write)| Self::with_pipe(read, write))
     }
 
-    /// The same with this pipe. A byte in it ends a [`wait`](Self::wait).
+    /// Starts to receive signals, through this pipe. Another thread can end a [`wait`](Self::wait) by writing a byte to it.
     pub fn with_pipe(read: UnixStream, write: UnixStream) -> io::Result<Self> {
         let handled = HANDLED.into_iter().filter(|signal| !is_ignored(*signal));
-        // The parent may have set SIGCHLD to be ignored. Then the system would not keep the exit status of children.
+        // Always handle SIGCHLD. If the parent has set it to be ignored, the system would not keep the exit status of children.
         let numbers: Vec<_> = handled.chain([Signal::CHILD]).map(Signal::as_raw).collect();
         let delivery = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
         let has_to_guess = !HAS_ORIGIN_CODES && std::fs::File::open("/dev/tty").is_ok();
@@ -120,7 +123,7 @@ impl Signals {
         Ok(Self { delivery, handled: Mask::of(&numbers), terminal_session, parked: Vec::new() })
     }
 
-    /// Begins or ends to receive the signals by which a terminal stops a job in the background.
+    /// Starts or stops catching SIGTTIN and SIGTTOU, by which a terminal stops a job in the background.
     pub fn catch_terminal_stops(&mut self, catches: bool) {
         for (number, handler) in self.parked.drain(..) {
             replace_action(number, Some(handler));
@@ -129,7 +132,7 @@ impl Signals {
         {
             let number = signal.as_raw();
             if catches {
-                // After a failure the signal stops the process at once, as SIGSTOP does.
+                // If the handler cannot be set, the signal stops the process at once, as SIGSTOP does.
                 let _ = self.delivery.handle().add_signal(number);
             } else {
                 self.parked.extend(replace_action(number, None).map(|handler| (number, handler)));
@@ -162,7 +165,6 @@ impl Signals {
 struct Mask(libc::sigset_t);
 
 impl Mask {
-    /// The set with these signals.
     fn of(numbers: &[i32]) -> Self {
         let mut set = MaybeUninit::<libc::sigset_t>::uninit();
         // SAFETY: sigemptyset initializes the set before it is read, and the numbers are valid signals.
@@ -175,7 +177,7 @@ impl Mask {
         }
     }
 
-    /// Blocks only these signals for this thread.
+    /// Makes these the only signals that this thread blocks.
     fn set(&self) {
         self.apply(libc::SIG_SETMASK);
     }
@@ -193,7 +195,6 @@ impl Mask {
     }
 }
 
-/// Whether this process ignores the signal.
 fn is_ignored(signal: Signal) -> bool {
     action(signal.as_raw()) == Some(libc::SIG_IGN)
 }
@@ -210,13 +211,14 @@ pub fn without_handler(signal: Signal, act: impl FnOnce()) {
     mask.set();
 }
 
-/// Lets this thread write to a terminal from the background, in spite of `stty tostop`. A message must not stop the process:
-/// it would keep others from the lock.
+/// Lets this thread write to a terminal from the background, in spite of `stty tostop`. Otherwise a message would stop the
+/// process, and a stopped holder or waiter delays all others.
 pub fn allow_background_writes() {
     Mask::of(&[libc::SIGTTOU]).apply(libc::SIG_BLOCK);
 }
 
-/// Sets an action that this function has returned, or else the default one. Returns the previous action.
+/// Sets the action of a signal to `new`, or with `None` to the default. Returns the previous action, which can be passed as
+/// `new` later.
 fn replace_action(number: i32, new: Option<libc::sigaction>) -> Option<libc::sigaction> {
     let new = new.map_or(MaybeUninit::zeroed(), MaybeUninit::new);
     let mut before = MaybeUninit::zeroed();

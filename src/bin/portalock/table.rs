@@ -10,9 +10,9 @@ use crate::output::{plain, span};
 
 const HEADINGS: [&str; 9] =
     ["STATE", "MODE", "HOST", "PID", "SINCE", "FOR", "DB", "REAP-AFTER", "LABEL"];
-/// The column of the mode.
+/// The index of the column MODE.
 const MODE: usize = 1;
-/// The place of the column for periods, which only a table with one has. The label stays last.
+/// The index at which the column PERIOD-ENDS is inserted if a member has a period. The label stays last.
 const PERIOD: usize = 8;
 /// The cell for a value that a member does not tell.
 const NONE: &str = "-";
@@ -21,7 +21,7 @@ const NONE: &str = "-";
 pub fn of(members: &[Member], now_ms: u64) -> String {
     let mut headings = Vec::from(HEADINGS.map(str::to_owned));
     let mut rows: Vec<_> = members.iter().map(|member| Vec::from(row(member, now_ms))).collect();
-    // All permits have the same mode.
+    // For a semaphore, show the slot in place of the mode, which is the same for all permits.
     if members.iter().any(|member| member.slot.is_some()) {
         headings[MODE] = "SLOT".to_owned();
         for (row, member) in rows.iter_mut().zip(members) {
@@ -38,7 +38,7 @@ pub fn of(members: &[Member], now_ms: u64) -> String {
     lines("  ", &rows)
 }
 
-/// Any table. Each line begins with `indent`.
+/// A table with aligned columns. Each line begins with `indent`.
 pub fn aligned<const N: usize>(
     indent: &str,
     headings: [&str; N],

@@ -8,11 +8,9 @@ use std::io::{self, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The longest queue of texts. The log of a busy second fits in.
+/// The most texts that can be queued. That is enough for the log of a busy second.
 const MAX_TEXTS: usize = 1024;
-/// How long [`settle`] waits.
 const SETTLE_LIMIT: Duration = Duration::from_millis(200);
-/// How long [`finish`] waits.
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
 
 static WRITER: Writer = Writer {
@@ -78,7 +76,7 @@ impl Writer {
             queue.is_started = writer.spawn(|| self.write()).is_ok();
         }
         if !queue.is_started {
-            // A write that may block is better than no message.
+            // No thread could be started, so write directly. That may block, but is better than no message.
             let _ = io::stderr().write_all(text.into_string().as_bytes());
             return;
         }

@@ -15,7 +15,8 @@ const PAUSE: Backoff = Backoff::from_millis(50, 1_000);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long members have to answer when the time limit is reached.
 const LAST: Duration = Duration::from_millis(100);
-/// How long after the last answer a refused login is tried again.
+/// For this long after the server's last answer, a refused login is tried again, because a new password may not have reached
+/// its file yet.
 const NEW_PASSWORD: Duration = Duration::from_secs(6);
 
 /// Checks again and again until the lock or the semaphore has no member, or the time is over.
@@ -25,14 +26,16 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     let left = || limit.map(|limit| limit.saturating_sub(begun.elapsed()));
     let mut pauses = PAUSE;
     let mut reached_at = None;
-    // Unknown subscribers are reported once for each silence, not with each check.
+    // Remember what the previous check found, so that unknown subscribers and a pause are reported once, and not with each
+    // check.
     let mut is_silent = false;
     let mut is_paused = false;
     let mut shape = None;
     loop {
         let patience = answer_limit(limit, left());
         let seen = check(client, &arguments.name, &mut shape, patience).map(|found| {
-            // A pause delays this wait only by the members that wait for its end.
+            // Begin to report a pause only if the lock has members. Without them the lock counts as free, and this wait ends
+            // anyway.
             let delay = found.pause.filter(|_| is_paused || !found.members.is_empty());
             if let (false, Some(delay)) =
                 (std::mem::replace(&mut is_paused, delay.is_some()), delay)
@@ -50,11 +53,12 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
         match seen {
             Ok(members) if members.is_empty() => return Ok(exit::OK),
             Ok(_) if is_over => return Ok(arguments.conflict_exit_code),
-            // An earlier check has found members, and this last one gave them little time to answer.
+            // The last check gave the members little time, so their silence means nothing. An earlier check has found members,
+            // so report the lock as taken.
             Err(error) if is_over && was_reached && patience < PATIENCE && is_silence(&error) => {
                 return Ok(arguments.conflict_exit_code);
             }
-            // A server that has answered before may come back.
+            // Give up if the time is over or the error will not pass. If the server has answered before, it may come back.
             Err(error) if is_over || !may_pass(&error, reached_at) => return Err(error.into()),
             Ok(_) => reached_at = Some(Instant::now()),
             Err(_) => {}
@@ -64,7 +68,8 @@ pub fn wait(client: &Client, arguments: &Wait) -> Outcome {
     }
 }
 
-/// Asks only the locks of the `shape` that the last check has found. If those are free, it looks for all other shapes too.
+/// Asks for the members. To save work, it asks only the locks of the `shape` that the last check has found. If those are free,
+/// it tries all shapes, because the name may by now be used in another way.
 fn check(
     client: &Client,
     name: &str,

@@ -10,9 +10,10 @@ use crate::arguments::Run;
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The grace, unless the user sets one, or `max_pause` leaves less.
 const GRACE: Duration = Duration::from_secs(10);
-/// The shortest and the longest part of the grace that is kept for killed processes to end.
+/// The least and the most time by which SIGKILL comes before the end of the grace. Killed processes need a moment to end.
 const MARGIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// The shortest and the longest time between two looks at the lock. Its session can become shorter.
+/// The least and the most time between two readings of the lock's deadline. Even a distant deadline is read often, because the
+/// library can shorten the session timeout during a hold.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 /// The value of `--grace`, or its default.
@@ -24,20 +25,22 @@ pub fn grace(client: &Client, arguments: &Run) -> Duration {
     }
 }
 
-/// The lock's grace for this `--grace`. Even a job that is killed at once needs time to end.
+/// The grace that the lock announces to others. It is above zero even with `--grace 0`, because a job that is killed at once
+/// still needs time to end.
 pub fn announced(grace: Duration) -> Duration {
     grace.max(MARGIN.0)
 }
 
-/// Follows the deadline of a hold. A lost lock does not tell it any more, and the news of the loss may come late.
+/// Remembers the deadline of a hold, from which the job's grace counts. A lost lock no longer tells its deadline, and the event
+/// of the loss may come late.
 pub struct Deadline<'a> {
     lock: &'a Lock,
     pub grace: Duration,
-    /// The latest deadline that was seen. The true one is earlier only if the session has just become shorter.
+    /// The deadline at the latest reading. The true one is earlier only if the session timeout has been shortened since.
     seen: Instant,
-    /// The deadline by the shortest session, if the session can become shorter.
+    /// The deadline that the shortest possible session timeout would give. `None` if the session timeout cannot be shortened.
     earliest: Option<Instant>,
-    /// The end of the job's time, if the hold outlasts it.
+    /// When `--hold-at-most` ends the job, if the hold itself lasts longer. The deadline is never later than this.
     latest: Option<Instant>,
 }
 
@@ -50,9 +53,10 @@ impl<'a> Deadline<'a> {
         deadline
     }
 
-    /// Reads the deadline again. Returns whether the hold is certain.
+    /// Reads the deadline from the lock again. Returns whether the lock is certainly still held.
     pub fn look(&mut self) -> bool {
-        // The clock comes first, so that a delay between the two calls makes the result earlier.
+        // Read the clock before the lock. A delay between the two then makes the deadline too early, which is safe, and never
+        // too late.
         let now = Instant::now();
         let most =
             self.latest.map_or(Duration::MAX, |latest| latest.saturating_duration_since(now));
@@ -63,14 +67,15 @@ impl<'a> Deadline<'a> {
         }
         self.seen = match (left, self.earliest) {
             (Some(left), _) => now + left,
-            // The hold has ended before its time, so its true deadline may be long past.
+            // The hold has ended before the deadline that was last read. Its session timeout may have been shortened, so assume
+            // the earliest deadline: otherwise the job could outlast its grace.
             (None, Some(earliest)) if now + PAUSE.0 < self.seen => earliest.min(self.seen),
             (None, _) => self.seen,
         };
         left.is_some()
     }
 
-    /// Notes that the grace has begun before the deadline.
+    /// Sets the deadline to now at the latest, for a loss whose grace begins at once, such as an eviction.
     pub fn has_come(&mut self) {
         self.seen = self.seen.min(Instant::now());
     }

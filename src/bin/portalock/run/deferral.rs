@@ -1,11 +1,13 @@
-//! The pause that the acquire has met. The library reports each one once, on one of its threads.
+//! Remembers the pause of a new master that delays the acquire. The library reports each pause only once, on one of its
+//! threads.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::news::{News, Outbox};
 
-/// Observers see a pause only after the acquire's second request, which can come a second after the first.
+/// For this long after the library has reported a pause, an observer's answer is ignored. An observer sees the pause only after
+/// the acquire's second request, which can come a second after the first.
 const SEEN_AFTER: Duration = Duration::from_secs(3);
 
 static HEARD: Mutex<Heard> =
@@ -23,12 +25,12 @@ fn heard() -> MutexGuard<'static, Heard> {
     HEARD.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Has [`News::Paused`] sent there for each pause.
+/// From now on, sends [`News::Paused`] to `outbox` for each pause.
 pub fn report_to(outbox: Outbox) {
     heard().outbox = Some(outbox);
 }
 
-/// Notes a pause with this time left.
+/// Records a pause that the library has reported, and wakes the main thread to tell the user.
 pub fn hear(left: Duration) {
     let mut heard = heard();
     let now = Instant::now();
@@ -38,7 +40,7 @@ pub fn hear(left: Duration) {
     }
 }
 
-/// Notes that an observer sees only this time left. The library does not report that a pause has ended early.
+/// Shortens the pause to the time `left` that an observer has found. The library does not report that a pause has ended early.
 pub fn shorten(left: Duration) {
     let mut heard = heard();
     if heard.at.is_some_and(|at| at.elapsed() < SEEN_AFTER) {
@@ -53,7 +55,7 @@ pub fn left() -> Option<Duration> {
     heard().ends?.checked_duration_since(Instant::now())
 }
 
-/// The same, but only once for each pause.
+/// What is left of the pause, but only at the first call after its report, so that the user is told once.
 pub fn take_new() -> Option<Duration> {
     let is_new = std::mem::take(&mut heard().is_new);
     left().filter(|_| is_new)

@@ -21,9 +21,8 @@ use crate::signals::{Notice, without_handler};
 /// A change in the state of the command.
 #[derive(Debug)]
 pub enum StateChange {
-    /// A signal has stopped it.
+    /// A signal has stopped the command.
     Stopped,
-    /// It has ended.
     Ended(ExitStatus),
 }
 
@@ -90,7 +89,8 @@ impl<'a> Job<'a> {
         change
     }
 
-    /// A report is out of date if portalock was stopped and continued together with the command.
+    /// Whether the command is still stopped. The guard's report of a stop is out of date if portalock was stopped and continued
+    /// together with the command.
     fn is_stopped(&self) -> bool {
         self.processes.command.and_then(Process::find).is_none_or(|command| command.is_stopped)
     }
@@ -104,7 +104,8 @@ impl<'a> Job<'a> {
         self.processes.has_group() || !self.is_empty
     }
 
-    /// Passes a signal on. No process may get it twice: a second Ctrl-Z would stop it again when it goes on.
+    /// Passes a signal on to the processes of the job that have not got it from the terminal. None may get it twice: a second
+    /// Ctrl-Z would stop the process again after it is continued.
     pub fn pass_on(&self, notice: Notice) {
         if self.is_from_terminal(notice) {
             // Ctrl-C does not reach a process that has made a group of its own, as timeout(1) does.
@@ -126,7 +127,8 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Asks the processes that the command has left to end. Spares those that already act on the signal `passed_on`.
+    /// Sends SIGTERM to the processes that the command has left behind. Spares those that have already got the signal
+    /// `passed_on` and do not ignore it, so that their cleanup is not interrupted.
     pub fn end_remaining(&self, passed_on: Option<Notice>) {
         match passed_on {
             None => self.processes.signal_all(Signal::TERM),
@@ -152,7 +154,7 @@ impl<'a> Job<'a> {
         notice.is_known && self.guard.shares_group
     }
 
-    /// `is_meant` gets a process of the job, and that of portalock.
+    /// Sends a signal to each process of the job that `is_meant` selects. Its arguments are that process and portalock's own.
     fn signal_where(&self, signal: Signal, is_meant: impl Fn(&Process, &Process) -> bool) {
         let Some(own) = Process::find(getpid()) else { return };
         let all = self.processes.tree.without_inner_runs();
@@ -160,7 +162,8 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Whether a signal goes to the whole job at once. With HUP and QUIT, many programs reload or print their state.
+/// Whether a signal goes to every process of the job, and not only to the command and its group. HUP and QUIT do not, because
+/// many programs take them as a request to reload or to print their state.
 fn is_for_all(signal: Signal) -> bool {
     matches!(signal, Signal::TERM | Signal::INT)
 }
@@ -196,7 +199,8 @@ pub fn stop_here() {
     stop_by(Signal::TSTP);
 }
 
-/// Does the same by TSTP, TTIN or TTOU. The shell tells the user which one it was.
+/// Stops portalock itself by SIGTSTP, SIGTTIN or SIGTTOU. The signal matters, because the shell tells the user which one it
+/// was.
 pub fn stop_by(signal: Signal) {
     without_handler(signal, || {
         let _ = kill_process(getpid(), signal);

@@ -1,4 +1,4 @@
-//! The status line on a terminal during the wait for the lock, and the periods that `-v` tells of.
+//! Shows the progress of the wait for the lock: a status line on a terminal, and with `--verbose` a message for each period.
 
 use std::io;
 use std::sync::Arc;
@@ -34,13 +34,13 @@ const WIDTH: usize = 80;
 /// The shortest form of a label, in columns.
 const MIN_LABEL: usize = 4;
 
-/// The status line, if standard error is a terminal.
+/// Shows the progress of one wait. The status line exists only if standard error is a terminal.
 pub struct Live<'a> {
     status_line: Option<StatusLine<'a>>,
     is_verbose: bool,
-    /// The end of the latest period that `-v` has told of.
+    /// The end of the latest period that `--verbose` has reported, so that each is reported once.
     told: Option<u64>,
-    /// Probes the members until it is dropped. Without it, because no thread can be started, no members are shown.
+    /// Probes the members until it is dropped. `None` if nothing needs the members, or if no thread could be started.
     asker: Option<Asker>,
 }
 
@@ -65,7 +65,7 @@ impl<'a> Live<'a> {
             next: begun + FIRST,
             is_shown: false,
         });
-        // A single attempt tells the period when it is refused.
+        // A run that does not wait needs no probes for `--verbose`: `given_up` reports the period after the refusal.
         let tells = is_verbose && arguments.limit() != Some(Duration::ZERO);
         let ask = || Asker::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
         let asker = (has_line || tells).then(ask).flatten();
@@ -77,7 +77,7 @@ impl<'a> Live<'a> {
         self.status_line.as_ref().map(|status_line| status_line.next)
     }
 
-    /// Stores the result of a probe for the next update. With `-v` it tells of each period once.
+    /// Stores the result of a probe for the next update of the line. With `--verbose`, reports each period once.
     pub fn take(&mut self, members: Result<Box<Obstacles>, Error>) {
         if let Some(found) = members.as_ref().ok().and_then(|found| found.period.as_ref())
             && self.is_verbose
@@ -121,7 +121,7 @@ impl StatusLine<'_> {
         }
         let width = tcgetwinsize(io::stderr()).map_or(0, |size| usize::from(size.ws_col));
         let width = if width == 0 { WIDTH } else { width };
-        // A terminal wraps a line that fills its last column.
+        // Leave the last column empty, because a terminal wraps a line that fills it.
         let columns = width - 1;
         let excess = columns_of(&self.text(0)).saturating_sub(columns);
         let text = cut(&self.text(excess), columns);
@@ -147,7 +147,8 @@ impl StatusLine<'_> {
         );
         match &self.members {
             Some(Ok(found)) => {
-                // The members say little about the wait for a semaphore or a set.
+                // Show the place and the holder only for one ordinary lock. With a semaphore or a set, the list mixes the
+                // members of several locks.
                 let members =
                     if self.arguments.is_plain() { present(&found.members) } else { Vec::new() };
                 let own = self.lock.holder_id().unwrap_or_default();
@@ -171,7 +172,7 @@ impl StatusLine<'_> {
     }
 }
 
-/// Leaves out those of whom only a period is left.
+/// The members without the former holders of which only a period is left.
 fn present(members: &[Member]) -> Vec<Holder> {
     let present = members.iter().filter(|one| one.period.is_none_or(|period| !period.is_alone));
     present.map(|one| one.holder.clone()).collect()
@@ -189,7 +190,7 @@ fn trouble(error: &Error) -> String {
     }
 }
 
-/// The place in the queue, if this process is in it.
+/// The place of the member with the id `own` in the queue, as text. `None` if it does not wait.
 fn place(members: &[Holder], own: &str) -> Option<String> {
     let mut waiting = members.iter().filter(|member| member.state == State::Waiting);
     let count = waiting.clone().count();

@@ -59,7 +59,8 @@ pub fn run(
     deferral::report_to(inbox.outbox());
     let code = run_terms(client, guard, start_guard, &mut inbox, arguments)?;
     if inbox.has_ctrl_c() {
-        // A shell goes on with its script after any exit status, even 130. Process 1 outlives this signal, and exits.
+        // After Ctrl-C, die of SIGINT: after any exit status, even 130, the calling shell would go on with its script. As
+        // process 1, portalock survives the signal, and exits normally.
         voice::finish();
         without_handler(Signal::INT, || _ = kill_process(getpid(), Signal::INT));
     }
@@ -81,7 +82,8 @@ fn run_terms(
             End::Lost if !arguments.campaign || inbox.was_asked_to_end() => return Ok(exit::LOST),
             End::Lost => say("the run campaigns again"),
         }
-        // The client stays: its files may be pipes, or be gone by now.
+        // The next campaign gets a new lock object and a new guard, but keeps the client. Its password and TLS files may be
+        // pipes, or be gone by now, so a new client could not read them.
         lock.close();
         inbox.forget_lock();
         drop(guard);
@@ -91,14 +93,16 @@ fn run_terms(
     }
 }
 
-/// How a run ends. The status of the command can be that of a loss too.
+/// How one run of the command ends. A loss is a variant of its own, because the command itself may exit with the status of a
+/// loss.
 enum End {
     Status(u8),
     Lost,
 }
 
 impl End {
-    /// The end of a run whose hold has outlasted the job. The job may still have reached its [`JobLimit`].
+    /// The end of a run that has held its lock until the release. `is_lost` can still be true, if the job has reached its
+    /// [`JobLimit`].
     fn of_job(code: u8, is_lost: bool, arguments: &Run) -> Self {
         if is_lost && arguments.on_lost != OnLost::Ignore { Self::Lost } else { Self::Status(code) }
     }
@@ -150,7 +154,8 @@ fn run_once(
     let outcome =
         Watch::start(guard, lock, limit, grace, arguments).map(|watch| watch.until_it_ends(inbox));
     match (period, &outcome) {
-        // A guard that is killed may have started the job without a report.
+        // The guard was killed, and may have started the job without reporting that. Keep the period, or the job could run
+        // twice.
         (Some(_), Err(failure)) if has_guard && failure.code == exit::SOFTWARE => {
             say("the command may have started, so its period stays");
         }
@@ -165,7 +170,8 @@ fn run_once(
             if !(arguments.no_linger && period.is_stored)
                 && inbox.until_answered(|| lock.check()).is_ok() =>
         {
-            // What the command has left in the background is not under the lock.
+            // The job is over, and the run only waits out the period. Lift the guard's time limit, or it would stop the
+            // processes that the command has left in the background.
             guard.socket.order(Order::RunUntil(None));
             let standby = guard.manager.standby("keeps", arguments);
             period.wait(&arguments.name, inbox, &standby);
@@ -204,9 +210,11 @@ fn is_over(lock: &Lock, limit: Option<JobLimit>, inbox: &mut Inbox) -> Option<u8
     if let Some(notice) = inbox.asked_to_end_by() {
         return Some(notice.code());
     }
-    // This process may have been stopped since the grant, and other clients then end its connection.
+    // Ask the server again. This process may have been stopped since the grant, and other clients may have ended its
+    // connection.
     let checked = lock.check().or_else(|error| match (error.status(), lock.certain_for()) {
-        // A slow answer is not a loss. With RESP2, the checks of several locks take turns.
+        // A slow answer is not a loss, so ask again with more time. With RESP2, the checks of several locks wait for each
+        // other.
         (Status::Timeout, Some(left)) => lock.verify(left.min(deadline::SESSION_TIMEOUT)),
         _ => Err(error),
     });

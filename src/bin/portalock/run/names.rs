@@ -18,7 +18,7 @@ const MAX_LIST_BYTES: usize = (128 << 10) - NAMES_VARIABLE.len() - 2;
 pub fn outer_names() -> Vec<String> {
     let listed = std::env::var(NAMES_VARIABLE).unwrap_or_default();
     let mut names: Vec<String> = serde_json::from_str(&listed).unwrap_or_default();
-    // An older portalock sets only this variable.
+    // An outer run of an older portalock sets only `PORTALOCK_NAME`.
     names.extend(std::env::var(NAME_VARIABLE).ok().filter(|name| !names.contains(name)));
     names
 }
@@ -29,7 +29,7 @@ pub fn set(command: &mut Command, arguments: &Run) {
     command.env(NAMES_VARIABLE, Value::from(listed(arguments).0).to_string());
 }
 
-/// Says so if the job will not get all names.
+/// Warns if `PORTALOCK_NAMES` has no room for all names.
 pub fn warn_if_cut(arguments: &Run) {
     let (names, all) = listed(arguments);
     if names.len() < all {
@@ -40,11 +40,11 @@ pub fn warn_if_cut(arguments: &Run) {
     }
 }
 
-/// The first names, as many as fit, and the number of all.
+/// Returns the names that fit into the variable, and how many names there are in all.
 fn listed(arguments: &Run) -> (Vec<Value>, usize) {
     let all = outer_names().into_iter().chain(arguments.names().cloned());
     let all: Vec<_> = all.map(Value::from).collect();
-    // One bracket, and a comma or the other bracket after each name.
+    // Count the bytes of the JSON array: the opening bracket, and each name with a comma or the closing bracket.
     let (count, mut bytes) = (all.len(), 1);
     let fits = |name: &Value| {
         bytes += name.to_string().len() + 1;

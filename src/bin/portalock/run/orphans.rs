@@ -14,7 +14,7 @@ pub fn are_adopted() -> bool {
     ARE_ADOPTED.load(Ordering::Relaxed)
 }
 
-/// Makes this process the parent of such processes. Works only on Linux, and a sandbox can refuse it.
+/// Makes this process the parent of the orphans among its descendants. Works only on Linux, and a sandbox can refuse it.
 pub fn adopt() {
     #[cfg(all(target_os = "linux", not(like_macos)))]
     {

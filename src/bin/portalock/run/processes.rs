@@ -10,7 +10,7 @@ use super::tree::{Process, Tree};
 pub struct Processes {
     /// The command, until it has ended. After that, another process may have its number.
     pub command: Option<Pid>,
-    /// The command's own process group. Without /proc, nothing else is known of the job.
+    /// The command's own process group, if it has one. Without /proc, this is the only way to reach the job's other processes.
     pub group: Option<Pid>,
     pub tree: Tree,
 }
@@ -26,7 +26,7 @@ impl Processes {
 
     /// Whether a process is left in the command's own group.
     pub fn has_group(&mut self) -> bool {
-        // The number of an empty group can be used again.
+        // Forget the group once it is empty, because an unrelated group may get its number.
         self.group = self.group.filter(|group| test_kill_process_group(*group).is_ok());
         self.group.is_some()
     }
@@ -45,7 +45,7 @@ impl Processes {
 
     /// Sends a signal to all processes.
     pub fn signal_all(&self, signal: Signal) {
-        // The list comes first: what a process starts to clean up must not get the signal.
+        // List the processes before any gets the signal. A process that is then started to clean up must not get it too.
         let all =
             if signal == Signal::CONT { self.tree.all() } else { self.tree.without_inner_runs() };
         self.signal_command(signal);
@@ -55,10 +55,10 @@ impl Processes {
 
     /// Kills all processes. One that starts meanwhile may be missed, so repeat this until none is left.
     pub fn kill(&self) {
-        // The search takes time, so the command comes before it.
+        // Halt the command first, because the search of /proc takes time.
         self.signal_command(if self.group.is_some() { Signal::KILL } else { Signal::STOP });
-        // A parent that runs would go on after the end of its child. And the system continues a stopped process group
-        // when its last parent in the session ends. So parents stop first, and children end first.
+        // First stop all processes, parents first: a running parent would go on to its next step when its child dies. Then kill
+        // them, children first: the system continues a stopped process group when its last parent in the session ends.
         let all = self.tree.all();
         all.iter().for_each(|one| one.signal(Signal::STOP));
         all.iter().rev().for_each(|one| one.signal(Signal::KILL));

@@ -13,7 +13,7 @@ use crate::output::{quote, say};
 /// How long the server has to confirm a release after a signal, and the removal of a reservation.
 pub const RELEASE: Duration = Duration::from_secs(2);
 
-/// Releases the lock. Returns a message if nobody knows whether the lock was held until then.
+/// Releases the lock. Returns a message if the lock was lost, or if the server has not confirmed that it was held until now.
 pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
     if !arguments.reconnect {
         let limit = rest_of_session(lock, arguments);
@@ -24,7 +24,8 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
         let is_in_doubt = matches!(error.status(), Status::Lost | Status::Timeout);
         return is_in_doubt.then(|| error.message().to_owned());
     }
-    // The reservation proves the hold. If it is not removed, the next command only has to wait longer.
+    // With `--reconnect`, the reservation has kept others out. So an unconfirmed release is no loss: the next run only has to
+    // wait until the reservation expires.
     let limit = arguments.session_timeout.unwrap_or_else(|| rest_of_session(lock, arguments));
     match release_unless_signalled(lock, inbox, limit) {
         Some(Ok(())) => None,
@@ -39,15 +40,17 @@ pub fn release_lock(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Opt
     }
 }
 
-/// How much longer the hold would outlast a silent server, and at least [`RELEASE`].
+/// How long to wait for the release: the rest of the session timeout, and at least [`RELEASE`].
 fn rest_of_session(lock: &Lock, arguments: &Run) -> Duration {
-    // `certain_for` knows a session that a failover has made longer. But it ends at `--hold-at-most`, which the job has met.
+    // Take the longer of two estimates. `certain_for` includes the extra time that the library adds for a failover. But it ends
+    // at `--hold-at-most`, and a job that has finished within that limit must not fail for a slow release.
     let session = arguments.session_timeout.unwrap_or(SESSION_TIMEOUT);
     let rest = lock.verified_age().map(|age| session.saturating_sub(age));
     rest.max(lock.certain_for()).unwrap_or_default().max(RELEASE)
 }
 
-/// Releases a lock whose job has not started, and leaves its period to another run. Returns the same as [`release_lock`].
+/// Releases a lock whose job has not started, and removes its period, so that another run can do the job. Returns what
+/// [`release_lock`] returns.
 pub fn release_unused(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> Option<String> {
     if lock.give_period_back()
         && let Err(why) = lock.await_removals()
@@ -60,7 +63,8 @@ pub fn release_unused(lock: &Arc<Lock>, inbox: &mut Inbox, arguments: &Run) -> O
     release_lock(lock, inbox, arguments)
 }
 
-/// Waits a short time until an acquire that has failed has no reservation. The next host would skip its job for that.
+/// After a failed acquire, waits a short time until its reservations are removed. If one stayed, the next host would find the
+/// lock taken, and skip its job.
 pub fn await_removals(lock: &Lock) {
     if let Err(why) = lock.await_removals() {
         say(&format!("{} may stay taken until a reservation expires: {why}", quote(lock.name())));
@@ -70,7 +74,7 @@ pub fn await_removals(lock: &Lock) {
 /// Frees a lost lock whose job has ended. Nobody needs to wait for its grace, or for its reservations to expire.
 pub fn release_after_loss(client: &Client, lock: &Lock, reservations: &[StoredEntry]) {
     lock.end_grace();
-    // The server may be away. Then the next command only has to wait longer.
+    // Ignore an error: the server may be unreachable, and then the next run only has to wait until the reservations expire.
     let _ = client.remove_entries(reservations, RELEASE);
 }
 

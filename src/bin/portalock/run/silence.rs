@@ -1,5 +1,5 @@
-//! Tells of members that do not answer. The acquire reports those that it meets. Far back in the queue it meets none, so the run
-//! also looks as an observer.
+//! Tells the user of members that do not answer. The acquire reports the silent members that it meets, but far back in the
+//! queue it meets none. So the run also asks as an observer.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,25 +13,25 @@ use crate::output::{quote, say};
 
 /// How long members have to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The times between the looks of a wait. They grow, so that a standby costs little.
+/// The times between two searches for silent members. They grow, so that a run that waits for days costs the server little.
 const GAPS: Backoff = Backoff::from_millis(30_000, 600_000);
 
-/// Whether the user has been told during this wait.
+/// Whether the user has been told of a silent member during this wait.
 static TOLD: AtomicBool = AtomicBool::new(false);
 
-/// Begins another wait.
+/// Lets the user be told again. Call this at the start of each wait.
 pub fn forget() {
     TOLD.store(false, Ordering::Relaxed);
 }
 
-/// Tells the user, once in a wait.
+/// Tells the user that a lock may be stuck, at most once in a wait.
 pub fn tell(lock: &str, why: &str) {
     if !TOLD.swap(true, Ordering::Relaxed) {
         say(&format!("{} may be stuck: {why}", quote(lock)));
     }
 }
 
-/// Looks for silent members, unless the user knows of them.
+/// Searches for silent members, unless the user has already been told of one.
 pub fn look(client: &Client, wanted: &Wanted) {
     if !TOLD.load(Ordering::Relaxed)
         && let Some((lock, error)) = wanted.silence(client, PATIENCE)
@@ -40,7 +40,7 @@ pub fn look(client: &Client, wanted: &Wanted) {
     }
 }
 
-/// The looks during a wait.
+/// The schedule of the searches for silent members during one wait.
 pub struct Looks {
     pub next: Instant,
     gap: Backoff,
@@ -52,14 +52,14 @@ impl Looks {
         Self { next: Instant::now() + gap.advance(), gap }
     }
 
-    /// Looks if that is due, on a thread of its own: signals and the grant must not wait for it.
+    /// Starts a search if one is due. It has a thread of its own, so that signals and the grant do not wait for it.
     pub fn poll(&mut self, client: &Client, arguments: &Run) {
         if Instant::now() < self.next {
             return;
         }
         self.next = Instant::now() + self.gap.advance();
         let (client, wanted) = (client.clone(), Wanted::of(arguments));
-        // Without a thread, the next look tries again.
+        // If no thread can be started, this search is skipped, and the next one tries again.
         let _ = news::start(move || look(&client, &wanted));
     }
 }

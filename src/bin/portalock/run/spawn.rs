@@ -1,4 +1,4 @@
-//! Starts the command's process, with its words and its variables.
+//! Starts the command's process, with its arguments and its environment.
 
 use std::ffi::OsString;
 use std::io;
@@ -44,7 +44,7 @@ pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid
     command.spawn().map(|child| Pid::from_child(&child))
 }
 
-/// The words and the variables.
+/// The command with its arguments and its environment.
 fn command_of(setup: &Setup, token: Option<u64>, slots: &[u32]) -> Command {
     let mut command = words(setup.arguments);
     set_environment(&mut command, setup.arguments, setup.url, token);
@@ -57,7 +57,8 @@ fn command_of(setup: &Setup, token: Option<u64>, slots: &[u32]) -> Command {
     command
 }
 
-/// How many permits the next outer run has, if it has any. An older portalock has one.
+/// How many permits the enclosing `portalock run` holds, if it runs under a semaphore. An older portalock does not set the
+/// variable, and holds one.
 pub fn outer_permits() -> usize {
     std::env::var(SLOTS_VARIABLE).unwrap_or_default().split(',').count()
 }
@@ -83,8 +84,9 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
         Some(token) => command.env(TOKEN_VARIABLE, token.to_string()),
         None => command.env_remove(TOKEN_VARIABLE),
     };
-    // So a run inside the command goes to the same server. If the server wants a password, it refuses that run. This is
-    // better than a lock on another server. An empty URL is refused, too.
+    // Pass the URL on, so that a `portalock run` inside the command uses the same server. If the password is removed, the
+    // server refuses that run, which is better than a lock on the default server. If the URL cannot be parsed, the variable is
+    // empty, which the inner run refuses too.
     let shown = match arguments.keep_url {
         true => Some(url.to_owned()),
         false => secret::without_password(url),
@@ -94,8 +96,8 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
 
 /// Lets the system end the command if portalock and the guard are killed together.
 ///
-/// The variables of `command` are fixed before its process has a number. So if they need that number, the new process
-/// runs the copy in `heir`.
+/// The environment of `command` is fixed before its process has an id. If a service manager's variables need that id, `heir`
+/// has a copy of the command. The new process sets the variables in that copy, and executes it.
 #[cfg(all(target_os = "linux", not(like_macos)))]
 fn prepare_process(
     command: &mut Command,
@@ -112,7 +114,8 @@ fn prepare_process(
     };
     let parent = getpid();
     let set = move || {
-        // AWS Lambda refuses this. If only one of portalock and the guard is killed, the other still ends the job.
+        // Ignore an error, because AWS Lambda refuses this call. If only one of portalock and the guard is killed, the other
+        // still ends the job.
         let _ = set_parent_process_death_signal(signal);
         // The parent may have been killed before the call above.
         if getppid() != Some(parent) {

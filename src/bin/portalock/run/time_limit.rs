@@ -1,13 +1,15 @@
 //! The limit of `--hold-at-most`.
 //!
-//! The library ends the hold at the limit. But a run lingers for a longer period by keeping its hold. Such a run ends the job
-//! by itself, and the library's limit comes after the period, for a job that does not end.
+//! Normally the library ends the hold at the limit. But if the period of `--hold-at-least` is longer, the run has to keep its
+//! hold until the period is over. Such a run ends the job with a timer of its own. The library then gets a limit just after the
+//! period, in case the job does not end.
 
 use std::time::{Duration, Instant};
 
 use crate::arguments::{MAX_SECONDS, Run};
 
-/// The library's limit counts from the grant, and the period from the server's answer. This time covers the difference.
+/// How long after the period the library's limit comes. The limit counts from the grant, but the period from a later answer of
+/// the server. Without this margin the limit would cut the period short.
 const AFTER_PERIOD: Duration = Duration::from_secs(1);
 
 /// The `hold_at_most` of the lock. Zero is no limit.
@@ -28,7 +30,7 @@ pub struct JobLimit {
 }
 
 impl JobLimit {
-    /// Begins the limit now. `None` if there is none, or if the library reports it.
+    /// Starts the timer. `None` without `--hold-at-most`, or if the library ends the hold at that limit anyway.
     pub fn begin(arguments: &Run) -> Option<Self> {
         let span = arguments.hold_at_most.filter(|span| *span < of_hold(arguments))?;
         Some(Self { span, ends: Instant::now() + span })

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How often to look for a change of processes that no event tells.
+/// How often to poll for a change in processes of which no signal or report tells.
 pub const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The name of a guard. `pkill -KILL portalock` must not match it.
+/// The process name of a guard. It does not contain "portalock", so that the guard survives `pkill -KILL portalock`, and ends
+/// the job.
 const GUARD: &[u8] = b"job-guard";
 
 /// Gives this process the name of a guard.
@@ -15,7 +16,8 @@ pub fn name_as_guard() {
     let _ = std::fs::write("/proc/self/comm", GUARD);
 }
 
-/// A process at one moment. It may be a zombie, because a process whose first thread has ended looks like one.
+/// What /proc says of a process at one moment. Zombies are included, because a running process whose first thread has ended
+/// looks like one.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     pub pid: Pid,
@@ -23,9 +25,9 @@ pub struct Process {
     pub is_stopped: bool,
     parent: Option<Pid>,
     group: Option<Pid>,
-    /// The start time tells it from a later process with the same number.
+    /// The start time, which tells this process from a later one with the same id.
     start: u64,
-    /// One bit for each signal that it ignores.
+    /// One bit for each signal that the process ignores.
     ignored: u64,
     is_guard: bool,
 }
@@ -106,7 +108,8 @@ impl Tree {
         self.walk(|_| true)
     }
 
-    /// The same without the job of another `portalock run`, which passes signals on by itself.
+    /// All processes but the guard and the job of an inner `portalock run`. That run passes signals on by itself, so its job
+    /// would get them twice.
     pub fn without_inner_runs(&self) -> Vec<Process> {
         self.walk(|one| !one.is_guard)
     }
@@ -114,7 +117,7 @@ impl Tree {
     /// Stops all processes that run, and returns them.
     pub fn stop(&self) -> Vec<Process> {
         let (mut seen, mut stopped) = (HashSet::new(), Vec::new());
-        // A process can start another one until it has the signal.
+        // Repeat until no new process shows up, because a process can start another one before SIGSTOP reaches it.
         loop {
             let before = stopped.len();
             let new = self.all().into_iter().filter(|one| !one.is_stopped && seen.insert(one.id()));
@@ -150,7 +153,8 @@ fn every_process() -> impl Iterator<Item = Process> {
     })
 }
 
-/// In the /proc of another pid namespace, the numbers mean other processes.
+/// Whether /proc belongs to this pid namespace. In that of another one, the ids mean other processes, which must not get
+/// signals.
 fn is_usable() -> bool {
     let own = std::process::id().to_string();
     !cfg!(like_macos)

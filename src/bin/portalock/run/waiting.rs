@@ -25,9 +25,9 @@ use crate::{pause, voice};
 /// How long the server has to answer a ping after a problem.
 const PING_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a run that is refused looks for a pause, and with `-v` for a period.
+/// How long a run that has not got the lock may ask the server for the reason: a pause, and with `--verbose` a period.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
-/// How long a silent server can delay a stop of this process.
+/// How long to wait for the server to confirm that this run has left the queue, before a signal such as Ctrl-Z stops it.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 /// How the wait has ended.
@@ -90,13 +90,15 @@ fn acquire(
     waiting.until_it_ends(inbox)
 }
 
-/// The end of a wait with this error.
+/// Ends a wait that has failed. If the lock is only taken, reports why and returns the conflict exit code. Any other error is a
+/// failure.
 fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, Failure> {
     if !matches!(error.status(), Status::Locked | Status::Timeout) {
         return Err(error.into());
     }
     tell_pause(client, arguments);
-    // Behind another waiter the acquire does not learn of a stored pause. Cron must not skip its job for that in silence.
+    // An acquire behind another waiter does not learn of a stored pause, so ask as an observer. Otherwise a cron job would be
+    // skipped without a message.
     if !arguments.reconnect
         && deferral::left().is_none()
         && let Ok(Some((name, found))) = Wanted::of(arguments).pause(client, LOOK_LIMIT)
@@ -107,18 +109,18 @@ fn given_up(error: Error, client: &Client, arguments: &Run) -> Result<WaitEnd, F
     silence::look(client, &Wanted::of(arguments));
     if arguments.verbose {
         say(error.message());
-        // The acquire does not learn the period of a holder that is still there.
+        // Ask as an observer, because the acquire does not learn the period of a holder that is still connected.
         let found = Wanted::of(arguments).look(client, LOOK_LIMIT).ok();
         found.and_then(|found| found.period).iter().for_each(|period| say(&period.describe()));
     }
     Ok(WaitEnd::GivenUp(arguments.conflict_exit_code))
 }
 
-/// Tells of the pause that the acquire has met, unless the user knows it.
+/// Reports the pause that delays the acquire, once for each pause.
 fn tell_pause(client: &Client, arguments: &Run) {
     let Some(left) = deferral::take_new() else { return };
     let names: Vec<_> = arguments.names().map(|name| quote(name)).collect();
-    // Only a stored pause keeps a run without the option out.
+    // A run without `--reconnect` is delayed only by a stored pause, which `portalock evict` can end.
     let hint = if arguments.reconnect { client.pause_hint() } else { pause::REMEDY };
     say(&format!("{}: {}{hint}", names.join(" and "), pause::reason(left)));
 }
@@ -127,7 +129,7 @@ fn patience(arguments: &Run, spent: Duration) -> Wait {
     match arguments.limit() {
         None => Wait::Forever,
         Some(Duration::ZERO) => Wait::Once,
-        // When the time is up, a free lock is still taken.
+        // Allow at least a millisecond, so that a run that was stopped beyond its time limit still takes a free lock.
         Some(span) => Wait::For(span.saturating_sub(spent).max(Duration::from_millis(1))),
     }
 }
@@ -143,7 +145,8 @@ fn announce(arguments: &Run) {
         };
         say(&format!("acquiring {}, {what}", quote(&arguments.name)));
     }
-    // A larger semaphore has permits for both runs.
+    // Warn if an outer run holds a lock that this one would wait for without a limit. A semaphore with enough permits for both
+    // runs needs no warning.
     let has_room = |permits: u32| permits.saturating_sub(take) as usize >= outer_permits();
     if arguments.limit().is_some() || arguments.permits.is_some_and(has_room) {
         return;
@@ -164,11 +167,13 @@ struct Waiting<'a> {
     standby: &'a Standby,
     live: Live<'a>,
     begun: Instant,
-    /// Whether the server has answered since the start. A campaign outlasts an absent server.
+    /// Whether the server has answered since the start. If it never has, a wait without a limit gives up. With `--campaign`
+    /// this starts as `true`, so that the run keeps waiting for the server.
     was_reached: bool,
     /// The signal that has ended the wait.
     signal: Option<Notice>,
-    /// The signal that stops the process as soon as it has left the queue. There it would keep all others from the lock.
+    /// A signal such as Ctrl-Z, by which the process stops itself once it has left the queue. A stopped waiter in the queue
+    /// would delay all others.
     stop: Option<Signal>,
     /// The error that has ended the wait.
     failure: Option<Error>,
@@ -201,8 +206,8 @@ impl Waiting<'_> {
         }
     }
 
-    /// Takes the outcome of an acquire. If a signal has cancelled it to stop the process, stops, and then begins another one.
-    /// Returns the outcome of the wait, unless that goes on.
+    /// Handles the outcome of an acquire. If it was cancelled for a signal such as Ctrl-Z, stops the process, and begins a new
+    /// acquire when the process is continued. Returns the outcome of the wait, or `None` if the wait goes on.
     fn stop_if_asked(
         &mut self,
         outcome: Result<(), Error>,
@@ -219,7 +224,8 @@ impl Waiting<'_> {
         let _ = self.lock.release();
         self.live.erase();
         await_removals(self.lock);
-        // With RESP2, the command that leaves the queue may still wait for an earlier reply, and a stopped process sends nothing.
+        // Flush before stopping, because a stopped process sends nothing. With RESP2, the command that leaves the queue may
+        // still wait for an earlier reply.
         let _ = self.client.flush(LEAVE_LIMIT);
         voice::settle();
         self.handle_pending_signals(inbox);
@@ -231,14 +237,16 @@ impl Waiting<'_> {
             return Some(outcome);
         }
         if self.arguments.campaign {
-            // The password may have changed meanwhile, and its file may be late.
+            // The password may have changed while the process was stopped. Let the acquire wait for the new password file, and
+            // not fail at once.
             self.lock.note_lost_term();
         }
         let wait = patience(self.arguments, self.begun.elapsed());
         self.lock.begin_acquire(None, wait).map(|is_held| is_held.then_some(())).transpose()
     }
 
-    /// Other news is of the acquire that has ended, and is dropped. Only a pause is not reported again.
+    /// Handles the queued signals, and reports a pause, which the library would not report again. Other events belong to the
+    /// acquire that has ended, and are dropped.
     fn handle_pending_signals(&mut self, inbox: &mut Inbox) {
         while let Some(news) = inbox.next(Some(Instant::now())) {
             match news {
@@ -293,10 +301,10 @@ impl Waiting<'_> {
         let (client, outbox) = (self.client.clone(), inbox.outbox());
         let asked = news::start(move || {
             let answer = client.ping(left.min(PING_LIMIT)).map(drop);
-            // The wait may be over by now.
+            // Nobody receives the result if the wait has ended meanwhile, which does no harm.
             outbox.send(News::Ping(trouble, answer));
         });
-        // Without a thread there is no ping. Then the run goes on waiting.
+        // If no thread could be started, there is no ping. Count the server as reached, so that the run goes on waiting.
         self.was_reached |= asked.is_err();
     }
 

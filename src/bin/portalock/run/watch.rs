@@ -20,14 +20,15 @@ use crate::news::{Inbox, News};
 use crate::output::{quote, say};
 use crate::signals::Notice;
 
-/// How long the rest of the job runs after the command has stopped. An editor needs a moment to restore the terminal.
+/// After the command has stopped, how long the rest of the job may run before the guard stops it too. An editor needs a moment
+/// to restore the terminal.
 const TIME_TO_STOP: Duration = Duration::from_millis(200);
 /// After this time, portalock reports processes that outlast SIGKILL, and tries less often.
 const TIME_TO_DIE: Duration = Duration::from_secs(2);
 
 /// How far the run has come.
 enum Phase {
-    /// The command runs. This signal has asked it to end.
+    /// The command runs. The value is the latest signal that has asked it to end, if any.
     Running(Option<Notice>),
     /// The command has ended with this status, and the rest of the job has to end too.
     Ending { code: u8, was_asked: bool },
@@ -37,13 +38,13 @@ enum Phase {
 enum Kill {
     Never,
     At(Instant),
-    /// It has got the first one at this time.
+    /// The job has got its first SIGKILL at this time.
     Since(Instant),
-    /// Some processes do not end by it.
+    /// Some processes have outlasted SIGKILL, and the user has been told.
     InVain,
 }
 
-/// A running job, and its end.
+/// Watches a running job until it has ended.
 pub struct Watch<'a> {
     job: Job<'a>,
     arguments: &'a Run,
@@ -52,7 +53,7 @@ pub struct Watch<'a> {
     phase: Phase,
     kill: Kill,
     lost: bool,
-    /// A SIGCONT that waits until it is known whether the lock is still held.
+    /// A SIGCONT that is held back until the lock is known to be still held. Otherwise the job could resume after a loss.
     resume: Option<Notice>,
 }
 
@@ -92,7 +93,8 @@ impl<'a> Watch<'a> {
     pub fn until_it_ends(mut self, inbox: &mut Inbox) -> (u8, bool) {
         loop {
             let change = self.job.state_change();
-            // What has caused the change is handled before it.
+            // Handle signals and losses before the command's change of state. They may have caused it, and decide whether the
+            // command counts as having ended by itself.
             while let Some(news) = inbox.next(Some(Instant::now())) {
                 match news {
                     News::Signal(notice) => self.signalled(notice),
@@ -121,7 +123,7 @@ impl<'a> Watch<'a> {
                 Phase::Ending { code, .. } if !self.job.has_remaining() => {
                     return (code, self.lost);
                 }
-                // Without /proc, nothing reports the end of a process group.
+                // Poll, because without /proc nothing reports the end of a process group.
                 Phase::Ending { .. } => Some(Instant::now() + TIME_TO_DIE),
             };
             let limit = self.limit.map(|limit| limit.ends);
@@ -152,7 +154,7 @@ impl<'a> Watch<'a> {
                 orphans::reap();
                 self.job.guard.keep_running();
             }
-            // The command has gone on already.
+            // The guard sends SIGCONT because the command is running again, so there is nothing to pass on.
             Signal::CONT if notice.sender == Some(self.job.guard.pid) => {}
             Signal::CONT => self.resume = Some(notice),
             _ => self.job.pass_on(notice),
@@ -170,7 +172,7 @@ impl<'a> Watch<'a> {
     /// lock. Without a terminal only the command stops, and it keeps its lock.
     fn stopped(&self) {
         let guard = self.job.guard;
-        // If SIGKILL is due, portalock has to go on to send it.
+        // If a SIGKILL is scheduled, portalock must not stop, or it could not send it.
         if !guard.shares_group || !matches!(self.kill, Kill::Never) {
             return;
         }
@@ -187,7 +189,8 @@ impl<'a> Watch<'a> {
             return;
         }
         self.deadline.look();
-        // Others get the lock, or the rest of a set, when the grace from now on is over.
+        // After an eviction, or the loss of a permit or of one lock of a set, the grace begins now and not at the deadline.
+        // Other clients can get the lock when it is over.
         if reason == LossReason::Evicted || !self.arguments.is_plain() {
             self.deadline.has_come();
         }
@@ -211,7 +214,8 @@ impl<'a> Watch<'a> {
         self.lost && self.arguments.on_lost != OnLost::Ignore
     }
 
-    /// Whether the command has ended by itself. Then its background processes stay.
+    /// Whether the command has ended by itself, and not by a signal or a loss. Only then are its background processes left
+    /// running.
     fn is_own_end(&self, status: ExitStatus) -> bool {
         matches!(self.phase, Phase::Running(None))
             && status.signal().is_none()

@@ -19,7 +19,8 @@ pub enum Order {
     Start(Option<u64>),
     /// The job may run until this time, or without a limit. After it, the guard stops the job until it gets more time.
     RunUntil(Option<Instant>),
-    /// portalock stops itself now. Continue it when the command goes on. The next `RunUntil` takes this back.
+    /// portalock is about to stop itself, because the command has stopped. Send it SIGCONT when the command runs again. The
+    /// next `RunUntil` cancels this order.
     WakeMe,
     /// The run is over. End, and let the job's remaining processes run.
     Leave,
@@ -43,10 +44,10 @@ pub enum Report {
 /// The process at the other end has ended.
 pub struct Gone;
 
-/// One end of the socket between the two processes. It blocks only for the rest of a long order.
+/// One end of the socket between portalock and its guard. Calls do not block, except for the text of an order that has a list.
 pub struct Socket {
     stream: UnixStream,
-    /// Times are sent as their distance from this one, which both ends know.
+    /// An `Instant` cannot be sent, so times are sent as nanoseconds since this one, which both ends know.
     epoch: Instant,
 }
 
@@ -114,7 +115,8 @@ impl Socket {
         }))
     }
 
-    /// Sends a long order. Hundreds of short ones could fill the socket.
+    /// Sends an order with a list, as its length and then its JSON text. One message for each item could fill the socket's
+    /// buffer.
     fn send_text(&self, kind: u8, text: serde_json::Result<Vec<u8>>) {
         let text = text.unwrap_or_default();
         self.send(kind, text.len() as u64);
@@ -142,7 +144,8 @@ impl Socket {
         self.stream.set_nonblocking(true).and(outcome)
     }
 
-    /// The system does not split so short a write. If the other end is gone, the next read says so.
+    /// Sends a message of nine bytes, which the system does not split. Errors are ignored: if the other end is gone, the next
+    /// read says so.
     fn send(&self, kind: u8, value: u64) {
         let mut bytes = [kind; 9];
         bytes[1..].copy_from_slice(&value.to_ne_bytes());

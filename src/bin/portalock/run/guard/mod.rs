@@ -1,7 +1,8 @@
 //! The guard: a process between portalock and the command.
 //!
-//! Every process of the job stays below it, also when its parent has ended. Signals to the process group of portalock
-//! do not reach it. So it can end the job when portalock is killed, and stop the job when portalock stands still.
+//! The guard adopts the job's orphans, so every process of the job stays its descendant. Signals to the process group of
+//! portalock do not reach the guard. So it can end the job when portalock is killed, and stop the job when portalock stalls.
+//! Otherwise the job would run without the lock.
 
 mod messages;
 mod process;
@@ -21,7 +22,7 @@ use crate::failure::Failure;
 
 pub use messages::{Gone, Order, Report, Socket};
 
-/// The longest time that the guard outlives the job of a killed portalock.
+/// How long the guard may try to remove the reservations of a killed portalock before SIGALRM ends it.
 const REMOVAL_SECONDS: u32 = 10;
 
 /// The guard as portalock sees it. Dropping this value ends the guard, and leaves the job's remaining processes alone.
@@ -32,7 +33,7 @@ pub struct Guard {
     pub shares_group: bool,
     /// The processes of the job if the guard is killed: portalock adopts them.
     pub adopted: Tree,
-    /// The guard gives the job the way to it.
+    /// The service manager, such as systemd. The guard sets the variables by which the job reaches it.
     pub manager: Manager,
 }
 
@@ -54,7 +55,8 @@ impl Guard {
         let (socket, other) = Socket::pair().map_err(failed)?;
         let (portalock, manager) = (getpid(), Manager::find());
         let mut adopted = Tree::below(portalock);
-        // A shell that has become portalock by exec may have children.
+        // If a shell has started portalock with `exec`, the shell's children are now those of portalock. They are no part of
+        // the job, and must not be killed with it.
         if orphans::reap() {
             adopted.leave_out_present();
         }
@@ -81,7 +83,7 @@ impl Guard {
         Ok(Self { pid, socket, shares_group, adopted, manager })
     }
 
-    /// Tells the guard the reservations of the hold.
+    /// Tells the guard the reservations of the hold, so that it can remove them if portalock is killed.
     pub fn entrust(&self, reservations: &[StoredEntry]) {
         if !reservations.is_empty() {
             self.keep_running();
@@ -91,7 +93,7 @@ impl Guard {
 
     /// Continues the guard if somebody has stopped it.
     pub fn keep_running(&self) {
-        // When its status is collected, another process may have its number.
+        // Signal the guard only if it has not ended. Once its exit status is collected, another process may have its id.
         if matches!(waitpid(Some(self.pid), WaitOptions::NOHANG), Ok(None)) {
             let _ = kill_process(self.pid, Signal::CONT);
         }
@@ -105,12 +107,13 @@ impl Guard {
     }
 }
 
-/// Frees the lock of a dead job at once. If that fails, the reservations expire.
+/// Removes the reservations of a killed portalock whose job has ended, so that the next run need not wait for them. If that
+/// fails, they expire.
 fn remove(reservations: &[StoredEntry], client: &dyn Fn() -> Option<Client>) {
     if reservations.is_empty() {
         return;
     }
-    // SAFETY: a plain system call. Nobody else would end the guard if a file system hangs.
+    // SAFETY: a plain system call. The alarm ends the guard if it hangs while it reads the client's files.
     unsafe { libc::alarm(REMOVAL_SECONDS) };
     if let Some(client) = client() {
         let _ = client.remove_entries(reservations, release::RELEASE);
@@ -119,7 +122,7 @@ fn remove(reservations: &[StoredEntry], client: &dyn Fn() -> Option<Client>) {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        // After a panic the job may still run, and the guard has to end it.
+        // After a panic the job may still run. So do not send `Leave`: the guard has to end the job when portalock exits.
         if !std::thread::panicking() {
             self.end();
             self.manager.finish();

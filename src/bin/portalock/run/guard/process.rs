@@ -20,8 +20,8 @@ use crate::signals::{Notice, Signals};
 /// The pauses between the tries to kill the job. A process of another user outlasts all of them.
 const KILL_EVERY: Backoff = Backoff::from_millis(1, 10_000);
 
-/// Starts the command when portalock says so, and guards it until portalock has ended. Returns the reservations that a
-/// killed portalock has left, if nothing of the job is left.
+/// Starts the command when portalock says so, and guards it until portalock has ended. If portalock was killed and no process
+/// of the job is left, returns the reservations that have to be removed.
 ///
 /// # Errors
 /// The command cannot be started.
@@ -34,7 +34,8 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     }
     let (mut early, mut until, mut slots, mut reservations) = (None, None, Vec::new(), Vec::new());
     let token = loop {
-        // portalock does not pass on a signal of the terminal. If it comes just before the start, the guard has to.
+        // portalock does not pass on the terminal's signals, because they reach the command directly. A Ctrl-C just before the
+        // command starts would then be lost. Remember it, to send it after the start.
         early =
             signals.pending().filter(|notice| notice.is_known && notice.is_end()).last().or(early);
         match socket.next_order() {
@@ -49,7 +50,8 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     };
     let command = spawn(setup, token, &slots)?;
     if setup.shares_group {
-        // The system would take a parent in another group of the same session for a shell that can continue the job.
+        // Leave the terminal's session. As a parent in another group of that session, the guard would count as a shell that can
+        // continue the job. Ctrl-Z could then stop the job although no shell is there to continue it.
         let _ = setsid();
     }
     let job = Processes::new(command, setup.shares_group, Tree::below(getpid()));
@@ -83,7 +85,7 @@ enum Command {
     Running,
     Stopped,
     Ended,
-    /// It has ended, and so has every other process of the job.
+    /// The command has ended, and so has every other process of the job.
     AllEnded,
 }
 
@@ -98,7 +100,8 @@ struct Guarding<'a> {
 
 impl Guarding<'_> {
     fn until_the_end(&mut self, signals: &mut Signals, on_lost: OnLost) -> Result<(), Gone> {
-        // Only the latest time is acted on, because that can take longer than portalock needs to send the next.
+        // Read all waiting orders, and apply only the last `RunUntil`. Applying one can take longer than portalock needs to
+        // send the next, so the guard would fall behind.
         let mut latest = None;
         loop {
             match self.socket.next_order() {
@@ -131,10 +134,10 @@ impl Guarding<'_> {
     fn permit(&mut self, until: Option<Instant>) {
         if let Permit::Over(stopped) = &mut self.permit {
             if until.is_some_and(|until| until <= Instant::now()) {
-                // A shell may have continued the job.
+                // The new limit has passed too. Stop the job again, because a shell may have continued it meanwhile.
                 return stopped.extend(self.job.tree.stop());
             }
-            // Children come first, so that their parents do not find them stopped.
+            // Continue children before their parents, so that no parent finds its child stopped.
             stopped
                 .iter()
                 .rev()
@@ -154,8 +157,8 @@ impl Guarding<'_> {
         None
     }
 
-    /// Continues portalock if somebody has continued only the command. Returns when to do it again: the signal may have
-    /// come before portalock has stopped.
+    /// After `WakeMe`, sends portalock SIGCONT if the command runs again, because somebody may have continued only the command.
+    /// Returns when to repeat that: the signal has no effect if it comes before portalock has stopped.
     fn wake_portalock(&self) -> Option<Instant> {
         (self.wakes_portalock && self.command != Command::Stopped).then(|| {
             let _ = kill_process(self.portalock, Signal::CONT);
@@ -163,9 +166,10 @@ impl Guarding<'_> {
         })
     }
 
-    /// With `kill $PPID` a job means portalock. Other senders, such as a service manager, signal portalock too.
+    /// Passes a signal from the job on to portalock: `kill $PPID` reaches the guard, but is meant for portalock. Signals of
+    /// other senders, such as a service manager, are dropped, because those signal portalock too.
     fn pass_up(&self, notice: Notice) {
-        // A sender such as /bin/kill has ended before it can be looked up.
+        // A sender such as /bin/kill has exited before it can be looked up, so an unknown sender counts as part of the job.
         let may_be_job = |sender| self.job.contains(sender) || Process::find(sender).is_none();
         if notice.sender.is_some_and(|sender| sender != self.portalock && may_be_job(sender)) {
             let _ = kill_process(self.portalock, notice.signal);
@@ -199,7 +203,7 @@ impl Guarding<'_> {
         }
     }
 
-    /// portalock was killed, so the lock is free.
+    /// Ends the job as `--on-lost` says, after portalock was killed. Nothing keeps the lock alive for the job any more.
     fn end_job(&mut self, on_lost: OnLost) {
         match on_lost {
             OnLost::Kill => {
@@ -213,7 +217,8 @@ impl Guarding<'_> {
             OnLost::Term => {
                 self.job.signal_all(Signal::TERM);
                 self.job.signal_all(Signal::CONT);
-                // At the end of the guard, the system would send the command a second signal.
+                // Wait for the job. If the guard exited now, the system would send the command a second SIGTERM, its
+                // parent-death signal.
                 while wait(WaitOptions::empty()).is_ok() {}
                 self.collect();
             }

@@ -1,4 +1,5 @@
-//! The variables by which a service manager names portalock, and which have to name the job.
+//! Variables in which a service manager gives the process id of portalock. The job must find its own id there, or it would
+//! conclude that the manager's sockets are not meant for it.
 
 use std::process::Command;
 
@@ -6,22 +7,23 @@ use crate::service::{MAIN_VARIABLE, names_this_process};
 
 /// The process that may take the manager's sockets and stored descriptors, as in sd_listen_fds(3).
 const LISTENER_VARIABLE: &str = "LISTEN_PID";
-/// A second name of that process. It is checked only if it is set.
+/// A second id of the process in `LISTEN_PID`. sd_listen_fds(3) checks it only if it is set, so the job gets none.
 const LISTENER_ID_VARIABLE: &str = "LISTEN_PIDFDID";
 
-/// The variables that have the number of portalock.
+/// The names of the variables that contain the process id of portalock.
 #[derive(Clone)]
 pub struct Heritage(Vec<&'static str>);
 
 impl Heritage {
-    /// Only portalock itself can tell that. `None` if there is no such variable.
+    /// Finds the variables that contain the id of this process; `None` if there is none. Call this before the fork, because the
+    /// guard has another id.
     pub(super) fn find() -> Option<Self> {
         let all = [LISTENER_VARIABLE, MAIN_VARIABLE].into_iter();
         let own: Vec<_> = all.filter(|variable| names_this_process(variable)).collect();
         (!own.is_empty()).then_some(Self(own))
     }
 
-    /// Lets them name the calling process, which is about to become the job.
+    /// Sets the variables of `job` to the id of the calling process, which is about to execute it.
     pub fn take(&self, job: &mut Command) {
         for variable in &self.0 {
             job.env(variable, std::process::id().to_string());

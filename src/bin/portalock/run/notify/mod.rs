@@ -1,4 +1,4 @@
-//! The notifications of a service manager, as in sd_notify(3): portalock tells its own status, and passes on what the job says.
+//! Notifications for a service manager, as in sd_notify(3). portalock reports its own status, and passes on those of the job.
 
 #[cfg(all(target_os = "linux", not(like_macos)))]
 mod heritage;
@@ -23,7 +23,8 @@ use crate::service::{self, SOCKET_VARIABLE};
 
 /// The time between two messages while no job runs.
 const EVERY: Duration = Duration::from_secs(1);
-/// Puts off the manager's timeout by its usual time for a start. The job has that time after the grant.
+/// Extends the manager's start timeout to 90 s from now, which is systemd's default. So the wait for the lock does not use up
+/// the time that the job has for its start.
 const MORE_TIME: &str = "EXTEND_TIMEOUT_USEC=90000000\n";
 
 /// The service manager, if there is one. Without it, nothing here has an effect.
@@ -55,14 +56,16 @@ impl Manager {
         #[cfg(all(target_os = "linux", not(like_macos)))]
         if let Some(relay) = &self.relay {
             job.env(SOCKET_VARIABLE, relay.name());
-            // The variable names portalock, and the job would take the watchdog for that of another process.
+            // `WATCHDOG_PID` has the id of portalock. If the job saw it, it would conclude that the watchdog is not its own,
+            // and send no signs of life.
             if relay.has_watchdog() {
                 job.env_remove(socket::WATCHDOG_VARIABLE);
             }
         }
     }
 
-    /// Shows what the run does without a job, and keeps the manager from timing out, until the result is dropped.
+    /// While no job runs, sends the status `doing` to the manager every second, so that the manager does not time out. That
+    /// ends when the result is dropped.
     pub fn standby(&self, doing: &str, arguments: &Run) -> Standby {
         let Some(socket) = self.socket.clone() else { return Standby(None) };
         let status = status(doing, arguments);
@@ -93,11 +96,12 @@ impl Manager {
     }
 }
 
-/// See [`Manager::standby`].
+/// Repeats the status until it is dropped: see [`Manager::standby`].
 pub struct Standby(Option<(Arc<Socket>, Sender<()>, JoinHandle<()>)>);
 
 impl Standby {
-    /// Answers SIGHUP in place of a job. With `Type=notify-reload` the manager waits for these two messages.
+    /// Confirms a reload (SIGHUP) while no job runs that could do so. With `Type=notify-reload` the manager waits for these two
+    /// messages.
     pub fn confirm_reload(&self) {
         let Some((socket, ..)) = self.0.as_ref().filter(|_| service::is_ready()) else { return };
         let now = Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default();
@@ -108,7 +112,7 @@ impl Standby {
 
 impl Drop for Standby {
     fn drop(&mut self) {
-        // A late message would replace the next status.
+        // Wait for the thread to end. Otherwise its last message could overwrite the next status.
         if let Some((_, alive, thread)) = self.0.take() {
             drop(alive);
             let _ = thread.join();
@@ -124,7 +128,8 @@ fn status(doing: &str, arguments: &Run) -> String {
 }
 
 fn message(status: &str) -> String {
-    // After the start, the manager would put off a stop, a reload, or the end of `RuntimeMaxSec`.
+    // Ask for more time only until the service is ready. Later the same message would delay a stop, a reload, or the end of
+    // `RuntimeMaxSec`.
     let more_time = if service::is_ready() { "" } else { MORE_TIME };
     let watchdog =
         if has_watchdog() || service::asked_for_watchdog() { "WATCHDOG=1\n" } else { "" };

@@ -40,7 +40,7 @@ impl Relay {
     pub(super) fn open(manager: Arc<Socket>) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         sockopt::set_socket_passcred(&socket, true)?;
-        // The system chooses an abstract name, so no file is left after a kill.
+        // Let the system choose an abstract socket name. A socket file would stay behind if portalock is killed.
         bind(&socket, &SocketAddrUnix::new_unnamed())?;
         let address = socket.local_addr()?;
         let name = address.as_abstract_name().ok_or(io::ErrorKind::AddrNotAvailable)?;
@@ -54,12 +54,13 @@ impl Relay {
         &self.name
     }
 
-    /// Whether the watchdog is that of portalock. The guard cannot tell that by itself.
+    /// Whether the manager expects signs of life from portalock. This is stored, because the guard has another process id, and
+    /// could not tell from the environment.
     pub fn has_watchdog(&self) -> bool {
         self.has_watchdog
     }
 
-    /// `may_go_on` says whether the run can outlast the job.
+    /// Starts the thread that passes the job's messages on. `may_go_on` says whether the run can outlast the job.
     pub fn start(&self, may_go_on: bool) {
         let (socket, manager) = (self.socket.clone(), self.manager.clone());
         let pass_on = move || {
@@ -116,7 +117,8 @@ impl Message {
         Some(Self { text, files, sender: sender? })
     }
 
-    /// Every user can send to an abstract name. One that may signal this process can do worse, and may have ended by now.
+    /// Whether to trust the sender: every user of this host can send to an abstract socket. Root and portalock's own user are
+    /// trusted without a search of the job. They could kill portalock anyway, and the sender may have exited by now.
     fn is_from_the_job(&self) -> bool {
         let UCred { pid, uid, .. } = self.sender;
         uid.is_root()
@@ -124,10 +126,11 @@ impl Message {
             || Tree::below(getpid()).all().iter().any(|one| one.pid == pid)
     }
 
-    /// Leaves only the lines that are true of the whole run.
+    /// Removes the lines that are true of the job but not of portalock, in whose name the manager gets the message.
     fn adopt(&mut self, may_go_on: bool) {
         let is_true = |line: &&[u8]| match line.trim_ascii_end() {
-            // The manager never takes that back. It would send no signal for a stop, and kill the run after its timeout.
+            // Drop `STOPPING=1` if the run can outlast the job. The manager would count the service as stopping for good: it
+            // would send no signal for a real stop, and kill the run after its timeout.
             b"STOPPING=1" => !may_go_on,
             // portalock has to stay the main process: it holds the lock, and its signals end the job.
             line => !line.starts_with(b"MAINPID"),

@@ -1,4 +1,4 @@
-//! The way to the service manager.
+//! The socket through which portalock sends to the service manager.
 
 use std::ffi::OsStr;
 use std::io;
@@ -11,7 +11,8 @@ use std::time::Duration;
 /// The process that has to send `WATCHDOG=1`.
 pub(super) const WATCHDOG_VARIABLE: &str = "WATCHDOG_PID";
 
-/// Sends to the manager, by its address: it makes its socket anew when it restarts.
+/// Sends each message to the manager's address. A connected socket would stop working when the manager restarts and makes a new
+/// one.
 pub(super) struct Socket {
     pub(super) own: UnixDatagram,
     pub(super) manager: SocketAddr,
