@@ -26,7 +26,7 @@ pub(super) const SETTINGS: [&str; 12] = [
     "cluster-node-timeout",
     "cluster-require-full-coverage",
 ];
-/// An id that no connection has.
+/// A client id that no connection has, so that `CLIENT KILL` can be tried without harm.
 const NO_CLIENT: &str = "9223372036854775807";
 
 /// Asks one server everything that the doctor judges.
@@ -42,7 +42,7 @@ pub(crate) fn ask(
     seen.memory = memory(connection)?;
     for _ in 0..ROUND_TRIPS {
         let asked = Instant::now();
-        // A refusal is an answer too, and takes as long.
+        // A refused `PING` measures the round trip just as well, so the reply is not checked.
         question(connection, &["PING"])?;
         seen.trips.push(asked.elapsed());
     }
@@ -58,13 +58,14 @@ pub(crate) fn ask(
 
 fn is_only_node(connection: &mut BlockingConnection) -> Result<bool> {
     let info = info_fields(&question(connection, &["CLUSTER", "INFO"])?.text().unwrap_or_default());
-    // Just after its start, a node says 1 before it has counted the masters.
+    // Trust `cluster_size` only if the cluster is up. Just after its start, a node reports 1 because it has not counted the
+    // masters yet.
     let is_up = info.get("cluster_state").is_some_and(|state| state == "ok");
     Ok(connection.server().access.cluster_node.is_pinned()
         || is_up && number(&info, "cluster_size") == Some(1))
 }
 
-/// Asks for the role as a member does. Returns the rule that is missing for an answer.
+/// Asks for the server's role with the commands that a member uses. If they are refused, returns the ACL rule that is missing.
 fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str>> {
     let is_resp2 = connection.server().version().is_resp2();
     let Reply::Refused { code, .. } = say_hello(connection)? else { return Ok(None) };
@@ -74,9 +75,10 @@ fn role_needs(connection: &mut BlockingConnection) -> Result<Option<&'static str
     Ok(Some(if code == "NOPERM" { rule::HELLO } else { rule::ROLE }))
 }
 
-/// Lets the server check a write that is never executed. Returns the refusal, if it concerns all writes.
+/// Returns the server's message if it refuses all writes, because it is full or cannot save. The test write is queued in a
+/// transaction and then discarded, so it changes nothing.
 fn no_writes(connection: &mut BlockingConnection, names: &Names) -> Result<Option<String>> {
-    // Without the transaction, the write would be executed.
+    // If `MULTI` is refused, give up: outside a transaction, `INCR` would really change the counter.
     if let Reply::Refused { .. } = question(connection, &["MULTI"])? {
         return Ok(None);
     }
@@ -109,7 +111,8 @@ fn protocol(connection: &BlockingConnection) -> &'static str {
     if connection.server().version().is_resp2() { "2" } else { "3" }
 }
 
-/// Sends `HELLO` again, because the login has read the first answer. The same protocol version changes nothing.
+/// Sends `HELLO` again, because the login does not keep its answer. It names the protocol in use, so the connection does not
+/// change.
 fn say_hello(connection: &mut BlockingConnection) -> Result<Reply> {
     question(connection, &["HELLO", protocol(connection)])
 }
@@ -139,7 +142,8 @@ fn info(connection: &mut BlockingConnection) -> Result<Reading> {
     Ok(Ok(all))
 }
 
-/// Asks apart from the other sections, because a refusal of this one must not hide them.
+/// Reads `INFO memory`; empty if the server refuses it. This is separate from the other sections, so that such a refusal does
+/// not hide them.
 pub(super) fn memory(connection: &mut BlockingConnection) -> Result<Map> {
     Ok(info_fields(&question(connection, &["INFO", "memory"])?.text().unwrap_or_default()))
 }
@@ -184,7 +188,7 @@ struct Words<'a> {
 }
 
 impl Words<'_> {
-    /// The command as a member sends it, for a dry run.
+    /// The command as a member sends it, for `ACL DRYRUN`.
     fn real(&self, right: Right) -> Vec<&str> {
         let (channel, response) = (self.names.channel(), self.response.as_str());
         let in_cluster = self.names.slot().is_some();
@@ -212,9 +216,11 @@ impl Words<'_> {
     /// A form of the command that changes nothing and disturbs no client, so that it can really be sent.
     fn harmless(&self, right: Right) -> Option<Vec<&str>> {
         match right {
-            // Without users, a command is missing only if it was renamed. Without a key it changes nothing.
+            // A server without users refuses `INCR` only if it was renamed. `INCR` without a key shows that, and changes
+            // nothing.
             Right::Token if !self.has_users => Some(vec!["INCR"]),
-            // A subscription to the lock channel would make the doctor a member that does not answer.
+            // These cannot be sent safely. `INCR` would change the fencing counter, and a subscription to the lock channel
+            // would make the doctor a member that does not answer.
             Right::Subscribe | Right::Unsubscribe | Right::Token => None,
             Right::Name => Some(vec!["CLIENT", "SETNAME", ""]),
             Right::Publish => {
@@ -222,7 +228,8 @@ impl Words<'_> {
                 Some(vec![publish, &self.response, ""])
             }
             Right::List => Some(vec!["CLIENT", "LIST", "ID", NO_CLIENT]),
-            // With `TYPE pubsub`, Kvrocks would end every subscriber: there one matching filter is enough.
+            // Leave out `TYPE pubsub`. Kvrocks ends each connection that matches any one filter, so it would end every
+            // subscriber.
             Right::Kill => Some(vec!["CLIENT", "KILL", "ID", NO_CLIENT]),
             // The server checks the permission first, and then refuses `later`, which is no number.
             Right::Line => Some(vec!["EXPIRE", &self.tickets, "later"]),
@@ -253,7 +260,8 @@ fn rights(
         }
     }
     try_reaping(connection, names, &mut found)?;
-    // Most nodes of a cluster would refuse the subscription because of its slot, and that ends the connection.
+    // Try a real subscription only outside a cluster. Most nodes would refuse it because the channel is in another node's slot,
+    // and a refusal ends the connection.
     if !in_cluster && found.contains(&(Right::Subscribe, Permission::Unknown)) {
         subscribe(connection, &words.response, &mut found)?;
     }
@@ -263,7 +271,8 @@ fn rights(
 /// Sends the two commands that disconnect silent members, in the form that a waiter uses on this kind of server. A
 /// permission says nothing about the form: Kvrocks allows `CLIENT LIST`, but not with `TYPE`.
 ///
-/// Like a waiter, this sends no kill without a list. Kvrocks would end every subscriber, whatever the id.
+/// Like a waiter, this sends `CLIENT KILL` only if the list has worked. On Kvrocks the kill would end every subscriber,
+/// whatever the id.
 fn try_reaping(
     connection: &mut BlockingConnection,
     names: &Names,

@@ -87,11 +87,11 @@ fn look_at(
     Ok(Examined { place, findings, facts })
 }
 
-/// The version, and the settings that the node tells.
+/// The values that should be equal at all nodes: the version, and the settings that this node reveals.
 fn facts(seen: &ServerInfo, findings: &[Finding]) -> Vec<(String, String)> {
     let server = findings.iter().find(|finding| finding.subject == "server");
     let version = server.map(|finding| ("version".to_owned(), finding.found.clone()));
-    // This is only the old name of busy-reply-threshold.
+    // Leave out `lua-time-limit`. It is the old name of `busy-reply-threshold`, so a difference would be reported twice.
     let config = seen.config.iter().flatten().filter(|(name, _)| *name != "lua-time-limit");
     let settings = config.map(|(name, value)| (name.clone(), value.clone()));
     version.into_iter().chain(settings).collect()
@@ -260,7 +260,7 @@ fn merge(nodes: &[Examined]) -> Vec<Finding> {
         } else if finding.severity > Severity::Fine {
             merged.push(finding.clone().at(&places.join(", ")));
         } else if !merged.iter().any(|known| is_well(known, &finding.subject)) {
-            // Most of these are numbers that are good at every node, but not equal.
+            // Good findings often differ only in a number, such as the round trip. Report them as one line for each subject.
             let well = |node: &&Examined| {
                 node.findings.iter().any(|found| is_well(found, &finding.subject))
             };

@@ -1,4 +1,5 @@
-//! Whether a server evicts keys when it is full. Periods and reservations expire, so every policy but one can take them.
+//! Judges whether a server evicts keys when it is full. Periods and reservations are keys with an expiry, so every policy but
+//! `noeviction` can remove them.
 
 use super::finding::Finding;
 use super::seen::{Map, Reading, number};
@@ -6,7 +7,7 @@ use super::seen::{Map, Reading, number};
 const NAME: &str = "maxmemory-policy";
 pub(super) const FIX: &str = "CONFIG SET maxmemory-policy noeviction";
 
-/// The policy of a server, and whether it has a limit at which that applies.
+/// A server's `maxmemory-policy`, and whether `maxmemory` is set. Without that limit the policy has no effect.
 pub(super) struct Policy<'a> {
     pub(super) name: &'a str,
     is_limited: bool,

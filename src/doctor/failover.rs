@@ -20,7 +20,7 @@ pub(super) fn is_plain(target: &Target) -> bool {
     target.sentinels().is_none() && target.cluster().is_none()
 }
 
-/// Returns how many sentinels watch a server that the URL names by its address.
+/// Returns how many sentinels watch a server that the URL names directly. Zero for the URL of sentinels or of a cluster.
 pub(super) fn hidden_sentinels(
     connection: &mut BlockingConnection,
     target: &Target,
@@ -51,7 +51,7 @@ fn plain_url(sentinels: i64) -> String {
     format!("{sentinels} watch this server, but the URL does not name them")
 }
 
-/// A finding for locks without `reconnect`, if sentinels watch the server behind a plain URL.
+/// A finding for locks without `reconnect`, if sentinels watch the server but the URL names the server directly.
 pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
     let why = "after a failover the old master keeps running for a few seconds, and two clients can hold a lock";
     let fix =
@@ -66,7 +66,8 @@ pub(super) fn of_plain_url(sentinels: i64, target: &Target) -> Option<Finding> {
     })
 }
 
-/// The same for locks with `reconnect`. `holders` are the [`times_of_holders`].
+/// A finding for locks with `reconnect`, if sentinels watch the server but the URL names the server directly. Reservations then
+/// have to outlast the time in which the old master still runs. `holders` are the [`times_of_holders`].
 pub(super) fn of_reservation_time(
     sentinels: i64,
     target: &Target,
@@ -101,7 +102,8 @@ pub(super) fn of_reservation_time(
     })
 }
 
-/// Judges the session timeouts, with sentinels and in a cluster. The target has to know the times of its failovers.
+/// Judges whether the session timeouts outlast a failover, with sentinels or in a cluster. Call this after `target` has found
+/// the master, because only then does it know how long a failover takes.
 pub(super) fn of_session(target: &Target, options: &LockOptions, holders: &[Duration]) -> Finding {
     const NAME: &str = "session_timeout";
     let (outage, enough) = (span(target.failover_time()), target.session_for_failover());

@@ -3,7 +3,7 @@
 /// How bad a finding is. Ordered from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// It is as it should be.
+    /// The doctor has found no problem.
     Fine,
     /// The doctor could not check this. That is not the same as good.
     Unclear,
@@ -19,7 +19,7 @@ pub enum Severity {
 pub struct Finding {
     /// The property: the name of a setting, the ACL rule of a right, or a word such as `role`.
     pub subject: String,
-    /// How bad it is.
+    /// How bad the finding is.
     pub severity: Severity,
     /// What was found and, for a problem, at which server. One line.
     pub found: String,
@@ -57,7 +57,7 @@ impl Finding {
         Self { subject, severity, found, why: why.to_owned(), fix: fix.to_owned() }
     }
 
-    /// The same finding, with the names of the servers that have the problem.
+    /// Adds the names of the servers that have the problem.
     pub(super) fn at(self, servers: &str) -> Self {
         let found = format!("{} (on {servers})", self.found);
         Self { found, ..self }

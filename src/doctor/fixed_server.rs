@@ -10,7 +10,8 @@ use crate::routing::Target;
 
 const NAME: &str = "fixed_server";
 
-/// Objects to the parameter where the server shows that it is false. `sentinels` is how many watch the server.
+/// A finding of danger if the URL has `fixed_server=yes`, but the master at that address can change. `sentinels` is how many
+/// watch the server.
 pub(super) fn objection(
     connection: &mut BlockingConnection,
     target: &Target,
@@ -30,7 +31,7 @@ pub(super) fn objection(
     }))
 }
 
-/// Names the parameter where the URL lacks it, and the server shows nothing against it.
+/// Suggests `fixed_server=yes` if the URL lacks it, and nothing shows that the master can change.
 pub(super) fn offer(
     connection: &mut BlockingConnection,
     target: &Target,
@@ -42,7 +43,7 @@ pub(super) fn offer(
     Ok(fits.then(|| Finding::fine(NAME, found)))
 }
 
-/// What shows that the server is not alone.
+/// Returns a sign that another server can become the master at this address, if there is one.
 fn evidence(connection: &mut BlockingConnection, sentinels: i64) -> Result<Option<&'static str>> {
     let answers = questions(connection, [&["INFO", "all"][..]])?;
     let text = String::from_iter(answers.into_iter().filter_map(Reply::text));

@@ -8,7 +8,7 @@ use super::rights::{Permission, Right};
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 use super::settings::{of_cluster, settings};
 
-/// If fewer connections than this are free, the server counts as nearly full, whatever their share.
+/// With fewer free connections than this, the server counts as nearly full, even if less than 80 % are in use.
 const MIN_FREE: u64 = 8;
 
 /// Judges a single server.
@@ -28,7 +28,7 @@ pub(super) fn judge_node(seen: &ServerInfo) -> Vec<Finding> {
     found
 }
 
-/// The checks for both kinds of servers.
+/// The checks that apply both to a single server and to a node of a cluster.
 fn common(seen: &ServerInfo) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(round_trips(&seen.trips));
@@ -65,7 +65,7 @@ fn no_writes(words: &str) -> Finding {
 }
 
 fn no_settings(words: &str) -> Finding {
-    // No rule can allow a command that was renamed.
+    // An unknown command was renamed, and no ACL rule can allow it. So give other advice.
     let fix = match words.to_ascii_lowercase().contains("unknown command") {
         true => {
             "compare the server's configuration file, or the settings in the provider's console, with \
@@ -98,7 +98,7 @@ fn server(seen: &ServerInfo) -> Finding {
         Some((*name, told(seen, &key, &key)?))
     });
     let (name, version) = other.unwrap_or_else(|| {
-        // Old versions tell only their version.
+        // Old versions of Redis report their version but not their name, so a server with `redis_version` counts as Redis.
         let unnamed = if info("redis_version").is_some() { "redis" } else { "unknown" };
         let name = told(seen, "server", "server_name").unwrap_or(unnamed);
         (name, told(seen, "version", "redis_version").unwrap_or("unknown"))
@@ -111,7 +111,7 @@ fn server(seen: &ServerInfo) -> Finding {
                    get the lock while a writer holds it";
         return Finding::warning("server", found, why, "use Valkey 8 or Redis");
     }
-    // `./dev cousins` runs the tests on these servers. Their version numbers go on from Redis 7.2.
+    // `./dev cousins` runs the tests on Valkey and Redict. Both are forks of Redis 7.2, so none of their versions is too old.
     if ["valkey", "redict"].contains(&name) {
         return Finding::fine("server", found);
     }
@@ -186,7 +186,7 @@ fn hidden_role(seen: &ServerInfo) -> Option<Finding> {
 }
 
 fn mode(seen: &ServerInfo) -> Finding {
-    // In `INFO`, Valkey and Redict have other names for it.
+    // In `INFO`, Valkey and Redict each have their own name for the field with the mode.
     let names = ["redis_mode", "server_mode", "redict_mode"];
     match names.iter().find_map(|name| told(seen, "mode", name)) {
         Some("standalone") => Finding::fine("mode", "standalone"),

@@ -1,4 +1,5 @@
-//! Says how long an acquire with `reconnect` would wait for a new master, now and after the next failover. A pause passes, so it is no problem.
+//! Says how long an acquire with `reconnect` would wait for a new master, now and after the next failover. A pause ends by
+//! itself, so these findings are all rated as fine.
 
 use std::time::{Duration, Instant};
 
@@ -14,23 +15,24 @@ use crate::routing::Target;
 /// The default session timeout of the command, and also its grace.
 const OF_COMMAND: Duration = Duration::from_secs(10);
 
-/// The failover times that follow from 5000 ms as `down-after-milliseconds`, and as `cluster-node-timeout`.
+/// The time of a failover if `down-after-milliseconds`, or `cluster-node-timeout`, is 5000. If failovers take longer, the
+/// doctor suggests that setting.
 const QUICK_SENTINELS: Duration = Duration::from_secs(8);
 const QUICK_CLUSTER: Duration = Duration::from_millis(10_500);
 
 /// The shortest `max_pause` in whole seconds that leaves the library and the command a session of 4 s.
 const SUGGESTED_MAX_PAUSE: Duration = Duration::from_secs(8);
 
-/// The whole pause of a new master.
+/// How long a new master pauses: for a lock with the caller's options, and for `portalock run` with its default grace.
 pub(super) struct Lengths {
     own: Duration,
     of_command: Duration,
-    /// Whether sentinels behind a plain URL have made it longer.
+    /// Whether the pause is longer because sentinels watch a server that the URL names directly.
     is_extended: bool,
 }
 
 impl Lengths {
-    /// The target has to know the times of its failovers.
+    /// Call this after `target` has found the master, because only then does it know how long a failover takes.
     pub(super) fn new(
         target: &Target,
         options: &LockOptions,
@@ -49,7 +51,7 @@ impl Lengths {
     }
 }
 
-/// What the next failover costs, and what would shorten that.
+/// Says how long the pause after the next failover will be, and what would shorten it.
 pub(super) fn of_next_failover(target: &Target, lengths: &Lengths) -> Finding {
     let mut remedies = Vec::new();
     if lengths.is_extended {
@@ -98,7 +100,7 @@ pub(super) fn offer_of_max_pause(target: &Target, lengths: &Lengths) -> Option<F
     })
 }
 
-/// The wait of the next acquire.
+/// Says how long the next acquire would wait for the pause of the present master.
 pub(super) fn of_master(
     connection: &mut BlockingConnection,
     target: &Target,
@@ -125,7 +127,8 @@ pub(super) fn of_master(
     Ok(Some(Finding::fine("pause", found)))
 }
 
-/// A finding if a member has stored the pause of this lock.
+/// A finding if a member has stored a longer pause for this lock. Such a pause delays every client, with or without
+/// `reconnect`.
 pub(super) fn of_lock(name: &str, pause: Pause) -> Option<Finding> {
     let found = format!(
         "{name:?} is granted to nobody for another {}, so that a holder with longer times can return; if that holder \

@@ -16,12 +16,14 @@ use crate::protocol::{Mode, Names};
 use crate::redis::resp::rule;
 use crate::redis::server::BlockingConnection;
 
-/// Stands for the key of the lock's writer, for the key of the master, and for the fencing counter.
+/// Placeholders in the commands below: for the key of the writer's reservation, the key that says since when the server is the
+/// master, and the fencing counter.
 const HOLD: &str = "HOLD";
 const MASTER: &str = "MASTER";
 const FENCE: &str = "FENCE";
 
-/// A form of each command that changes nothing. The server checks the permission first, and then refuses the arguments.
+/// The commands that reservations and `fencing_clock` need, each in a form that changes nothing. The writes have invalid
+/// arguments or an empty field name; the server checks the permission first.
 const NEEDED: [&[&str]; 14] = [
     &["EVAL", "return 1", "0"],
     &["TIME"],
@@ -44,8 +46,8 @@ const TO_SEE: [&[&str]; 2] = [&["EXISTS", HOLD], &["HGETALL", HOLD]];
 
 impl Client {
     /// Checks what locks with the options `reconnect` and `fencing_clock` need beyond [`examine`](Self::examine): the
-    /// permissions of the user, the settings that end holds, the times of a failover, and the pause of a new master. It runs the scripts of these
-    /// options on keys of its own, and removes those. In a cluster it asks the master of the lock.
+    /// permissions of the user, the settings that end holds, the times of a failover, and the pause of a new master. It runs
+    /// the scripts of these options on keys of its own, and removes those. In a cluster it asks the master of the lock.
     ///
     /// # Errors
     /// The server cannot be reached, or refuses the login.
@@ -80,13 +82,14 @@ impl Client {
                 findings
                     .extend(failover::of_reservation_time(sentinels, target, options, &holders));
                 findings.extend(fixed_server::objection(connection, target, sentinels)?);
-                // A user without the rights cannot see what speaks against it.
+                // Suggest `fixed_server` only if the user has all rights. Without `INFO`, the doctor would not see replicas
+                // that make it unsafe.
                 if missing.is_empty() {
                     findings.extend(fixed_server::offer(connection, target, sentinels)?);
                 }
                 Ok((findings, missing.is_empty(), holders, sentinels))
             })?;
-        // Without a right, the scripts could leave a key behind.
+        // Run the scripts only if the user has all rights. Otherwise they could fail halfway, and leave a key behind.
         if has_rights {
             let unused = self.names_of(&scripts::unused_name(name))?;
             let left = until.saturating_duration_since(Instant::now());
@@ -132,7 +135,8 @@ pub(super) fn of_looks(
     Ok((!missing.is_empty()).then(|| Finding::fine("reservations", found)))
 }
 
-/// The ACL rules that these commands lack. The patterns of keys count only if the user has `named` the lock.
+/// Sends the commands, and returns the ACL rules that the user lacks for them. A refusal of the lock's keys counts only if the
+/// user has `named` the lock, because a made-up name need not match the user's patterns.
 fn missing_rules(
     connection: &mut BlockingConnection,
     names: &Names,
@@ -200,7 +204,7 @@ fn of_settings(config: &Reading, policy: Option<Policy>, in_cluster: bool) -> Fi
     }
 }
 
-/// A finding if the master refuses writes as soon as one replica is away.
+/// A finding if the master would refuse writes as soon as one replica is down.
 fn of_replicas(connection: &mut BlockingConnection, config: &Reading) -> Result<Option<Finding>> {
     const NAME: &str = "min-replicas-to-write";
     let Some(least @ 1..) = config.as_ref().ok().and_then(|config| number(config, NAME)) else {

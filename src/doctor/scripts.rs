@@ -18,7 +18,8 @@ pub(super) fn unused_name(name: &str) -> String {
 /// Runs the scripts for a lock that nobody uses. They leave no key if the user has the rights that reservations need.
 pub(super) fn examine(connection: &mut BlockingConnection, unused: &Names) -> Result<Finding> {
     let mut answers = run(connection, unused, true)?;
-    // The library does the same at a node of a cluster behind a plain URL.
+    // A cluster node behind a `redis://` URL refuses a script that declares keys of several slots. Try again with only one key
+    // declared, as the library does.
     if answers
         .iter()
         .any(|reply| matches!(reply, Reply::Refused { code, .. } if code == "CROSSSLOT"))

@@ -19,9 +19,9 @@ pub(super) struct ServerInfo {
     pub(super) trips: Vec<Duration>,
     /// Why the server refuses writes now. `None` if it does not, or if that is not known.
     pub(super) no_writes: Option<String>,
-    /// Whether all clients use this node, if it is one of a cluster: the URL says so, or there is no other master.
+    /// For a node of a cluster: whether all clients use this one node, because the URL pins it or there is no other master.
     pub(super) is_only_node: bool,
-    /// The ACL rule without which the server does not tell its role to the library.
+    /// The ACL rule that the user lacks to learn whether the server is a master. `None` if the library can learn that.
     pub(super) role_needs: Option<&'static str>,
     /// Each right, and whether the user has it.
     pub(super) rights: Vec<(Right, Permission)>,

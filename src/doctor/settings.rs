@@ -6,7 +6,8 @@ use super::finding::Finding;
 use super::seen::{Map, ServerInfo, number, span, speaks_resp2};
 
 const MIB: u64 = 1024 * 1024;
-/// The default time between two health checks, and one second more because the server checks `timeout` once a second.
+/// With RESP2, the server may close a holder's idle connection if `timeout` is at most this many seconds. It is the default
+/// time between two health checks, and one second more because the server checks `timeout` once a second.
 const CHECKED_EVERY: u64 = 11;
 
 pub(super) fn settings(seen: &ServerInfo, config: &Map) -> Vec<Finding> {
@@ -113,8 +114,8 @@ fn scripts(config: &Map) -> Option<Finding> {
     })
 }
 
-/// Judges `timeout`. It does not apply to connections that subscribe. With RESP2 a member has a second connection, to
-/// which it does apply.
+/// Judges the setting `timeout`, after which the server closes idle connections. It spares subscribers, but with RESP2 a member
+/// also has a connection that subscribes to nothing.
 fn idle(config: &Map, is_resp2: bool) -> Option<Finding> {
     const NAME: &str = "timeout";
     let seconds = number(config, NAME)?;

@@ -14,7 +14,8 @@ use crate::redis::server::GARBLING_SETTING;
 const NAME: &str = "trial";
 
 impl Client {
-    /// For the command: tries a lock whose name begins with `name`. The finding is unclear if the trial could not be finished.
+    /// For the command: acquires a lock with an unused name that begins with `name`, contends for it, and hands it over. The
+    /// finding is unclear if the trial could not be finished.
     ///
     /// This is no part of [`examine`](Self::examine), because it starts threads, and counts in the client's statistics.
     #[doc(hidden)]
@@ -22,7 +23,8 @@ impl Client {
         let until = Instant::now() + timeout.min(MAX_SPAN);
         let (client, unused) = (self.without_events(), unused_name(name.unwrap_or("portalock")));
         let (done, outcome) = Oneshot::with_sender();
-        // An acquire can outlast its timeout at a silent server, and the doctor must not.
+        // Run the trial on another thread. At a silent server an acquire can outlast its timeout, and the doctor has to end on
+        // time.
         let started =
             threads::spawn("portalock-trial", move || done.send(run(&client, &unused, until)));
         let outcome = match started {
@@ -35,7 +37,7 @@ impl Client {
     }
 }
 
-/// Two writers without fencing need no key.
+/// Lets two lock objects compete for the lock. Both are writers without fencing, so the user needs no permission for any key.
 fn run(client: &Client, name: &str, until: Instant) -> Result<Finding> {
     let left = || until.saturating_duration_since(Instant::now());
     let mut options = LockOptions::new();
@@ -55,7 +57,7 @@ fn run(client: &Client, name: &str, until: Instant) -> Result<Finding> {
         }
     });
     waiter.start_acquire(None, Wait::For(left()), Some(tell))?;
-    // The waiter joins and pings during these round trips.
+    // These two round trips give the waiter time to join and ping, so that the release is a real hand-over.
     holder.verify(left())?;
     holder.verify(left())?;
     holder.release()?;
