@@ -12,13 +12,14 @@ use crate::redis::resp::ListedEntry;
 /// What a client says of itself, in an answer or in an entry.
 #[derive(Clone)]
 pub(super) struct Statement {
-    /// The pong as it came.
+    /// The bytes of the pong, for the fields that `pong` does not have.
     pub(super) payload: Vec<u8>,
     pub(super) pong: wire::Pong,
 }
 
 impl Statement {
-    /// Reads a pong. `number` tells apart those that have no id.
+    /// Reads a pong. `number` tells apart the pongs of old portalocker clients, which have no id. A member that says "held" but
+    /// has not been granted the lock, such as the first waiter of a semaphore, counts as waiting.
     pub(super) fn read(payload: Vec<u8>, number: u32) -> Self {
         let mut pong = wire::read_pong(&payload, number);
         if let Standing::Queue { state: state @ State::Held, .. } = &mut pong.record.standing
@@ -54,7 +55,7 @@ impl Statement {
 struct Entry {
     statement: Statement,
     expiry_ms: u64,
-    /// The key of a period keeps the reservation of a dead holder beyond its time.
+    /// Whether the entry's time is over. An expired reservation is still listed while a period keeps their common key alive.
     has_expired: bool,
 }
 
@@ -77,9 +78,9 @@ pub(super) struct Answers {
     pub(super) pongs: Vec<Statement>,
     pub(super) channel: Turnout,
     pub(super) line: Turnout,
-    /// When the server's replies were complete. It had delivered the ping before.
+    /// When the server's last reply to this ping arrived. By then the server had certainly delivered the ping to the members.
     pub(super) delivered_at: Option<Instant>,
-    /// The watched connections that were not on the lock channel at the ping.
+    /// The ids of those connections that the caller asked about and that were not on the lock channel at the ping.
     pub(super) absent: Vec<u128>,
     entries: Vec<Entry>,
     /// Why the server could not list the entries.
@@ -87,7 +88,7 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Adds a list of entries that has come at this time of day.
+    /// Adds the reservations and periods that the server has listed. `unix_time` is when the list arrived.
     pub(super) fn add_entries(
         &mut self,
         list: std::result::Result<Vec<ListedEntry>, Box<Error>>,
@@ -106,7 +107,7 @@ impl Answers {
         }
     }
 
-    /// Forgets the entries that have been removed since.
+    /// Keeps only the entries that `is_left` selects, after the caller has removed the others from the server.
     pub(super) fn retain_entries(&mut self, is_left: impl Fn(&Statement) -> bool) {
         self.entries.retain(|entry| is_left(&entry.statement));
     }
@@ -126,12 +127,13 @@ impl Answers {
         self.channel.missing() + self.line.missing()
     }
 
-    /// How many of those are unknown. The old connection of a holder that is away may still be there.
+    /// How many silent clients no entry explains. A holder that is away explains one, because the server may still count its
+    /// old connection.
     pub(super) fn unknown(&self) -> u64 {
         self.channel.missing().saturating_sub(self.away().len() as u64) + self.line.missing()
     }
 
-    /// Whether no holder has answered, and an unknown client may be one.
+    /// Whether no holder has answered, and a silent client may be the holder.
     pub(super) fn hides_holder(&self) -> bool {
         self.holders().next().is_none() && self.unknown() > 0
     }
@@ -146,7 +148,7 @@ impl Answers {
         if self.holders().next().is_some() { Ok(()) } else { self.check_entries() }
     }
 
-    /// Whether this connection has got the ping, as far as is known, and has not answered.
+    /// Whether this connection is silent: as far as is known it has got the ping, and it has not answered.
     pub(super) fn misses(&self, suspect: &Suspect) -> bool {
         let is_its = |Statement { pong, .. }: &Statement| match (suspect.known_by, &pong.record.id)
         {
@@ -182,7 +184,8 @@ impl Answers {
         }
         let states: BTreeMap<_, _> = self.pongs.iter().map(|one| (one.id(), one.state())).collect();
         let is_away = |entry: &&Statement| match states.get(entry.id()) {
-            // A waiter on a shared connection can have the id of the period that it waits for.
+            // An answer with the entry's id normally shows that the holder is there. But locks on a shared connection pass
+            // their id on, so a waiter can have the id of the former holder whose period it waits for.
             Some(state) => *state == State::Waiting && entry.is_period(),
             None => true,
         };
@@ -226,10 +229,11 @@ impl Answers {
     }
 }
 
-/// Puts the waiters in the line between the members of the lock channel. The last waiter with a lower ticket calls
-/// them. Then they come before the members with higher ids.
+/// Merges the waiters in the line with the members of the lock channel, in the order in which they will get the lock. A waiter
+/// from the line comes after all members with a lower ticket, because the last of those calls it. From there on, it comes
+/// before the first waiter with a higher id.
 fn in_order<'a>(members: Vec<&'a Statement>, line: Vec<&'a Statement>) -> Vec<&'a Statement> {
-    // For each member the lowest ticket from there on.
+    // For each member, the lowest ticket among it and the members after it.
     let mut callers = vec![None; members.len()];
     let mut lowest: Option<Ticket> = None;
     for (member, caller) in members.iter().zip(&mut callers).rev() {

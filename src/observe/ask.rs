@@ -14,21 +14,22 @@ use crate::protocol::{Name, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Reply, refusal};
 use crate::redis::server::BlockingConnection;
 
-/// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The locks of
-/// one semaphore fit.
+/// For how many locks commands are sent before their replies are read. More would fill the buffers at both ends. The number is
+/// large enough for all locks of one semaphore.
 pub(super) const AT_ONCE: usize = 260;
-/// How many pings may lack answers before the next ones wait. A member with many locks must not fall behind.
+/// How many pings may be unanswered before the next ones wait. Otherwise a client that holds many locks would fall behind with
+/// its pongs.
 const UNANSWERED: usize = 1_000;
 
-/// A conversation and its pings. Answers to pings are kept, whatever it waits for.
+/// Asks a server about locks without joining them. While it waits for any reply, it also records the answers to its open pings.
 pub(crate) struct Observer<'a> {
     pub(super) server: &'a mut dyn Conversation,
     pub(super) pings: Pings,
 }
 
 impl Client {
-    /// Asks the master of a lock, on a connection that stays open for the next question. After a success, `ask` must have
-    /// closed its pings.
+    /// Calls `ask` with an observer at the master of a lock. The connection stays open for the next call, so `ask` has to close
+    /// its pings before it returns `Ok`.
     pub(super) fn observe<T>(
         &self,
         names: &Names,
@@ -42,7 +43,7 @@ impl Client {
         self.converse_via(via, names.slot(), timeout, talk)
     }
 
-    /// Does the same on a connection that ends with the call. It cannot be cancelled.
+    /// Like [`observe`](Self::observe), on a connection that ends with the call. The call cannot be cancelled.
     pub(super) fn observe_once<T>(
         &self,
         names: &Names,
@@ -57,12 +58,12 @@ impl Client {
 }
 
 impl<'a> Observer<'a> {
-    /// Makes an observer with a unique id.
+    /// `id` has to be unique, because the names of the response channels are made from it.
     pub(super) fn new(server: &'a mut dyn Conversation, id: u128) -> Self {
         Self { server, pings: Pings::new(id) }
     }
 
-    /// Does the same for one name. Its questions fail unless the server may grant that lock.
+    /// Makes an observer for one name. Its questions fail at a server that may not grant that lock, such as a replica.
     pub(crate) fn of(server: &'a mut dyn Conversation, names: &Names, id: u128) -> Self {
         server.observe(names);
         Self::new(server, id)
@@ -76,7 +77,7 @@ impl<'a> Observer<'a> {
         self.server.deadline().saturating_duration_since(self.now())
     }
 
-    /// Moves the deadline to this time from now.
+    /// Sets the deadline for the server's replies to `time` from now.
     pub(super) fn allow(&mut self, time: Duration) {
         let until = self.now() + time;
         self.server.set_deadline(until);
@@ -96,7 +97,7 @@ impl<'a> Observer<'a> {
         self.server.send(commands);
     }
 
-    /// Waits for the reply to `ask_existing`. `None` if the user may not ask.
+    /// Waits for the reply to `ask_existing`: how many of the keys exist. `None` if the user may not run `EXISTS`.
     pub(super) fn existing(&mut self) -> Result<Option<usize>> {
         Ok(if_allowed(self.reply()?)?.and_then(|count| count.text()?.parse().ok()))
     }
@@ -138,12 +139,13 @@ impl<'a> Observer<'a> {
         Ok(Some(self.with_pings(|pings| pings.read(frame, now, unix_time))))
     }
 
-    /// Waits for the next frame: for the server until the deadline, and for members until this time.
+    /// Waits for the next frame. While the server owes replies to a ping, this waits until the deadline, and then fails. If
+    /// only pongs are missing, it waits until `until`, and returns `None`.
     pub(super) fn next_of_pings(&mut self, until: Instant) -> Result<Option<Heard>> {
         if self.pings.awaits_server() { self.next().map(Some) } else { self.next_until(until) }
     }
 
-    /// Changes the pings, and sends their commands.
+    /// Calls `change` with the pings, and then sends the commands that this has queued.
     pub(super) fn with_pings<T>(&mut self, change: impl FnOnce(&mut Pings) -> T) -> T {
         let result = change(&mut self.pings);
         for commands in self.pings.take_commands() {
@@ -160,15 +162,15 @@ impl<'a> Observer<'a> {
         self.with_pings(|pings| pings.close(ping))
     }
 
-    /// Pings each lock, and waits until all clients have answered, or until none has for the time `patience`. For each batch of
-    /// pings, the server has the time that is left now.
+    /// Pings each lock, and waits until all clients have answered, or until no answer has come for the time `patience`. For
+    /// each batch of pings, the server gets as much time as was left at the call.
     pub(super) fn ping_all(
         &mut self,
         locks: &[(&Names, Reach)],
         patience: Duration,
     ) -> Result<Vec<Answers>> {
         let mut all: Vec<_> = locks.iter().map(|_| Answers::default()).collect();
-        // The place in `all` of each open ping.
+        // For each open ping, the index of its lock in `locks` and `all`.
         let mut open = BTreeMap::new();
         let mut unsent = locks.iter().enumerate();
         let (limit, mut window, mut until) = (self.time_left(), UNANSWERED, self.now());
@@ -186,13 +188,15 @@ impl<'a> Observer<'a> {
                         && let Some(at) = open.remove(&ping)
                     {
                         all[at] = self.close(ping);
-                        // A member that was only slow sets the pace again.
+                        // Answers are coming again, so take back the growth of the window: a member that was only slow must not
+                        // be flooded.
                         window = window.min(open.len() + UNANSWERED);
                     }
                 }
                 Some(_) => {}
                 None if unsent.len() == 0 => break,
-                // Stalled members do not make room.
+                // No answer has come in time. Stalled members would keep the window full for ever, so enlarge it to ping the
+                // remaining locks.
                 None => window *= 2,
             }
         }

@@ -8,7 +8,7 @@ use crate::protocol::shape::{MAX_PERMITS, Role, Shape};
 use crate::protocol::{HolderId, Mode, Names, client_list};
 use crate::redis::resp::Reply;
 
-/// The channels of the line, the readers and the writers of all locks.
+/// A pattern for the helper channels that each lock has for its line, its readers and its writers.
 const BESIDE_LOCKS: &str = "*0000000000000000000000000000000[123]";
 
 /// The search for keys ends after this many steps of 10,000 keys, so that a large database costs little.
@@ -17,12 +17,13 @@ const SCANS: usize = 10;
 /// The locks of one server.
 pub(super) struct Catalog {
     pub(super) channels: BTreeSet<String>,
-    /// Whether locks that have only keys can be missing.
+    /// Whether the search for keys was cut short. Locks that have an entry or a pause, but no member, can then be missing.
     pub(super) is_truncated: bool,
 }
 
-/// Members of this library follow a channel beside the lock channel. Those of portalocker have the lock's name in that of their
-/// connection. A holder that is away has only a key. `exact` is the only name that the caller wants, if there is one.
+/// Finds the locks in three ways. Members of this library subscribe to a helper channel of their lock. Members of portalocker
+/// have the lock's name in their connection's name. A holder that is away has only a key. `exact` is the only name that the
+/// caller wants, if there is one.
 pub(super) fn lock_channels(
     observer: &mut Observer,
     in_cluster: bool,
@@ -33,7 +34,8 @@ pub(super) fn lock_channels(
     } else {
         ("CHANNELS", "+pubsub|channels")
     };
-    // The server stalls while it lists channels. So it lists one for each lock, and the caller matches its pattern.
+    // The server stalls while it lists channels. So ask only for the helper channels, which are few for each lock, and let the
+    // caller match the user's pattern.
     observer.ask(&["PUBSUB", command, BESIDE_LOCKS]);
     // Members of portalocker have no sharded channels, so they are no members in a cluster.
     if !in_cluster {
@@ -42,7 +44,7 @@ pub(super) fn lock_channels(
     let beside = texts(accepted(observer.reply()?, rule)?);
     let own = beside.iter().filter_map(|channel| Names::channel_of(channel.as_bytes()));
     let own = own.filter_map(|channel| std::str::from_utf8(channel).ok());
-    // Without the right to this list, the locks that only portalocker uses are left out.
+    // If the user may not run `CLIENT LIST`, the locks that only portalocker uses are left out.
     let list = if in_cluster { None } else { observer.reply()?.text() };
     let subscribed =
         list.iter().flat_map(|list| client_list::lines(list)).filter(|one| one.is_subscribed);
@@ -57,7 +59,8 @@ pub(super) fn lock_channels(
     Ok(catalog)
 }
 
-/// Asks for the keys of a name and of all inner locks that it can have.
+/// Checks directly whether the keys of one name exist, and those of all inner locks that it can have. This completes a search
+/// that was cut short.
 fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Result<()> {
     let inner = (0..MAX_PERMITS).map(Role::Slot).chain(Shape::all_with_size().map(Role::Size));
     let locks =
@@ -76,7 +79,7 @@ fn look_up(observer: &mut Observer, plain: &Names, catalog: &mut Catalog) -> Res
         match observer.reply()? {
             Reply::Number(0) => {}
             Reply::Number(_) => _ = catalog.channels.insert(channel.to_owned()),
-            // Another master has the name, and is asked too.
+            // Another master of the cluster has this name's keys, and the caller asks that one too.
             Reply::Refused { code, .. } if code == "MOVED" => {}
             _ => catalog.is_truncated = true,
         }

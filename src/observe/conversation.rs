@@ -8,10 +8,11 @@ use crate::protocol::Names;
 use crate::redis::resp::{Commands, Frame};
 use crate::redis::server::BlockingConnection;
 
-/// A [`BlockingConnection`], or its counterpart in the simulator. The functions are those of `BlockingConnection`.
+/// The connection and the clocks that an observer uses: a [`BlockingConnection`], or its counterpart in the simulator.
+/// `BlockingConnection` documents the methods.
 pub(crate) trait Conversation {
     fn now(&self) -> Instant;
-    /// The time of day.
+    /// The time since the Unix epoch, to compare with the expiry of entries.
     fn unix_time(&self) -> Duration;
     fn deadline(&self) -> Instant;
     fn set_deadline(&mut self, until: Instant);

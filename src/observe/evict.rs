@@ -1,4 +1,5 @@
-//! Ends the holds under a name: at the lock itself, at the other locks of the same holds, and their stored pauses.
+//! `Client::evict`: ends the holds of a lock, the periods that its holders have at related locks of a semaphore, and stored
+//! pauses.
 
 use std::time::Duration;
 
@@ -39,7 +40,8 @@ impl Client {
     pub fn evict(&self, name: &str, timeout: Duration) -> Result<Evicted> {
         let (names, timeout) = (self.names_of(name)?, timeout.min(MAX_SPAN));
         let evicted = self.observe_once(&names, timeout, |observer| {
-            // No connection has this id. So a user without the right learns it before any holder is asked.
+            // Try `CLIENT KILL` with an id that no connection has. So a user without that right gets an error before any holder
+            // is disturbed.
             observer.ask(&["CLIENT", "KILL", "ID", &i64::MAX.to_string()]);
             accepted(observer.reply()?, rule::KILL)?;
             let plan = self.plan_eviction(observer, &names)?;
@@ -56,7 +58,8 @@ impl Client {
         Ok(evicted)
     }
 
-    /// Finds out what the name stands for: a whole, or one of its inner locks.
+    /// Finds out what has to be ended. The name can be that of an ordinary lock, of a semaphore, or of one of a semaphore's
+    /// inner locks.
     fn plan_eviction(&self, observer: &mut Observer, names: &Names) -> Result<Plan> {
         let Found { shape, sizes, pause_keys } = observer.find(names)?;
         let mut plan = Plan {
@@ -79,7 +82,9 @@ impl Client {
                 let inner = inner_locks(&whole, Some(shape)).into_iter().map(|(_, names)| names);
                 let plain = shape.holds_plain_with(0).then(|| whole.clone());
                 plan.pauses = observer.pauses_of(inner.chain(plain).collect())?;
-                // In a pause, waiters for a permit read the size too. A writer shows a plain lock that only has such a name.
+                // During a pause the size lock may have only waiters for a permit as readers, and they must not be evicted. So
+                // evict then only if a slot may be held, or if there is a writer, which shows that this is an ordinary lock
+                // with such a name.
                 let is_writer = |one: &Member| one.holder.mode == Some(Mode::Exclusive);
                 plan.may_be_held = plan.pauses.longest().is_none()
                     || observer.glance(&whole, shape)?.may_hold_slot
@@ -89,7 +94,8 @@ impl Client {
         Ok(plan)
     }
 
-    /// The error for the bare name of a semaphore. Its lock is only the queue.
+    /// The error for evicting a semaphore by its own name, with the names to use instead. The lock with that name is only the
+    /// gate, at which waiters queue.
     fn name_slots(&self, plain: &Names, shape: Shape, sizes: &[Shape]) -> Error {
         let quoted = |role: Role| format!("{:?}", self.pool.name_in(&role.channel_under(plain)));
         let (first, last) = (quoted(Role::Slot(0)), quoted(Role::Slot(shape.slots() - 1)));
@@ -111,16 +117,18 @@ impl Client {
 
 /// What an eviction has to end.
 struct Plan {
-    /// Whether the named lock may have more than waiters.
+    /// Whether the named lock may have a holder or a period. If not, only the stored pauses are ended.
     may_be_held: bool,
     companions: Vec<Companion>,
     pauses: Pauses,
 }
 
-/// Another lock of the same holds. A holder that is told lets go of it, but its period would stay.
+/// Another lock that the evicted holders may hold, such as a slot of their semaphore. An evicted holder releases it, but its
+/// period there would stay.
 struct Companion {
     names: Names,
-    /// Whether its period ends whoever has begun it. Readers share one period, so a size does not name all its holders.
+    /// Whether to end its period whoever has begun it, and not only that of an evicted holder. This is for the slots when a
+    /// size lock is evicted: its readers share one period, so it does not name all former holders.
     is_for_all: bool,
 }
 
@@ -146,7 +154,7 @@ impl Observer<'_> {
         companions: &[Companion],
         timeout: Duration,
     ) -> Result<Evicted> {
-        // The periods are read first: later ones belong to the next holders.
+        // Read the periods before the eviction. Periods that begin later belong to the next holders, and have to stay.
         let locks = [names].into_iter().chain(companions.iter().map(|one| &one.names));
         let counts = Vec::from_iter(locks.map(|names| (names, Reach::Server)));
         let before = self.ping_all(&counts, Duration::ZERO)?;
@@ -154,7 +162,8 @@ impl Observer<'_> {
         let mut outcome = Eviction::begin(self, names, timeout).run(|_| true);
         let named = match &outcome {
             Ok(evicted) => evicted.holders.clone(),
-            // Its periods have ended all the same, and no later call could tell that the others belong to them.
+            // The eviction is incomplete, but has ended the periods of the named lock. End those of its companions now: a later
+            // call could not tell any more that they belong to the same holders.
             Err(error) if error.status() == Status::Unclear => before[0].period_holders().collect(),
             Err(_) => return outcome,
         };
@@ -165,12 +174,14 @@ impl Observer<'_> {
             else {
                 continue;
             };
-            // The period may have run out during a reap, and the next holder may have begun.
+            // End the period only if it is still the same one. It may have run out while silent members were reaped, and the
+            // next holder may have begun another.
             let lasts = |now: &Answers| {
                 now.period_holders()
                     .any(|one| (&one.id, one.since_ms) == (&holder.id, holder.since_ms))
             };
-            // It is not enough to remove the entry: a lock that lingers also stays subscribed.
+            // Evict at this lock too. Removing the entry is not enough, because a released lock also stays subscribed until its
+            // period ends.
             self.allow(timeout);
             let Evicted { holders, reaped, .. } =
                 match Eviction::begin(self, &companion.names, timeout).run(lasts) {

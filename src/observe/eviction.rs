@@ -15,15 +15,16 @@ use crate::protocol::shape::Shape;
 use crate::protocol::{HolderId, ListLimit, MemberId, Mode, Names, eviction};
 use crate::redis::resp::{Answer, Commands, Frame, Reply, rule};
 
-/// How long members have to answer before the others are told.
+/// How long to wait for pongs before the holders that have answered are asked to leave.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// The pause between two looks for holders that have left.
+/// The time between two checks for holders that have left.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The least pause between two lists. The limit allows only two in the first second, so the second must not come too early.
+/// The least time between two `CLIENT LIST`s. The rate limit allows only two in the first second, so the second must not come
+/// before the witnesses have had time to connect.
 const RELIST_AFTER: Duration = Duration::from_millis(200);
-/// The time after which a holder without a witness is asked again. It may have a new password by then.
+/// A holder that has opened no witness is asked again after this time. It may have got a new password by then.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The time after which a holder without a witness is taken to be unable to open one.
+/// After this time, a holder without a witness counts as unable to open one, and is disconnected if that is safe.
 const NO_WITNESS: Duration = Duration::from_secs(3);
 
 /// The result of [`evict`](crate::Client::evict).
@@ -46,22 +47,23 @@ pub(super) struct Eviction<'a, 'b> {
     names: &'a Names,
     timeout: Duration,
     begun: Instant,
-    /// The ping at the beginning. It stays open: whoever answers it as a holder, however late, has to go.
+    /// The number of the first ping. It stays open, because every member that answers it as a holder is evicted, however late
+    /// its pong comes.
     first: u32,
     /// The connections of the holders that were asked, by their ids.
     asked: BTreeSet<u128>,
-    /// Those that still hold.
+    /// The asked holders that have neither confirmed nor left, by the ids of their connections.
     pending: BTreeMap<u128, Pending>,
     evicted: Evicted,
     lists: ListLimit<Instant>,
 }
 
-/// A holder that was asked, and has not sent its receipt.
+/// A holder that was asked to leave, and has not sent its receipt, the message that confirms the eviction.
 struct Pending {
     holder: Holder,
     is_shared: bool,
     is_reserved: bool,
-    /// When its latest witness was ended.
+    /// When this client last killed a witness of the holder, to prove its right to evict.
     witnessed_at: Option<Instant>,
 }
 
@@ -70,8 +72,8 @@ impl Pending {
         self.witnessed_at.is_some()
     }
 
-    /// A holder without a receipt may have closed its witness just as that was ended.
-    /// A shared connection is not asked for a second one, because the request could end a later hold.
+    /// Whether to ask the holder for a witness, or for another one. If no receipt follows a kill, the holder may have closed
+    /// the witness itself just then. A shared connection is not asked twice, because the request could end a later hold on it.
     fn owes_a_witness(&self, now: Instant) -> bool {
         self.witnessed_at.is_none_or(|at| at + ASK_EVERY <= now && !self.is_shared)
     }
@@ -89,7 +91,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Self { observer, names, timeout, begun, first, asked, pending, evicted, lists }
     }
 
-    /// Ends the holds, unless the answers at the beginning show that these are not the ones that are meant.
+    /// Ends the holds. Does nothing if `is_meant` rejects the answers to the first ping.
     pub(super) fn run(mut self, is_meant: impl Fn(&Answers) -> bool) -> Result<Evicted> {
         self.listen(self.first, ANSWER_WITHIN.min(self.timeout / 4))?;
         self.before().check_entries()?;
@@ -134,7 +136,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
                     format!("a period remains: {error} (removing it needs {})", rule::END_PERIOD);
                 Error::new(error.status(), text)
             })?;
-            // The key of a period may have kept reservations beyond their time.
+            // Update the entries of the first ping. The period is gone, and if the key is gone too, so are the expired
+            // reservations that it kept.
             let key = self.names.reservation_key(mode).to_string();
             let is_left = self.ask(&["EXISTS", &key], "+exists")? != Reply::Number(0);
             self.observer.pings.retain_entries(self.first, |entry| {
@@ -144,17 +147,18 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(holders)
     }
 
-    /// The members from before the call.
+    /// The answers to the first ping, which show the members from before the eviction.
     fn before(&self) -> &Answers {
         self.observer.pings.answers(self.first)
     }
 
-    /// Then there was no other hold.
+    /// Whether an exclusive holder was evicted. Then there was no other hold, so silent members and holders that are away do
+    /// not matter.
     fn has_ended_a_writer(&self) -> bool {
         self.evicted.holders.iter().any(|holder| holder.mode == Some(Mode::Exclusive))
     }
 
-    /// Whether a holder that was away at the beginning may go on.
+    /// Whether a holder that was away at the first ping may still have its hold.
     fn may_return(&mut self) -> Result<bool> {
         let away: Vec<_> = self.before().away().into_iter().map(Statement::holder).collect();
         if away.is_empty() {
@@ -166,7 +170,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         {
             return Ok(true);
         }
-        // Only a ping after that time shows all that have returned. They may be away again.
+        // The time in which the absent holders could return is over, so a new ping shows all that have returned. Count entries
+        // as well as pongs, because a holder may be away again.
         let Some(ping) = self.hear_everybody()? else { return Ok(true) };
         let latest = self.observer.pings.answers(ping);
         latest.check_entries()?;
@@ -246,11 +251,12 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(!self.pending.is_empty())
     }
 
-    /// Asks the holders, and ends their witnesses until each has sent its receipt or has left.
+    /// Asks the holders to leave, and kills the witnesses that they open, until each holder has sent its receipt or has left.
     fn await_receipts(&mut self) -> Result<()> {
         let begun = self.observer.now();
         let (mut asks_at, mut lists_at) = (begun, begun);
-        // One list is exempt from the limit, which would otherwise make a short timeout useless for a slow holder.
+        // One `CLIENT LIST`, after two thirds of the time, is exempt from the rate limit. Otherwise a short timeout could end
+        // before any list shows the witness of a slow holder.
         let mut last_chance = Some(begun + self.observer.time_left() / 3 * 2);
         while !self.pending.is_empty() {
             if self.observer.time_left().is_zero() {
@@ -299,7 +305,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         let witnesses: BTreeMap<_, _> = self.unwitnessed().into_iter().map(name).collect();
         let open = client_list::lines(&list)
             .filter_map(|one| Some((one.client, witnesses.get(one.name)?)));
-        // All at once, because a witness stays open only briefly.
+        // Send all kills before reading a reply, because a witness stays open only briefly.
         let mut ended = Vec::new();
         for (client, id) in open {
             self.observer.ask(&["CLIENT", "KILL", "ID", &client.to_string()]);
@@ -317,7 +323,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
 
     /// Stops waiting for the holders that have left. One whose reservation stays may only be away.
     fn forget_leavers(&mut self) -> Result<()> {
-        // A hold that ends while its witness is open sends no receipt.
+        // Check the holders' presence channels, because a hold that ends while its witness is open sends no receipt.
         let ids: Vec<_> = self.pending.keys().copied().collect();
         let presence: Vec<_> = ids.iter().map(|id| self.names.token_channel(*id)).collect();
         if presence.is_empty() {
@@ -342,7 +348,8 @@ impl<'a, 'b> Eviction<'a, 'b> {
         self.pending.retain(|id, one| {
             let stays = !gone.contains(&id)
                 || reserved.iter().any(|other| one.is_reserved && one.holder.may_be(other));
-            // Without a grace, an evicted holder leaves before its receipt arrives.
+            // A holder that has left after its witness was killed counts as evicted. Without a grace, it leaves before its
+            // receipt arrives.
             if !stays && one.is_witnessed() {
                 self.evicted.holders.push(one.holder.clone());
             }
@@ -351,9 +358,10 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(())
     }
 
-    /// Ends the connections of holders that open no witness, as after a change of their password. That would free the
-    /// lock at once. So this client follows the lock channel in silence, which prevents every grant, until they have
-    /// had their time to stop. A shared connection stays, because its other locks would get no such time.
+    /// Ends the connections of holders that open no witness, as after a change of their password. That alone would free the
+    /// lock while they still work. So this client subscribes to the lock channel and answers no ping, which prevents every
+    /// grant, until they have had their time to stop. A shared connection is spared, because its other locks would get no such
+    /// time.
     fn disconnect(&mut self, list: &str) -> Result<()> {
         let ends = |Line { client, name, .. }| {
             let HolderId(id) = self.names.member_of(name)?;
@@ -382,7 +390,7 @@ impl<'a, 'b> Eviction<'a, 'b> {
         Ok(())
     }
 
-    /// Gives the next step the whole timeout, after a wait of this length.
+    /// Moves the deadline to `wait` plus the whole timeout from now.
     fn extend(&mut self, wait: Duration) {
         self.observer.allow(wait + self.timeout);
     }

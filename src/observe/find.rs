@@ -1,4 +1,5 @@
-//! Finds the shape of a name. That takes a look at all locks that could belong to it, so callers that know the shape skip it.
+//! Finds out whether a name stands for a lock, a semaphore or places. That needs questions about every inner lock that the name
+//! could have, so callers that know the shape skip it.
 
 use super::ask::{Observer, if_allowed};
 use super::pause::PauseKeys;
@@ -9,7 +10,7 @@ use crate::protocol::{Mode, Names};
 /// What a search has found.
 pub(super) struct Found {
     pub(super) shape: Shape,
-    /// The sizes that holders read.
+    /// The shapes whose size lock is in use. There are several if the holders disagree about the number of permits.
     pub(super) sizes: Vec<Shape>,
     pub(super) pause_keys: PauseKeys,
 }
@@ -35,13 +36,13 @@ impl InUse {
         self.0.contains(&role)
     }
 
-    /// The shape that covers all of them.
+    /// The smallest shape that includes all these locks.
     pub(super) fn shape(&self) -> Shape {
         Shape::in_use(Shape::greatest(self.sizes()), self.slots(), self.has(Role::Plain))
     }
 }
 
-/// The sizes and slots of a shape, or those of all shapes. There are none if no semaphore can have the name.
+/// The size locks and slots of one shape, or with `None` of all shapes. Empty if no semaphore can have the name.
 pub(super) fn inner_locks(plain: &Names, shape: Option<Shape>) -> Vec<(Role, Names)> {
     let sizes: Vec<_> = match shape {
         Some(shape) => shape.size().into_iter().collect(),
@@ -60,7 +61,8 @@ impl Observer<'_> {
         self.ask_pause_keys(plain, &inner);
         let subscribed = self.subscribed(&inner)?;
         let pause_keys = self.pause_keys(plain, inner.clone())?;
-        // Plain locks can have the names of slots. But in a pause nobody may read a size, and only the slots show the waiters.
+        // Subscribers of a slot alone do not prove a semaphore, because an ordinary lock can have such a name. Slots count only
+        // for a single place, which has no size lock, or during a pause, when the size lock may have no reader.
         let is_single_place = subscribed.shape() == Shape::Places(1) && !pause_keys.has_sizes();
         let counts = |role: &Role| match role {
             Role::Plain => is_single_place,
@@ -86,8 +88,8 @@ impl Observer<'_> {
         Ok(InUse(roles.filter_map(|(role, is_followed)| is_followed.then_some(role)).collect()))
     }
 
-    /// Returns the locks that have entries, apart from those of a shape with `seen` slots. Holders that are away follow no
-    /// channel, and may have more permits than those that are there.
+    /// Returns the inner locks that have entries, among those that a shape with `seen` slots does not include. Holders that are
+    /// away subscribe to nothing, and their semaphore may have more permits than that of the connected ones.
     fn with_entries(
         &mut self,
         plain: &Names,
@@ -114,7 +116,8 @@ impl Observer<'_> {
         match (self.existing()?, self.has_holder()?) {
             (Some(0), _) | (_, None) => return Ok(Vec::new()),
             (Some(_), _) => {}
-            // A user without `EXISTS` comes here for every name. The slots are enough to show the holders.
+            // A user who may not run `EXISTS` needs one `HGETALL` for each key, whatever the name. To send fewer, leave out the
+            // size locks: the slots show the holders.
             (None, _) => keys.retain(|(role, _)| matches!(role, Role::Slot(_))),
         }
         keys.push(key(Role::Plain, plain));
@@ -130,7 +133,7 @@ impl Observer<'_> {
         Ok(found)
     }
 
-    /// Reads a list of entries, and returns whether it has more than a stored pause. `None` if the user may not ask.
+    /// Reads the reply to `HGETALL`, and returns whether it has a reservation or a period. `None` if the user may not ask.
     fn has_holder(&mut self) -> Result<Option<bool>> {
         Ok(if_allowed(self.reply()?)?.map(|list| list.entries().any(|entry| !entry.is_pause())))
     }

@@ -1,4 +1,4 @@
-//! The questions who holds one name, and who waits for it.
+//! The client's methods that ask who holds one name, and who waits for it.
 
 use std::time::Duration;
 
@@ -45,9 +45,9 @@ impl Permits {
 #[derive(Clone, Debug)]
 pub struct View {
     pub shape: Shape,
-    /// Those that have answered, or have an entry on the server.
+    /// The members that have answered, or have an entry on the server.
     pub known: Permits,
-    /// The error if others have not answered.
+    /// The error with the status `Unclear`, if some clients have not answered.
     pub unclear: Option<Error>,
 }
 
@@ -78,7 +78,7 @@ impl Client {
         self.members_of(name, Shape::Lock, timeout)
     }
 
-    /// For the command: the same for any shape.
+    /// For the command: like [`members`](Self::members), for a name with this shape.
     #[doc(hidden)]
     pub fn members_of(&self, name: &str, shape: Shape, timeout: Duration) -> Result<Vec<Member>> {
         let plain = self.names_of(name)?;
@@ -94,7 +94,8 @@ impl Client {
         self.view(name, None, timeout)?.complete()
     }
 
-    /// For the command: the same, also if some clients do not answer. With a `shape` it looks for no other one.
+    /// For the command: like [`permits`](Self::permits), but returns the known members even if some clients do not answer. With
+    /// a `shape` it skips the search for the name's shape.
     #[doc(hidden)]
     pub fn view(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<View> {
         let plain = self.names_of(name)?;
@@ -117,7 +118,8 @@ impl Client {
         let slots = slots_under(&plain, places).map_err(Error::invalid)?;
         let snapshot = self.observe(&plain, timeout, |observer| {
             let locks = Vec::from_iter([&plain].into_iter().chain(&slots));
-            // This question is mostly about periods, for which a count is enough.
+            // First only count the members and read the entries, and then ping just the locks that have members. Most places
+            // are free or have only a period.
             let counts = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Server)));
             let mut all = observer.ping_all(&counts, Duration::ZERO)?;
             let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Channel)));
@@ -142,7 +144,7 @@ impl Client {
         self.pause_of(name, None, timeout)
     }
 
-    /// For the command: the same. With a `shape` it looks for no other one.
+    /// For the command: like [`pause`](Self::pause). With a `shape` it asks only the inner locks of that shape.
     #[doc(hidden)]
     pub fn pause_of(
         &self,
@@ -184,7 +186,7 @@ impl Observer<'_> {
         };
         let Snapshot { members, unclear, .. } = self.snapshot(plain, shape)?;
         let held = members.iter().filter(|member| member.holds()).count();
-        // Silent clients have used up the time.
+        // If clients were silent, the wait for them has used up the timeout. Then report only the pause that is already known.
         let pauses =
             if unclear.is_some() { pause_keys.of_plain() } else { self.pauses(pause_keys, held)? };
         let total = Shape::greatest(sizes).map(Shape::slots);
@@ -200,8 +202,8 @@ impl Observer<'_> {
         snapshot_of(shape, &all)
     }
 
-    /// Completes the answers of these locks. A ping that reaches the line has to show all clients, and any other the holder.
-    /// It is repeated until the deadline, because a client that was just leaving never answers.
+    /// Pings the locks whose answers in `all` are incomplete. With `Reach::Line` all clients have to answer, and otherwise the
+    /// holder is enough. The ping is repeated until the deadline, because a client that was just leaving never answers.
     fn hear(&mut self, locks: &[(&Names, Reach)], all: &mut [Answers]) -> Result<()> {
         let mut open: Vec<_> = (0..locks.len()).filter(|at| !all[*at].is_complete()).collect();
         let mut patience = ASK_AGAIN;
@@ -214,7 +216,7 @@ impl Observer<'_> {
                 };
             let is_over = self.time_left().is_zero();
             for (at, answers) in open.iter().zip(latest) {
-                // The deadline may have cut this ping short.
+                // If the deadline has cut this ping short, it may have fewer answers than the previous one. Then keep those.
                 if is_first || !is_over || answers.silent() <= all[*at].silent() {
                     all[*at] = answers;
                 }
@@ -230,7 +232,7 @@ impl Observer<'_> {
     }
 }
 
-/// The pings for a snapshot. Only the plain lock has a queue that users see.
+/// The locks to ping for a snapshot. Only the plain lock's line is asked, because the waiters at the slots are not shown.
 pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Names, Reach)> {
     [(plain, Reach::Line)]
         .into_iter()
@@ -238,7 +240,7 @@ pub(super) fn pings_of<'a>(plain: &'a Names, slots: &'a [Names]) -> Vec<(&'a Nam
         .collect()
 }
 
-/// Reads the answers to [`pings_of`].
+/// Makes a snapshot from the answers to the pings of [`pings_of`], in that order.
 pub(super) fn snapshot_of(shape: Shape, all: &[Answers]) -> Result<Snapshot> {
     Snapshot::new(shape, &all[0], &Vec::from_iter((0..).zip(&all[1..])))
 }

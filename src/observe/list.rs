@@ -91,12 +91,12 @@ impl LockInUse {
 #[derive(Default)]
 struct Asked {
     answers: Answers,
-    /// The waiters in the line are only counted.
+    /// How many waiters are in the line. They are counted but not pinged.
     in_line: u64,
     pause: Option<Pause>,
 }
 
-/// The inner locks under one name, each with its channel.
+/// The size locks and slots that were found under one name, each with its channel.
 #[derive(Default)]
 struct Inner {
     sizes: Vec<(Shape, String)>,
@@ -104,7 +104,8 @@ struct Inner {
 }
 
 impl Inner {
-    /// The shape of the whole. Plain locks can have the names of inner ones, so the holders have to fit too.
+    /// The shape of the name `plain`. An ordinary lock can have the name of an inner one, so the holders are checked too: a
+    /// size lock has no writer, and a first place has the same holder as the plain lock.
     fn shape(&self, plain: &str, asked: &BTreeMap<String, Asked>) -> Shape {
         let holder = |channel: &str| Some(asked.get(channel)?.answers.first_holder()?.1.holder);
         let is_read =
@@ -119,7 +120,8 @@ impl Inner {
         )
     }
 
-    /// Whether clients read a size, but have left the slots that were in use when the channels were listed.
+    /// Whether a size lock has members although all known slots are free. The holders have then moved to other slots since the
+    /// channels were listed, and all slots have to be asked.
     fn has_moved(&self, asked: &BTreeMap<String, Asked>) -> bool {
         let of = |channel| asked.get(channel).map(|lock| &lock.answers);
         self.sizes.iter().filter_map(|(_, size)| of(size)).any(|size| size.channel.asked > 0)
@@ -140,7 +142,7 @@ impl Inner {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Listing {
-    /// In the order of their names.
+    /// The locks, in the order of their names.
     pub locks: Vec<LockInUse>,
     /// Whether a database has too many keys to search, about 100,000. Locks that only a period or a reservation keeps can
     /// then be missing. A pattern without wildcards needs no search.
@@ -167,7 +169,7 @@ impl Client {
         Ok(self.listing(pattern, timeout)?.locks)
     }
 
-    /// Does the same as [`list`](Self::list), and also says whether the list was cut short.
+    /// Like [`list`](Self::list), and also says whether the list was cut short.
     ///
     /// # Errors
     /// Those of `list`.
@@ -175,8 +177,8 @@ impl Client {
         self.list_all(pattern, timeout, false)
     }
 
-    /// For the command: the same, and the pauses by name, also of locks that are not in use. A semaphore has those of its
-    /// inner locks.
+    /// For the command: like [`listing`](Self::listing), with the pauses by name, also of locks that are not in use. The pauses
+    /// of inner locks are given under their semaphore's name.
     #[doc(hidden)]
     pub fn list_with_pauses(&self, pattern: &str, timeout: Duration) -> Result<Listing> {
         self.list_all(pattern, timeout, true)
@@ -264,7 +266,7 @@ impl Client {
         Ok(Listing { is_truncated, ..self.join(&asked, &wholes, fits)? })
     }
 
-    /// Makes an entry for each ordinary lock and each semaphore whose channel fits.
+    /// Combines the answers into one item for each ordinary lock and each semaphore whose channel `fits` accepts.
     fn join(
         &self,
         asked: &BTreeMap<String, Asked>,
@@ -300,7 +302,8 @@ impl Client {
             for channel in inner.channels(shape) {
                 pauses.remove(channel);
                 if !whole.is_used() {
-                    // The period of a size can outlast those of the slots, and holds no permit.
+                    // Hide the inner locks of a semaphore that nobody uses. The period of its size lock can outlast those of
+                    // the slots, but takes no permit.
                     locks.remove(channel);
                 }
             }
@@ -358,7 +361,7 @@ impl Observer<'_> {
     ) -> Result<Vec<(&'a Names, Asked)>> {
         for names in locks {
             self.send(names, |commands| {
-                // Nobody follows this channel of the lock.
+                // Publish to an unused channel, to learn whether this user may use the lock's channels.
                 commands.publish_as_question(names.token_channel(0), "");
                 commands.count_as_question(names.line());
                 if with_pauses {

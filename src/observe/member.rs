@@ -44,7 +44,8 @@ impl Holder {
         announced_in(id.0)
     }
 
-    /// Whether both may be one holder. It has another id after a return, and in each of its locks.
+    /// Whether both may be the same holder, judged by host, process and label. Ids cannot tell: a holder gets a new one when it
+    /// returns, and has a different one at each of its locks.
     pub(super) fn may_be(&self, other: &Self) -> bool {
         (&self.host, self.pid, &self.label) == (&other.host, other.pid, &other.label)
     }
@@ -54,7 +55,7 @@ impl Holder {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// Who it is.
+    /// What the member says of itself.
     pub holder: Holder,
     /// The database of its fencing counter; `None` if it does not say. Members with different databases share the
     /// lock, but their fencing tokens cannot be compared.
@@ -73,7 +74,7 @@ impl Member {
         self.holder.state == State::Held
     }
 
-    /// Whether it is away and may still work. A holder of which only a period is left has finished.
+    /// Whether this is a holder that is away and may still be working. A holder of which only a period is left has finished.
     pub(crate) fn is_missing(&self) -> bool {
         self.away && !self.period.is_some_and(|period| period.is_alone)
     }

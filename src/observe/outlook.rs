@@ -15,7 +15,7 @@ pub struct Outlook {
 }
 
 impl Silence {
-    /// The outlook for the obstacle that lasts longest. `None` if no client is silent, and none of `members` is away.
+    /// Explains the worst reason why the lock is stuck. `None` if no client is silent, and none of `members` is away.
     pub fn outlook(&self, members: &[Member]) -> Option<Outlook> {
         let (next, remedy) = if self.unknown.refusal.is_some() {
             (

@@ -17,20 +17,20 @@ pub struct Pause {
     pub ends_ms: u64,
     /// The time until then, when the server answered.
     pub left: Duration,
-    /// Whether a member has stored it, for a holder with longer times. Then it also keeps out acquires without `reconnect`,
-    /// and [`evict`](crate::Client::evict) ends it.
+    /// Whether a member has extended the pause on the server, for a holder with a longer session timeout or grace. Such a pause
+    /// also delays acquires without `reconnect`, and [`evict`](crate::Client::evict) ends it.
     pub is_stored: bool,
 }
 
 impl Pause {
-    /// `None` if nothing is left.
+    /// `None` if the pause is over.
     pub(super) fn of(found: PauseLeft) -> Option<Self> {
         let left = Some(found.longest()).filter(|left| !left.is_zero())?;
         let ends_ms = found.now_ms.saturating_add(left.as_millis() as u64);
         Some(Self { ends_ms, left, is_stored: !found.stored.is_zero() })
     }
 
-    /// The pause of several locks together.
+    /// Combines the pauses of several locks: the result ends with the last one, and is stored if any is.
     pub(super) fn of_all(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().reduce(|one, other| {
             let later = if one.ends_ms < other.ends_ms { other } else { one };
@@ -39,13 +39,16 @@ impl Pause {
     }
 }
 
-/// What one round trip shows of the pauses under a name. A semaphore has too many locks to ask each of them every time.
+/// The pause of the plain lock, and counts of keys that show whether the inner locks may have one. This takes one round trip; a
+/// semaphore has too many locks to ask each for its pause every time.
 pub(super) struct PauseKeys {
     plain: (Names, PauseLeft),
     inner: Vec<(Role, Names)>,
-    /// How many keys the sizes have that only a pause makes. `None` if the server does not say.
+    /// How many of the size locks' pause records and writer keys exist. A size lock has no writer, so only a pause makes these
+    /// keys. `None` if the server refuses to count.
     of_sizes: Option<usize>,
-    /// How many slots have a key, which is that of a holder or of a pause.
+    /// How many slots have a writer key, which contains a holder's entry or a stored pause. `None` if the server refuses to
+    /// count.
     pub(super) of_slots: Option<usize>,
 }
 
@@ -54,18 +57,18 @@ impl PauseKeys {
         self.of_sizes > Some(0)
     }
 
-    /// Whether there are more keys than the holders of so many slots explain.
+    /// Whether an inner lock may have a pause: there are more keys than the holders of `held` slots explain.
     pub(super) fn may_pause(&self, held: usize) -> bool {
         self.has_sizes() || self.of_slots > Some(held)
     }
 
-    /// The pause that is known without further questions.
+    /// The pause of the plain lock alone, which needs no further question.
     pub(super) fn of_plain(self) -> Pauses {
         Pauses(vec![self.plain])
     }
 }
 
-/// The keys of the sizes that only a pause makes, and the keys of the slots.
+/// The keys to count for [`PauseKeys`]: those of the size locks, and those of the slots.
 fn keys_of(inner: &[(Role, Names)]) -> [Vec<String>; 2] {
     let (mut of_sizes, mut of_slots) = (Vec::new(), Vec::new());
     for (role, names) in inner {
@@ -82,12 +85,12 @@ fn keys_of(inner: &[(Role, Names)]) -> [Vec<String>; 2] {
 pub(super) struct Pauses(Vec<(Names, PauseLeft)>);
 
 impl Pauses {
-    /// All of them together.
+    /// The pauses combined into one, which ends with the last of them.
     pub(super) fn longest(&self) -> Option<Pause> {
         Pause::of_all(self.0.iter().filter_map(|(_, left)| Pause::of(*left)))
     }
 
-    /// What the members' own times need. Nobody can end that.
+    /// The pauses without their stored extensions. An eviction cannot end this part.
     pub(super) fn ordinary(&self) -> Option<Pause> {
         let own = |left: &PauseLeft| Pause::of(PauseLeft { stored: Duration::ZERO, ..*left });
         Pause::of_all(self.0.iter().filter_map(|(_, left)| own(left)))
@@ -95,7 +98,8 @@ impl Pauses {
 }
 
 impl Observer<'_> {
-    /// Asks for the pause of the plain lock, and counts the keys of the inner ones. [`pause_keys`](Self::pause_keys) returns the replies.
+    /// Asks for the pause of the plain lock, and counts the keys of the inner ones. [`pause_keys`](Self::pause_keys) returns
+    /// the replies.
     pub(super) fn ask_pause_keys(&mut self, plain: &Names, inner: &[(Role, Names)]) {
         self.send(plain, |commands| commands.ask_pause(plain));
         for keys in keys_of(inner).iter().filter(|keys| !keys.is_empty()) {
@@ -126,7 +130,8 @@ impl Observer<'_> {
         self.pause_keys(plain, inner)
     }
 
-    /// Returns the pauses under a name of which so many slots are held.
+    /// Returns the pauses of the plain lock and, if the keys suggest any, of the inner locks. `held` is how many slots are
+    /// held.
     pub(super) fn pauses(&mut self, keys: PauseKeys, held: usize) -> Result<Pauses> {
         if !keys.may_pause(held) {
             return Ok(keys.of_plain());
@@ -150,7 +155,7 @@ impl Observer<'_> {
         Ok(PauseLeft::read([self.reply()?, self.reply()?, self.reply()?]))
     }
 
-    /// Ends the stored pauses, and returns what they were together.
+    /// Ends the stored pauses, and returns them combined into one.
     pub(super) fn end_stored(&mut self, pauses: &Pauses) -> Result<Option<Pause>> {
         let stored = || pauses.0.iter().filter(|(_, left)| !left.stored.is_zero());
         for (names, _) in stored() {

@@ -10,41 +10,43 @@ use crate::redis::resp::{Answer, Commands, Frame};
 /// Who is asked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// Only the server, for the number of members and the entries. That takes half the commands, and is all there is to know
-    /// of a lock without members.
+    /// Only the server, for the number of members and the entries. That takes half as many commands, and is enough for a lock
+    /// without members.
     Server,
     /// The members of the lock channel.
     Channel,
-    /// Those, and the waiters in the line.
+    /// The members of the lock channel, and the waiters in the line.
     Line,
 }
 
-/// What a frame was.
+/// What a frame from the server was about.
 pub(super) enum Heard {
-    /// Something about the open ping with this number.
+    /// A pong or a server's reply for the open ping with this number.
     Ping(u32),
-    /// Something about a ping that is closed.
+    /// A server's reply for a ping that is already closed.
     Late,
     Other(Frame),
 }
 
-/// How members are counted. `PUBLISH` also counts pattern subscribers, and a later count misses members that have just left.
+/// How to count the members that got a ping. Neither simple count is reliable alone: the reply to `PUBLISH` includes pattern
+/// subscribers, and a later `PUBSUB NUMSUB` misses members that have just left.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counting {
-    /// By both, as long as they agree.
+    /// By both `PUBLISH` and `PUBSUB NUMSUB`, as long as they agree.
     Beside,
     /// By a script that pings and counts in one step.
     Exact,
-    /// By both, because the server refuses the script.
+    /// By both commands, even if they differ, because the server refuses the script.
     WithoutScript,
 }
 
 /// The open pings of one connection, by rising numbers. A ping takes answers until it is closed, however late they come.
 pub(super) struct Pings {
     open: BTreeMap<u32, OpenPing>,
-    /// The numbers by response channel.
+    /// For each response channel, the number of its ping.
     numbers: HashMap<Vec<u8>, u32>,
-    /// The ping of each list of entries that the server still owes. Two lists end the replies to a ping.
+    /// The ping's number for each list of entries that the server still owes. The replies to a ping end with two such lists, so
+    /// the first number says which ping the next reply belongs to.
     owed_lists: VecDeque<u32>,
     sent: u32,
     /// The token of the latest response channel.
@@ -56,16 +58,16 @@ pub(super) struct Pings {
 struct OpenPing {
     names: Names,
     reach: Reach,
-    /// The connections whose presence is counted before and after it.
+    /// The ids of connections whose presence channels are counted before and after the ping, to learn whether they got it.
     watched: Vec<u128>,
-    /// The channel of the members' answers, and that of the line's. A waiter that moves between the two names its new place
-    /// in the answer, but it was counted at the old one.
+    /// The response channel for the lock channel's members, and then the one for the line. The channel of a pong shows where
+    /// its sender was counted. The pong itself cannot: a waiter that has just moved names its new place.
     responses: Vec<String>,
-    /// Who has answered, and whether from the line. A repeated answer must not stand for a silent member.
+    /// Who has answered, and whether from the line. If a repeated pong counted twice, it would hide a silent member.
     heard: BTreeSet<(MemberId, bool)>,
     /// Whether the number of members is known. Otherwise the ping is repeated.
     is_counted: bool,
-    /// By how many the receivers of the previous try exceeded the members.
+    /// How many more receivers than members the previous try of this ping had.
     surplus: u64,
     answers: Answers,
 }
@@ -143,7 +145,7 @@ impl Pings {
         std::mem::take(&mut self.outbox)
     }
 
-    /// Reads a frame that has come at this time, and this time of day.
+    /// Handles a frame from the server. `now` and `unix_time` say when it arrived.
     pub(super) fn read(&mut self, frame: Frame, now: Instant, unix_time: Duration) -> Heard {
         match (frame, self.owed_lists.front().copied()) {
             (Frame::Message { channel, payload }, _) if self.numbers.contains_key(&channel) => {
@@ -179,7 +181,8 @@ impl Pings {
             }
             Answer::Pinged(_, Count::Beside { receivers, members }) => {
                 let surplus = receivers.saturating_sub(members);
-                // Pattern subscribers are there for each try. Members that were just leaving are not.
+                // Without the script, take extra receivers for pattern subscribers if two tries have equally many. Members that
+                // were just leaving would be gone at the second try.
                 let is_lasting =
                     self.counting == Counting::WithoutScript && surplus == ping.surplus;
                 ping.surplus = surplus;
@@ -226,7 +229,7 @@ impl Pings {
     /// Stops listening to the answers of a ping, and returns them.
     pub(super) fn close(&mut self, number: u32) -> Answers {
         let mut answers = self.remove(number).map(|ping| ping.answers).unwrap_or_default();
-        // The list of all locks keeps very many.
+        // Free unused memory, because a list of all locks keeps the answers of very many pings.
         answers.pongs.shrink_to_fit();
         answers
     }

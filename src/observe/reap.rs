@@ -44,7 +44,7 @@ impl Client {
     }
 }
 
-/// A ping, and the connections that were on its lock before it and have not been cleared.
+/// A ping of one lock, and the connections that were its members before the ping and have not yet answered or left.
 struct Trial {
     ping: u32,
     suspects: Vec<Suspect>,
@@ -53,7 +53,7 @@ struct Trial {
 impl Observer<'_> {
     /// Reaps at all locks under a name.
     pub(crate) fn reap(&mut self, plain: &Names) -> Result<Reaped> {
-        // An operator has to learn of a missing right before a member falls silent.
+        // List one client, so that a user without `CLIENT LIST` gets an error now, and not only once a member is silent.
         let mut commands = self.server.commands(plain)?;
         commands.list_clients_by_id(&[1]);
         self.server.send(commands);
@@ -69,7 +69,8 @@ impl Observer<'_> {
             (slots_under(plain, shape.slots()).map_err(Error::invalid)?, self.time_left());
         let locks =
             Vec::from_iter([plain].into_iter().chain(&slots).map(|names| (names, Reach::Line)));
-        // A list is expensive for the server, and usually all members answer.
+        // Ping first, and list connections only if answers are missing. The list is expensive for the server, and usually all
+        // members answer.
         let mut all = self.ping_all(&locks, timeout / 20)?;
         let (open, answers): (Vec<_>, Vec<_>) = locks
             .iter()
@@ -87,7 +88,8 @@ impl Observer<'_> {
                 *answers = self.close(trial.ping);
             }
         }
-        // A waiter answers at several locks, and so does the holder of the first place.
+        // Count each client once. Waiters answer at several locks, so take only the holders from the slots. Skip the first
+        // place, whose holder also answers at the plain lock.
         let slots = (0..).zip(&all[1..]).filter(|(slot, _)| !shape.holds_plain_with(*slot));
         let permits = slots.map(|(_, answers)| answers).flat_map(Answers::holders).count();
         Ok(Reaped { alive: all[0].pongs.len() + permits, killed })
@@ -97,7 +99,8 @@ impl Observer<'_> {
     fn begin_trials(&mut self, locks: &[&Names]) -> Result<Vec<Trial>> {
         let Connections { members, .. } = self.connections(locks)?;
         let begin = |(names, suspects): (&&Names, Vec<Suspect>)| {
-            // A shared connection keeps its name when it leaves the lock. It may have been elsewhere at the ping.
+            // A shared connection keeps its name when it leaves the lock. So check that it is on the lock channel at the ping,
+            // or it could be killed for not answering a ping that it never got.
             let shared =
                 suspects.iter().filter(|one| one.is_shared()).filter_map(Suspect::id).collect();
             Trial {

@@ -103,12 +103,13 @@ impl Client {
         Ok(self.silence(name, Some(Shape::Lock), timeout)?.unknown)
     }
 
-    /// For the command: the same at all locks of a name, and the silent members. With a `shape` it looks for no other one.
+    /// For the command: like [`unknown_subscribers`](Self::unknown_subscribers) for all locks under a name, and also finds the
+    /// silent members. With a `shape` it skips the search for the name's shape.
     #[doc(hidden)]
     pub fn silence(&self, name: &str, shape: Option<Shape>, timeout: Duration) -> Result<Silence> {
         let plain = self.names_of(name)?;
         self.observe_once(&plain, timeout, |observer| {
-            // With this name the connection of an observer is not taken for an unknown subscriber.
+            // Name this connection, so that it is not listed as a candidate for an unknown subscriber.
             let name = Names::library_connection_name(SharedConnectionId(unique_id()));
             observer.send(&plain, |commands| commands.try_set_name(name));
             let shape = shape.map_or_else(|| observer.subscribed_shape(&plain), Ok)?;
@@ -135,7 +136,7 @@ impl Connections {
         client_list::lines(&self.list).filter(keep).map(candidate).collect()
     }
 
-    /// Compares the list with the answers of its locks.
+    /// Finds the silent members and the unknown subscribers, by comparing the list with the answers of each lock.
     fn silence(&self, all: &[Answers]) -> Silence {
         let (mut silent, mut count) = (Vec::<&Suspect>::new(), 0);
         for (members, answers) in self.members.iter().zip(all) {
@@ -161,7 +162,8 @@ impl Observer<'_> {
 
     fn silence(&mut self, locks: &[&Names]) -> Result<Silence> {
         let (first, silent) = self.find_silent(locks, 0.3)?;
-        // Then each silent client has a member's name, and no member has come since the ping.
+        // One round is enough if every silent client has a member's name, and the list has no more silent members than answers
+        // were missing. More would mean that a member has joined since the ping.
         let is_explained = first.unknown.count == 0 && first.members.len() as u64 <= silent;
         if is_explained || first.unknown.refusal.is_some() {
             return Ok(first);
@@ -173,8 +175,8 @@ impl Observer<'_> {
         Ok(second)
     }
 
-    /// Pings, waits for this share of the time that is left, and lists the connections. Also returns the most missing answers
-    /// of any lock.
+    /// Pings, waits for this share of the time that is left, and lists the connections. Also returns the greatest number of
+    /// missing answers at any one lock.
     fn find_silent(&mut self, locks: &[&Names], share: f32) -> Result<(Silence, u64)> {
         let pings = Vec::from_iter(locks.iter().map(|names| (*names, Reach::Line)));
         let all = self.ping_all(&pings, self.time_left().mul_f32(share))?;
@@ -194,8 +196,8 @@ impl Observer<'_> {
         }
     }
 
-    /// Lists the members of one or more locks by the names of their connections. The name of a shared connection does not say
-    /// on which locks it is, so its presence channels are counted.
+    /// Lists the members of one or more locks by the names of their connections. The name of a shared connection does not show
+    /// its locks, so its presence channel at each lock is checked.
     pub(super) fn connections(&mut self, locks: &[&Names]) -> Result<Connections> {
         let mut commands = self.server.commands(locks[0])?;
         commands.list_clients();

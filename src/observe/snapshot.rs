@@ -10,11 +10,12 @@ use crate::protocol::{State, wire};
 pub(super) struct Snapshot {
     /// The holders in the order of their slots, those of the plain lock, and then the waiters in their order.
     pub(super) members: Vec<Member>,
-    /// How many unknown clients do not answer. Those beside a slot's holder do not count: they wait, and do so elsewhere too.
+    /// How many clients are silent and not known from an entry. Silent clients at a slot with a known holder do not count: they
+    /// are waiters, and would be counted at several locks.
     pub(super) silent: u64,
     /// Whether a slot has a holder or a period, or a silent client that may hold it.
     pub(super) may_hold_slot: bool,
-    /// The error for a caller that needs all answers.
+    /// The error to return if some clients are silent and the caller needs all answers.
     pub(super) unclear: Option<Error>,
 }
 
@@ -44,7 +45,8 @@ impl Snapshot {
             Shape::Lock | Shape::Semaphore(_) => {}
             Shape::Places(1) if of_plain.iter().any(Member::holds) => members.clear(),
             Shape::Places(_) => {
-                // The holder of the plain lock has the first place, and mostly shows in its slot already.
+                // With places, the holder of the plain lock has slot 0. Show it once: from that slot if it has answered there,
+                // and else from here.
                 let holders: Vec<_> = of_plain.extract_if(.., |one| one.holds()).collect();
                 if let Some(first) = holders.into_iter().next()
                     && members.first().is_none_or(|member| member.slot != Some(0))
@@ -54,7 +56,7 @@ impl Snapshot {
             }
         }
         members.extend(of_plain);
-        // A silent holder of the first place is silent at two locks.
+        // The holder of the first place also holds the plain lock. If it is silent at both, count it once.
         let is_twice = |slot: u32| shape.holds_plain_with(slot) && plain.hides_holder();
         let hidden: Vec<_> =
             hidden.iter().map(|(slot, _)| *slot).filter(|slot| !is_twice(*slot)).collect();
@@ -69,8 +71,8 @@ impl Snapshot {
     }
 }
 
-/// Whether the holder of the plain lock is the first waiter of a semaphore in version 0.4.0 or older. It does not say so,
-/// but its connection is also at the slots. These versions send no id of their connection.
+/// Whether the holder of the plain lock is really the first waiter of a semaphore, in version 0.4.0 or older. Its pong does not
+/// say so, but its shared connection is also at the slots. Those versions are recognized by a pong without the field `client`.
 fn is_unmarked_waiter(holder: &Statement, slots: &[(u32, &Answers)]) -> bool {
     let connection = holder.pong.record.shared_id;
     let mut at_slots = slots.iter().flat_map(|(_, answers)| &answers.pongs);

@@ -16,11 +16,11 @@ use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
 use crate::runtime::spawn;
 
-/// How long members may be silent if nothing else is known: at the beginning, and if the leader announces no time.
+/// How long members may be silent before the watch reports `Unclear`, at its start or if the leader announces no time.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a new leader has for its first answer.
 const HAND_OVER: Duration = Duration::from_millis(500);
-/// For how long after the latest report a lost connection is not worth telling.
+/// A lost connection is not reported if the latest report is at most this old, because a new connection usually works at once.
 const HICCUP: Duration = Duration::from_secs(1);
 
 /// Follows who leads an election. It has a connection and a thread until it is closed or dropped. All threads can use
@@ -82,8 +82,9 @@ impl LeaderWatch {
         Ok(self.next_member(timeout)?.map(|leader| leader.holder))
     }
 
-    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) and [`away`](Member::away) as they are known at the
-    /// time of the return. If they change during a term, that is no change of the leader. The other fields of [`Member`] are not set.
+    /// Like [`next`](Self::next), with the leader's [`period`](Member::period) and [`away`](Member::away) as they are known at
+    /// the time of the return. If they change during a term, that is no change of the leader. The other fields of [`Member`]
+    /// are not set.
     ///
     /// # Errors
     /// As [`next`](Self::next).
@@ -123,15 +124,15 @@ struct WatchThread {
     client: Client,
     names: Names,
     shared: Arc<Shared>,
-    /// It outlives connections.
+    /// What the thread knows of the leader. It is kept when the connection is replaced.
     belief: RefCell<Belief>,
 }
 
 #[derive(Default)]
 struct Belief {
-    /// The leader that is shown.
+    /// The leader that the program was last told of.
     leader: Option<Leader>,
-    /// Until when silence changes nothing. `None` before the first report.
+    /// Until this time, silent members do not make the watch report `Unclear`. `None` before the first report.
     until: Option<Instant>,
     /// When the latest report came.
     heard_at: Option<Instant>,
@@ -151,7 +152,7 @@ impl WatchThread {
             if heard_at != heard_before {
                 login = credentials.begin();
             }
-            // Like a waiter, it waits for a password that comes late.
+            // If the login is refused, try again for a while, as a waiter does: the new password may not have arrived yet.
             if let Some(pause) = credentials.retry_after(&mut login, &error, heard_at.is_some()) {
                 std::thread::sleep(pause);
                 continue;
@@ -172,13 +173,15 @@ impl WatchThread {
         pool.follow_master()?;
         let address = blocking.address().clone();
         let mut watcher = Watcher::begin(blocking, &self.names, id)?;
-        // The first answer may have been lost with the last connection, so the members get their time again.
+        // If nothing is known yet, give the members their full time again. Their first answer may have been lost with the
+        // previous connection.
         if lock(&self.shared.view).latest.is_none() {
             self.belief.borrow_mut().until = None;
         }
         while !self.is_closed() {
             let news = watcher.step()?;
-            // A former master goes on answering, and has no members.
+            // Leave a server that may no longer be the master. It still answers, but has no members, so the watch would report
+            // that nobody leads.
             if pool.is_outdated(&address) {
                 let text = "the server may not be the master any more";
                 return Err(Error::new(Status::Disconnected, text));
@@ -226,7 +229,7 @@ impl WatchThread {
         }
     }
 
-    /// After an error the program does not know the leader any more.
+    /// Reports an error, and forgets the leader, so that the next report counts as a change even if it names the same leader.
     fn fail(&self, error: Error) {
         self.belief.borrow_mut().leader = None;
         self.show(Err(error));
@@ -246,7 +249,8 @@ impl WatchThread {
 }
 
 impl Belief {
-    /// Notes that a connection has left the lock channel.
+    /// Notes that a connection has left the lock channel. If it is the leader's, silence is accepted only for the time of a
+    /// hand-over.
     fn misses(&mut self, connection: u128) {
         if self.leader.as_ref().is_some_and(|leader| leader.connection == Some(connection)) {
             self.until = self.until.min(Some(Instant::now() + HAND_OVER));

@@ -26,11 +26,11 @@ pub(super) enum Report {
 
 pub(super) struct Leader {
     pub(super) member: Member,
-    /// Whether it is too early to tell a leader that is away from a distant one.
+    /// Whether the leader has not answered yet, but may only be slow. Such a report is not shown to the program.
     pub(super) may_answer: bool,
     /// The id in the name of its connection. `None` for a foreign member, which has no presence channel.
     pub(super) connection: Option<u128>,
-    /// The id of its reservation. Unlike its own id, this stays when it returns.
+    /// The id of the leader's reservation. Unlike the holder id, this stays the same when the leader returns.
     reservation: Option<String>,
 }
 
@@ -43,7 +43,7 @@ impl Report {
         SILENCE.to_owned()
     }
 
-    /// The report of the leader with this pong.
+    /// The text of a report: the leader's pong, with added fields for its reservation, its period and its absence.
     pub(super) fn of(
         pong: &[u8],
         reservation: Option<HolderId>,
@@ -73,7 +73,8 @@ impl Report {
         match text {
             NOBODY => Self::Nobody,
             SILENCE => Self::Silence,
-            // Up to version 0.4.0, a watcher takes the first waiter of a semaphore for a leader.
+            // A watcher of version 0.4.0 or older reports the first waiter of a semaphore as a leader. That waiter holds only
+            // the gate, so nobody leads.
             pong if serde_json::from_str::<Value>(pong)
                 .is_ok_and(|fields| fields["gate"] == true) =>
             {
@@ -102,7 +103,8 @@ impl Leader {
         Self { member, may_answer: fields[MAY_ANSWER] == true, connection, reservation }
     }
 
-    /// Whether both are reports of one term. Locks on a shared connection pass their id on to each other.
+    /// Whether both reports are of the same term. An equal id is not enough, because locks on a shared connection pass their id
+    /// on. So the start of the hold, or the reservation, has to be equal too.
     pub(super) fn is_same_term(&self, other: &Self) -> bool {
         let (one, two) = (&self.member.holder, &other.member.holder);
         let is_reserved = self.reservation.is_some() || other.reservation.is_some();

@@ -13,7 +13,7 @@ use crate::protocol::{HolderId, Mode, Names};
 use crate::redis::resp::{Answer, Commands, Frame, Reply};
 use crate::redis::server::BlockingConnection;
 
-/// The token of the watchers' channel. No ping has it.
+/// The token in the name of the channel on which watchers report. No ping uses it for a response channel.
 const WATCHERS: u128 = u128::MAX;
 /// The time between two pings.
 pub(super) const EVERY: Duration = Duration::from_millis(250);
@@ -21,7 +21,8 @@ pub(super) const EVERY: Duration = Duration::from_millis(250);
 const OPEN_PINGS: usize = 16;
 /// After how many unanswered pings a leader with a reservation counts as away.
 const AWAY_AFTER: usize = 3;
-/// The others take over after this silence, and a part of [`SPREAD`] that their ids decide.
+/// If no report comes for this time, another watcher starts to ping. Each adds a part of [`SPREAD`] that its id decides, so
+/// that they do not all start at once.
 const TAKE_OVER: Duration = Duration::from_millis(500);
 const SPREAD: Duration = Duration::from_millis(300);
 /// How long the server may be silent.
@@ -33,11 +34,11 @@ pub(super) struct WatcherId(HolderId);
 
 impl WatcherId {
     pub(super) fn draw() -> Self {
-        // The random half comes first.
+        // Swap the bytes, so that the random half of the id comes first: `delay` uses the first 32 bits.
         Self(HolderId(unique_id().swap_bytes()))
     }
 
-    /// Its part of [`SPREAD`]. Few watchers have a short one, so that few take over at the same time.
+    /// This watcher's part of [`SPREAD`]. Short delays are rare, so that few watchers take over at the same time.
     pub(super) fn delay(self) -> Duration {
         let share = f64::from((self.0.0 >> 96) as u32) / f64::from(u32::MAX);
         SPREAD.mul_f64(share.powf(0.2))
@@ -59,15 +60,15 @@ pub(super) struct Watcher<'a> {
     id: WatcherId,
     /// The channel of the reports.
     channel: String,
-    /// When it pings, unless another watcher reports before.
+    /// When this watcher pings next, unless another one reports first.
     asks_at: Instant,
-    /// Whether the latest report is its own.
+    /// Whether this watcher is the one that pings and reports.
     is_reporter: bool,
-    /// Since when the server has said nothing to its pings.
+    /// When the oldest ping was sent after which the server has sent nothing.
     owed_since: Option<Instant>,
     /// The id of the writer's reservation at the latest ping.
     reservation: Option<HolderId>,
-    /// The connection whose presence is being counted.
+    /// The connection that `look_for` has asked about, until the server replies.
     sought: Option<u128>,
 }
 
@@ -137,7 +138,7 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    /// Reports what is known of a ping that lacks answers, and pings again.
+    /// Reports what is known from the latest ping that still lacks answers, and pings again.
     fn ping(&mut self) -> Result<()> {
         if self.owed_since.get_or_insert_with(Instant::now).elapsed() > SERVER_LIMIT {
             return Err(self.observer.server.silence());
@@ -169,18 +170,19 @@ impl<'a> Watcher<'a> {
         let answers = self.observer.pings.answers(ping);
         let report = match self.report_of(answers, false) {
             _ if !answers.is_complete() && answers.holders().next().is_none() => return,
-            // The holder's period is in the lists.
+            // Wait for the server's lists of entries, because they have the holder's period.
             _ if !answers.is_delivered() => return,
             Some(report) => report,
             None if answers.check_entries().is_ok() => Report::nobody(),
             None => return,
         };
         self.publish(&report);
-        // What earlier pings can still prove is out of date.
+        // Close the earlier pings too. A late answer to one of them would be reported after this newer state.
         self.close_through(ping);
     }
 
-    /// The report of a holder that has answered, or else of one that is away. A member that has not answered `may_answer` yet.
+    /// The report of a holder that has answered, or else of one that is away. `may_answer` says that it is too early to count a
+    /// silent holder as away.
     fn report_of(&self, answers: &Answers, may_answer: bool) -> Option<String> {
         let (statement, leader) = answers.first_holder()?;
         Some(Report::of(&statement.payload, self.reservation, &leader, may_answer))
@@ -200,7 +202,8 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    /// Of two watchers that report, the one with the lower id goes on.
+    /// Reads a watcher's report, and stops pinging if the sender is to do that. Of two watchers that report, the one with the
+    /// lower id goes on.
     fn read_report(&mut self, message: &str) -> Option<Report> {
         let (sender, report) = message.split_once(' ')?;
         if HolderId::parse(sender)? < self.id.0 || !self.is_reporter {
