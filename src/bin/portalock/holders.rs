@@ -20,7 +20,7 @@ use crate::{pause, table};
 const EVERY: Duration = Duration::from_secs(1);
 
 /// A lock, and the result of one check.
-struct Look<'a> {
+struct Check<'a> {
     name: &'a str,
     /// The members that have answered or have an entry on the server, even if others are silent.
     known: Permits,
@@ -29,7 +29,7 @@ struct Look<'a> {
     silence: Silence,
 }
 
-impl Look<'_> {
+impl Check<'_> {
     fn is_semaphore(&self) -> bool {
         self.known.total.is_some() || self.known.in_use() > 0
     }
@@ -49,36 +49,36 @@ pub fn holders(client: &Client, arguments: &Holders) -> Outcome {
     let mut reached_at = None;
     loop {
         let begun = Instant::now();
-        let looks = look(client, arguments)?;
-        let mut errors = looks.iter().filter_map(|look| look.error.as_ref());
+        let checks = check_all(client, arguments)?;
+        let mut errors = checks.iter().filter_map(|check| check.error.as_ref());
         if errors.any(|error| awaits_password(error, reached_at)) {
             std::thread::sleep(EVERY);
             continue;
         }
-        if looks.iter().any(|look| look.error.is_none()) {
+        if checks.iter().any(|check| check.error.is_none()) {
             reached_at = Some(Instant::now());
         }
-        let shown = show(client, &looks, arguments)?;
+        let shown = show(client, &checks, arguments)?;
         let mut failed = false;
-        for look in &looks {
-            let Some(error) = look.failure(arguments) else {
+        for check in &checks {
+            let Some(error) = check.failure(arguments) else {
                 continue;
             };
-            say(&format!("{}: {}", quote(look.name), error.message()));
+            say(&format!("{}: {}", quote(check.name), error.message()));
             failed = true;
         }
         if !arguments.watch || failed || !shown {
-            return Ok(status(&looks));
+            return Ok(status(&checks));
         }
         std::thread::sleep(EVERY.saturating_sub(begun.elapsed()));
     }
 }
 
 /// Checks all locks. An invalid name ends this with an error.
-fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Failure> {
+fn check_all<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Check<'a>>, Failure> {
     let one = |name: &'a String| match client.view(name, None, arguments.timeout) {
         Err(error) if error.status() == Status::Invalid => Err(Failure::from(error)),
-        Err(error) => Ok(Look {
+        Err(error) => Ok(Check {
             name,
             known: Permits::default(),
             error: Some(error),
@@ -88,7 +88,7 @@ fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Fa
             let silence = unclear
                 .as_ref()
                 .and_then(|_| client.silence(name, Some(shape), arguments.timeout).ok());
-            Ok(Look { name, known, error: unclear, silence: silence.unwrap_or_default() })
+            Ok(Check { name, known, error: unclear, silence: silence.unwrap_or_default() })
         }
     };
     arguments.names.iter().map(one).collect()
@@ -96,18 +96,18 @@ fn look<'a>(client: &Client, arguments: &'a Holders) -> Result<Vec<Look<'a>>, Fa
 
 /// Prints the results. JSON includes the checks that failed; as text, the caller reports those on standard error. Returns
 /// `false` if the reader has closed the pipe.
-fn show(client: &Client, looks: &[Look], arguments: &Holders) -> Result<bool, Failure> {
+fn show(client: &Client, checks: &[Check], arguments: &Holders) -> Result<bool, Failure> {
     if arguments.json {
-        return print(&format!("{}\n", Value::from_iter(looks.iter().map(as_json))));
+        return print(&format!("{}\n", Value::from_iter(checks.iter().map(as_json))));
     }
     let clear = if arguments.watch && stdout_is_interactive() { CLEAR } else { "" };
-    let seen = looks.iter().filter(|look| look.failure(arguments).is_none());
+    let seen = checks.iter().filter(|check| check.failure(arguments).is_none());
     let text: String = seen.map(as_text).collect();
     let is_read = print(&format!("{clear}{text}{}", scope_line(client)))?;
     // Advice goes to standard error, because scripts read the text.
-    for look in looks {
-        if let Some(Outlook { next, remedy }) = look.silence.outlook(&look.known.members) {
-            say(&format!("{}: {next}", quote(look.name)));
+    for check in checks {
+        if let Some(Outlook { next, remedy }) = check.silence.outlook(&check.known.members) {
+            say(&format!("{}: {next}", quote(check.name)));
             say(&format!("what to do: {remedy}"));
         }
     }
@@ -115,31 +115,31 @@ fn show(client: &Client, looks: &[Look], arguments: &Holders) -> Result<bool, Fa
 }
 
 /// The highest exit status of all locks.
-fn status(looks: &[Look]) -> u8 {
-    let of = |look: &Look| match &look.error {
-        None if look.known.members.is_empty() => exit::OK,
+fn status(checks: &[Check]) -> u8 {
+    let of = |check: &Check| match &check.error {
+        None if check.known.members.is_empty() => exit::OK,
         None => exit::CONFLICT,
         Some(error) => code_of(error.status()),
     };
-    looks.iter().map(of).max().unwrap_or(exit::OK)
+    checks.iter().map(of).max().unwrap_or(exit::OK)
 }
 
-fn as_text(look: &Look) -> String {
-    let (name, Permits { members, total, pause, .. }) = (quote(look.name), &look.known);
+fn as_text(check: &Check) -> String {
+    let (name, Permits { members, total, pause, .. }) = (quote(check.name), &check.known);
     let paused = pause.map(pause::describe);
-    let summary = match (&look.error, total) {
+    let summary = match (&check.error, total) {
         (Some(error), _) => format!(" {}", error.message()),
         _ if members.is_empty() => {
             return format!("{name}: {}\n", paused.as_deref().unwrap_or("free"));
         }
-        (None, Some(total)) => format!(" {} of {total} permits in use", look.known.in_use()),
-        (None, None) if look.is_semaphore() => {
-            format!(" {} of its permits in use", look.known.in_use())
+        (None, Some(total)) => format!(" {} of {total} permits in use", check.known.in_use()),
+        (None, None) if check.is_semaphore() => {
+            format!(" {} of its permits in use", check.known.in_use())
         }
         (None, None) => String::new(),
     };
     let table = if members.is_empty() { String::new() } else { table::of(members, now_ms()) };
-    let remarks = look.silence.remarks().chain(paused);
+    let remarks = check.silence.remarks().chain(paused);
     let remarks: String = remarks.map(|remark| format!("  {}\n", plain(&remark))).collect();
     format!("{name}:{summary}\n{table}{remarks}{}", of_databases(members))
 }
@@ -155,29 +155,29 @@ fn of_databases(members: &[Member]) -> &'static str {
     }
 }
 
-fn as_json(look: &Look) -> Value {
-    let state = match &look.error {
-        None if look.known.members.is_empty() => "free",
+fn as_json(check: &Check) -> Value {
+    let state = match &check.error {
+        None if check.known.members.is_empty() => "free",
         None => "held",
         Some(error) if error.status() == Status::Unclear => "unclear",
         Some(_) => "unavailable",
     };
-    let UnknownSubscribers { count, candidates, .. } = &look.silence.unknown;
+    let UnknownSubscribers { count, candidates, .. } = &check.silence.unknown;
     let unknown = json!({"count": count, "candidates": connections_as_json(candidates)});
     let mut fields = json!({
-        "name": look.name,
+        "name": check.name,
         "state": state,
-        "members": Value::from_iter(look.known.members.iter().map(member_as_json)),
-        "error": look.error.as_ref().map(Error::message),
+        "members": Value::from_iter(check.known.members.iter().map(member_as_json)),
+        "error": check.error.as_ref().map(Error::message),
         "unknown_subscribers": (*count > 0).then_some(unknown),
     });
-    pause::add_to(&mut fields, look.known.pause);
+    pause::add_to(&mut fields, check.known.pause);
     if state == "unclear" {
-        fields["silent_connections"] = connections_as_json(&look.silence.members);
+        fields["silent_connections"] = connections_as_json(&check.silence.members);
     }
-    if look.is_semaphore() {
-        fields["permits"] = json!(look.known.total);
-        fields["permits_in_use"] = json!(look.known.in_use());
+    if check.is_semaphore() {
+        fields["permits"] = json!(check.known.total);
+        fields["permits_in_use"] = json!(check.known.in_use());
     }
     fields
 }

@@ -15,7 +15,7 @@ use rustix::process::Signal;
 use crate::exit;
 use crate::failure::Failure;
 use crate::obstacles::Obstacles;
-use crate::service::Ends;
+use crate::service::EndRequests;
 use crate::signals::{Notice, Signals};
 
 /// An event that `portalock run` handles.
@@ -47,7 +47,7 @@ pub struct Inbox {
     outbox: Outbox,
     /// The events that have come and were not returned yet.
     arrived: VecDeque<News>,
-    ends: Ends,
+    end_requests: EndRequests,
     asked_to_end_by: Option<Notice>,
     has_ctrl_c: bool,
 }
@@ -89,7 +89,7 @@ impl Inbox {
             receiver,
             outbox: Outbox { sender, waker },
             arrived: VecDeque::new(),
-            ends: Ends::new(),
+            end_requests: EndRequests::new(),
             asked_to_end_by: None,
             has_ctrl_c: false,
         })
@@ -150,10 +150,10 @@ impl Inbox {
             self.collect();
             if let Some(news) = self.arrived.pop_front() {
                 if let News::Signal(notice) = news
-                    && let Some(end) = self.ends.hear(notice)
+                    && let Some(end) = self.end_requests.hear(notice)
                 {
                     self.asked_to_end_by.get_or_insert(end);
-                    self.has_ctrl_c |= end.signal == Signal::INT && end.is_known;
+                    self.has_ctrl_c |= end.signal == Signal::INT && end.is_from_system;
                 }
                 return Some(news);
             }

@@ -16,9 +16,9 @@ pub struct Wanted {
 
 /// When dropped, closes the connections that the client keeps for an observer's questions. Otherwise a thousand waiting runs
 /// would keep a thousand idle connections.
-struct Questions<'a>(&'a Client);
+struct CloseOnDrop<'a>(&'a Client);
 
-impl Drop for Questions<'_> {
+impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
         self.0.end_questions();
     }
@@ -62,7 +62,7 @@ impl Wanted {
         client: &Client,
         patience: Duration,
     ) -> Result<Option<(&str, Pause)>, Error> {
-        let _questions = Questions(client);
+        let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
         let mut pauses = Vec::new();
         for (name, _) in &self.locks {
@@ -78,7 +78,7 @@ impl Wanted {
 
     /// Returns the first lock whose members do not all answer within `patience`. No question begins after that time.
     pub fn silence(&self, client: &Client, patience: Duration) -> Option<(&str, Error)> {
-        let _questions = Questions(client);
+        let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
         self.locks.iter().take_while(|_| Instant::now() < until).find_map(|(name, _)| {
             let error = client.members_of(name, self.shape, patience).err()?;
@@ -89,7 +89,7 @@ impl Wanted {
     /// Asks for the members and periods of the locks, within `patience` and without joining. In a lock set, a lock whose
     /// question fails is left out.
     pub fn look(&self, client: &Client, patience: Duration) -> Result<Obstacles, Error> {
-        let _questions = Questions(client);
+        let _close = CloseOnDrop(client);
         let until = Instant::now() + patience;
         let (mut members, mut periods) = (Vec::new(), Vec::new());
         for (name, wants) in &self.locks {

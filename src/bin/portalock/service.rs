@@ -41,13 +41,13 @@ pub fn names_this_process(variable: &str) -> bool {
 }
 
 /// Decides which signals ask the run to end. For a service, SIGHUP usually asks for a reload instead.
-pub struct Ends {
+pub struct EndRequests {
     is_service: bool,
     /// The latest SIGHUP of a service.
     reload: Option<(Notice, Instant)>,
 }
 
-impl Ends {
+impl EndRequests {
     pub fn new() -> Self {
         let has_manager = std::env::var_os(SOCKET_VARIABLE).is_some_and(|name| !name.is_empty())
             || names_this_process(MAIN_VARIABLE);

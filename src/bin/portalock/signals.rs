@@ -24,7 +24,7 @@ pub struct Notice {
     pub signal: Signal,
     /// Whether the system sent the signal, and not a process. A terminal's signal then has reached all processes of the
     /// foreground job.
-    pub is_known: bool,
+    pub is_from_system: bool,
     /// The process that has sent it, if one has.
     pub sender: Option<Pid>,
 }
@@ -44,7 +44,7 @@ impl Notice {
         // When a terminal closes, only the session's leader gets SIGHUP and SIGCONT. If that is portalock, it has to pass them
         // on.
         let is_for_all = !matches!(signal, Signal::HUP | Signal::CONT) || !leads_session();
-        Some(Self { signal, is_known: !is_of_process && is_for_all, sender })
+        Some(Self { signal, is_from_system: !is_of_process && is_for_all, sender })
     }
 
     /// Whether the signal asks the process to end.

@@ -11,10 +11,12 @@ pub const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The grace, unless the user sets one, or `max_pause` leaves less.
 const GRACE: Duration = Duration::from_secs(10);
 /// The least and the most time by which SIGKILL comes before the end of the grace. Killed processes need a moment to end.
-const MARGIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const MIN_MARGIN: Duration = Duration::from_millis(100);
+const MAX_MARGIN: Duration = Duration::from_secs(1);
 /// The least and the most time between two readings of the lock's deadline. Even a distant deadline is read often, because the
 /// library can shorten the session timeout during a hold.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The value of `--grace`, or its default.
 pub fn grace(client: &Client, arguments: &Run) -> Duration {
@@ -28,7 +30,7 @@ pub fn grace(client: &Client, arguments: &Run) -> Duration {
 /// The grace that the lock announces to others. It is above zero even with `--grace 0`, because a job that is killed at once
 /// still needs time to end.
 pub fn announced(grace: Duration) -> Duration {
-    grace.max(MARGIN.0)
+    grace.max(MIN_MARGIN)
 }
 
 /// Remembers the deadline of a hold, from which the job's grace counts. A lost lock no longer tells its deadline, and the event
@@ -69,7 +71,7 @@ impl<'a> Deadline<'a> {
             (Some(left), _) => now + left,
             // The hold has ended before the deadline that was last read. Its session timeout may have been shortened, so assume
             // the earliest deadline: otherwise the job could outlast its grace.
-            (None, Some(earliest)) if now + PAUSE.0 < self.seen => earliest.min(self.seen),
+            (None, Some(earliest)) if now + MIN_INTERVAL < self.seen => earliest.min(self.seen),
             (None, _) => self.seen,
         };
         left.is_some()
@@ -82,12 +84,12 @@ impl<'a> Deadline<'a> {
 
     pub fn next_look(&self) -> Instant {
         let now = Instant::now();
-        now + (self.seen.saturating_duration_since(now) / 8).clamp(PAUSE.0, PAUSE.1)
+        now + (self.seen.saturating_duration_since(now) / 8).clamp(MIN_INTERVAL, MAX_INTERVAL)
     }
 
     /// The last moment at which the job may run.
     pub fn limit(&self) -> Instant {
         let grace = announced(self.grace);
-        self.seen + (grace - (grace / 4).clamp(MARGIN.0, MARGIN.1))
+        self.seen + (grace - (grace / 4).clamp(MIN_MARGIN, MAX_MARGIN))
     }
 }

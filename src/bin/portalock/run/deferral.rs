@@ -10,10 +10,10 @@ use crate::news::{News, Outbox};
 /// the acquire's second request, which can come a second after the first.
 const SEEN_AFTER: Duration = Duration::from_secs(3);
 
-static HEARD: Mutex<Heard> =
-    Mutex::new(Heard { at: None, ends: None, is_new: false, outbox: None });
+static KNOWN_PAUSE: Mutex<KnownPause> =
+    Mutex::new(KnownPause { at: None, ends: None, is_new: false, outbox: None });
 
-struct Heard {
+struct KnownPause {
     at: Option<Instant>,
     ends: Option<Instant>,
     /// Whether the user has yet to be told.
@@ -21,8 +21,8 @@ struct Heard {
     outbox: Option<Outbox>,
 }
 
-fn heard() -> MutexGuard<'static, Heard> {
-    HEARD.lock().unwrap_or_else(PoisonError::into_inner)
+fn heard() -> MutexGuard<'static, KnownPause> {
+    KNOWN_PAUSE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// From now on, sends [`News::Paused`] to `outbox` for each pause.

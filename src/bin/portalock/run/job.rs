@@ -151,7 +151,7 @@ impl<'a> Job<'a> {
     }
 
     fn is_from_terminal(&self, notice: Notice) -> bool {
-        notice.is_known && self.guard.shares_group
+        notice.is_from_system && self.guard.shares_group
     }
 
     /// Sends a signal to each process of the job that `is_meant` selects. Its arguments are that process and portalock's own.

@@ -41,7 +41,7 @@ pub struct Live<'a> {
     /// The end of the latest period that `--verbose` has reported, so that each is reported once.
     told: Option<u64>,
     /// Probes the members until it is dropped. `None` if nothing needs the members, or if no thread could be started.
-    asker: Option<Asker>,
+    prober: Option<Prober>,
 }
 
 struct StatusLine<'a> {
@@ -67,9 +67,9 @@ impl<'a> Live<'a> {
         });
         // A run that does not wait needs no probes for `--verbose`: `given_up` reports the period after the refusal.
         let tells = is_verbose && arguments.limit() != Some(Duration::ZERO);
-        let ask = || Asker::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
-        let asker = (has_line || tells).then(ask).flatten();
-        Self { status_line, is_verbose: tells, told: None, asker }
+        let ask = || Prober::start(client.clone(), Wanted::of(arguments), has_line, inbox.outbox());
+        let prober = (has_line || tells).then(ask).flatten();
+        Self { status_line, is_verbose: tells, told: None, prober }
     }
 
     /// The time of the next update.
@@ -109,7 +109,7 @@ impl<'a> Live<'a> {
     /// Erases the line for good, and ends the probes.
     pub fn end(&mut self) {
         self.erase();
-        (self.status_line, self.asker) = (None, None);
+        (self.status_line, self.prober) = (None, None);
     }
 }
 
@@ -249,12 +249,12 @@ fn cut(text: &str, columns: usize) -> String {
 }
 
 /// A thread that probes the members as an observer. It takes no place in the queue.
-struct Asker {
+struct Prober {
     thread: Thread,
     is_over: Arc<AtomicBool>,
 }
 
-impl Asker {
+impl Prober {
     fn start(client: Client, wanted: Wanted, has_line: bool, outbox: Outbox) -> Option<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let over = is_over.clone();
@@ -284,7 +284,7 @@ impl Asker {
     }
 }
 
-impl Drop for Asker {
+impl Drop for Prober {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Release);
         self.thread.unpark();

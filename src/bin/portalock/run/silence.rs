@@ -41,12 +41,12 @@ pub fn look(client: &Client, wanted: &Wanted) {
 }
 
 /// The schedule of the searches for silent members during one wait.
-pub struct Looks {
+pub struct Searches {
     pub next: Instant,
     gap: Backoff,
 }
 
-impl Looks {
+impl Searches {
     pub fn new() -> Self {
         let mut gap = GAPS;
         Self { next: Instant::now() + gap.advance(), gap }

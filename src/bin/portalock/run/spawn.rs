@@ -38,8 +38,9 @@ pub fn spawn(setup: &Setup, token: Option<u64>, slots: &[u32]) -> io::Result<Pid
     }
     #[cfg(all(target_os = "linux", not(like_macos)))]
     {
-        let heir = setup.manager.heritage.clone().map(|it| (it, command_of(setup, token, slots)));
-        prepare_process(&mut command, setup.arguments, heir);
+        let with_own_pid =
+            setup.manager.pid_variables.clone().map(|it| (it, command_of(setup, token, slots)));
+        prepare_process(&mut command, setup.arguments, with_own_pid);
     }
     command.spawn().map(|child| Pid::from_child(&child))
 }
@@ -96,13 +97,13 @@ fn set_environment(command: &mut Command, arguments: &Run, url: &str, token: Opt
 
 /// Lets the system end the command if portalock and the guard are killed together.
 ///
-/// The environment of `command` is fixed before its process has an id. If a service manager's variables need that id, `heir`
-/// has a copy of the command. The new process sets the variables in that copy, and executes it.
+/// The environment of `command` is fixed before its process has an id. If a service manager's variables need that id,
+/// `with_own_pid` has a copy of the command. The new process sets the variables in that copy, and executes it.
 #[cfg(all(target_os = "linux", not(like_macos)))]
 fn prepare_process(
     command: &mut Command,
     arguments: &Run,
-    mut heir: Option<(super::notify::Heritage, Command)>,
+    mut with_own_pid: Option<(super::notify::PidVariables, Command)>,
 ) {
     use crate::arguments::OnLost;
     use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
@@ -121,8 +122,8 @@ fn prepare_process(
         if getppid() != Some(parent) {
             return Err(rustix::io::Errno::CHILD.into());
         }
-        let Some((heritage, copy)) = &mut heir else { return Ok(()) };
-        heritage.take(copy);
+        let Some((pid_variables, copy)) = &mut with_own_pid else { return Ok(()) };
+        pid_variables.set_in(copy);
         Err(copy.exec())
     };
     // SAFETY: the guard has only one thread, so after its fork no other one holds a lock of the allocator or the environment.

@@ -12,7 +12,7 @@ use super::names::outer_names;
 use super::notify::Standby;
 use super::orphans;
 use super::release::await_removals;
-use super::silence::{self, Looks};
+use super::silence::{self, Searches};
 use super::spawn::outer_permits;
 use crate::arguments::Run;
 use crate::failure::Failure;
@@ -181,10 +181,10 @@ struct Waiting<'a> {
 
 impl Waiting<'_> {
     fn until_it_ends(mut self, inbox: &mut Inbox) -> Result<WaitEnd, Failure> {
-        let mut looks = Looks::new();
+        let mut searches = Searches::new();
         loop {
-            looks.poll(self.client, self.arguments);
-            let until = self.live.next_drawing().map_or(looks.next, |at| at.min(looks.next));
+            searches.poll(self.client, self.arguments);
+            let until = self.live.next_drawing().map_or(searches.next, |at| at.min(searches.next));
             match inbox.next(Some(until)) {
                 Some(News::Acquired(outcome)) => {
                     if let Some(outcome) = self.stop_if_asked(outcome, inbox) {

@@ -36,8 +36,11 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
     let token = loop {
         // portalock does not pass on the terminal's signals, because they reach the command directly. A Ctrl-C just before the
         // command starts would then be lost. Remember it, to send it after the start.
-        early =
-            signals.pending().filter(|notice| notice.is_known && notice.is_end()).last().or(early);
+        early = signals
+            .pending()
+            .filter(|notice| notice.is_from_system && notice.is_end())
+            .last()
+            .or(early);
         match socket.next_order() {
             Ok(Some(Order::Start(token))) => break token,
             Ok(Some(Order::Slots(own))) => slots = own,
@@ -63,17 +66,17 @@ pub fn run(portalock: Pid, socket: &Socket, setup: &Setup) -> io::Result<Vec<Sto
         portalock,
         socket,
         job,
-        permit: Permit::Until(until),
-        command: Command::Running,
+        limit: RunLimit::Until(until),
+        command: CommandState::Running,
         wakes_portalock: false,
     };
     let is_orphaned = guarding.until_the_end(&mut signals, setup.arguments.on_lost).is_err();
-    let is_dead = guarding.command == Command::AllEnded && orphans::are_adopted();
+    let is_dead = guarding.command == CommandState::AllEnded && orphans::are_adopted();
     Ok(if is_orphaned && is_dead { reservations } else { Vec::new() })
 }
 
 /// Whether the job may run.
-enum Permit {
+enum RunLimit {
     Until(Option<Instant>),
     /// The time is over, and the guard has stopped these processes.
     Over(Vec<Process>),
@@ -81,7 +84,7 @@ enum Permit {
 
 /// What the guard has last seen of the command.
 #[derive(PartialEq)]
-enum Command {
+enum CommandState {
     Running,
     Stopped,
     Ended,
@@ -93,8 +96,8 @@ struct Guarding<'a> {
     portalock: Pid,
     socket: &'a Socket,
     job: Processes,
-    permit: Permit,
-    command: Command,
+    limit: RunLimit,
+    command: CommandState,
     wakes_portalock: bool,
 }
 
@@ -111,7 +114,7 @@ impl Guarding<'_> {
                 }
                 Ok(Some(Order::WakeMe)) => self.wakes_portalock = true,
                 Ok(Some(Order::Leave)) => {
-                    self.permit(None);
+                    self.set_limit(None);
                     return Ok(());
                 }
                 Err(Gone) => {
@@ -120,7 +123,7 @@ impl Guarding<'_> {
                 }
                 Ok(_) => {
                     if let Some(until) = latest.take() {
-                        self.permit(until);
+                        self.set_limit(until);
                     }
                     signals.pending().for_each(|notice| self.pass_up(notice));
                     self.collect();
@@ -131,8 +134,8 @@ impl Guarding<'_> {
         }
     }
 
-    fn permit(&mut self, until: Option<Instant>) {
-        if let Permit::Over(stopped) = &mut self.permit {
+    fn set_limit(&mut self, until: Option<Instant>) {
+        if let RunLimit::Over(stopped) = &mut self.limit {
             if until.is_some_and(|until| until <= Instant::now()) {
                 // The new limit has passed too. Stop the job again, because a shell may have continued it meanwhile.
                 return stopped.extend(self.job.tree.stop());
@@ -144,23 +147,23 @@ impl Guarding<'_> {
                 .filter(|one| one.exists())
                 .for_each(|one| one.signal(Signal::CONT));
         }
-        self.permit = Permit::Until(until);
+        self.limit = RunLimit::Until(until);
     }
 
     /// Stops the job if its time is over. Otherwise returns when it will be.
     fn stop_if_due(&mut self) -> Option<Instant> {
-        let Permit::Until(Some(until)) = self.permit else { return None };
+        let RunLimit::Until(Some(until)) = self.limit else { return None };
         if Instant::now() < until {
             return Some(until);
         }
-        self.permit = Permit::Over(self.job.tree.stop());
+        self.limit = RunLimit::Over(self.job.tree.stop());
         None
     }
 
     /// After `WakeMe`, sends portalock SIGCONT if the command runs again, because somebody may have continued only the command.
     /// Returns when to repeat that: the signal has no effect if it comes before portalock has stopped.
     fn wake_portalock(&self) -> Option<Instant> {
-        (self.wakes_portalock && self.command != Command::Stopped).then(|| {
+        (self.wakes_portalock && self.command != CommandState::Stopped).then(|| {
             let _ = kill_process(self.portalock, Signal::CONT);
             Instant::now() + LOOK_EVERY
         })
@@ -178,13 +181,13 @@ impl Guarding<'_> {
 
     /// Collects the status of all children, and reports what has changed.
     fn collect(&mut self) {
-        while self.command != Command::AllEnded {
+        while self.command != CommandState::AllEnded {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
                 Ok(Some((pid, status))) if Some(pid) == self.job.command => self.changed(status),
                 Ok(Some(_)) => {}
                 Ok(None) => return,
                 Err(_) => {
-                    self.command = Command::AllEnded;
+                    self.command = CommandState::AllEnded;
                     self.socket.report(Report::Empty);
                 }
             }
@@ -193,12 +196,12 @@ impl Guarding<'_> {
 
     fn changed(&mut self, status: WaitStatus) {
         if status.continued() {
-            self.command = Command::Running;
+            self.command = CommandState::Running;
         } else if !status.stopped() {
-            (self.command, self.job.command) = (Command::Ended, None);
+            (self.command, self.job.command) = (CommandState::Ended, None);
             self.socket.report(Report::Ended(status.as_raw()));
-        } else if matches!(self.permit, Permit::Until(_)) {
-            self.command = Command::Stopped;
+        } else if matches!(self.limit, RunLimit::Until(_)) {
+            self.command = CommandState::Stopped;
             self.socket.report(Report::Stopped);
         }
     }
@@ -208,7 +211,7 @@ impl Guarding<'_> {
         match on_lost {
             OnLost::Kill => {
                 let mut pause = KILL_EVERY;
-                while self.command != Command::AllEnded {
+                while self.command != CommandState::AllEnded {
                     self.job.kill();
                     std::thread::sleep(pause.advance());
                     self.collect();

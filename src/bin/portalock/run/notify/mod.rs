@@ -1,7 +1,7 @@
 //! Notifications for a service manager, as in sd_notify(3). portalock reports its own status, and passes on those of the job.
 
 #[cfg(all(target_os = "linux", not(like_macos)))]
-mod heritage;
+mod pid_variables;
 #[cfg(all(target_os = "linux", not(like_macos)))]
 mod relay;
 mod socket;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 #[cfg(all(target_os = "linux", not(like_macos)))]
-pub use self::heritage::Heritage;
+pub use self::pid_variables::PidVariables;
 use self::socket::{Socket, has_watchdog};
 use crate::arguments::Run;
 use crate::output::quote;
@@ -33,7 +33,7 @@ pub struct Manager {
     #[cfg(all(target_os = "linux", not(like_macos)))]
     relay: Option<relay::Relay>,
     #[cfg(all(target_os = "linux", not(like_macos)))]
-    pub heritage: Option<Heritage>,
+    pub pid_variables: Option<PidVariables>,
 }
 
 impl Manager {
@@ -45,7 +45,7 @@ impl Manager {
             #[cfg(all(target_os = "linux", not(like_macos)))]
             relay: socket.clone().and_then(|socket| relay::Relay::open(socket).ok()),
             #[cfg(all(target_os = "linux", not(like_macos)))]
-            heritage: Heritage::find(),
+            pid_variables: PidVariables::find(),
             socket,
         }
     }

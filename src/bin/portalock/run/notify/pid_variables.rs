@@ -12,9 +12,9 @@ const LISTENER_ID_VARIABLE: &str = "LISTEN_PIDFDID";
 
 /// The names of the variables that contain the process id of portalock.
 #[derive(Clone)]
-pub struct Heritage(Vec<&'static str>);
+pub struct PidVariables(Vec<&'static str>);
 
-impl Heritage {
+impl PidVariables {
     /// Finds the variables that contain the id of this process; `None` if there is none. Call this before the fork, because the
     /// guard has another id.
     pub(super) fn find() -> Option<Self> {
@@ -24,7 +24,7 @@ impl Heritage {
     }
 
     /// Sets the variables of `job` to the id of the calling process, which is about to execute it.
-    pub fn take(&self, job: &mut Command) {
+    pub fn set_in(&self, job: &mut Command) {
         for variable in &self.0 {
             job.env(variable, std::process::id().to_string());
         }
