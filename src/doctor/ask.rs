@@ -179,7 +179,7 @@ fn has_users(info: &Reading) -> bool {
 }
 
 /// The commands that test the rights, with the names that a member of this lock uses.
-struct Words<'a> {
+struct TestCommands<'a> {
     has_users: bool,
     names: &'a Names,
     response: String,
@@ -187,7 +187,7 @@ struct Words<'a> {
     tickets: String,
 }
 
-impl Words<'_> {
+impl TestCommands<'_> {
     /// The command as a member sends it, for `ACL DRYRUN`.
     fn real(&self, right: Right) -> Vec<&str> {
         let (channel, response) = (self.names.channel(), self.response.as_str());
@@ -246,7 +246,7 @@ fn rights(
 ) -> Result<Vec<(Right, Permission)>> {
     let response = names.token_channel(unique_id()).to_string();
     let (fence, tickets) = (names.fence_key().to_string(), names.ticket_key().to_string());
-    let words = Words { has_users, names, response, fence, tickets };
+    let words = TestCommands { has_users, names, response, fence, tickets };
     let in_cluster = names.slot().is_some();
     let besides = in_cluster.then_some(IN_CLUSTER).into_iter().flatten();
     let mut found = Vec::new();

@@ -53,10 +53,10 @@ impl Client {
         let patience =
             (until.saturating_duration_since(Instant::now()) / 2).min(Duration::from_secs(1));
         if names.slot().is_some() {
-            let looks = |connection: &mut BlockingConnection| {
-                reservations::of_looks(connection, &names, name.is_some())
+            let key_checks = |connection: &mut BlockingConnection| {
+                reservations::of_key_checks(connection, &names, name.is_some())
             };
-            findings.extend(self.converse(names.slot(), patience, looks).ok().flatten());
+            findings.extend(self.converse(names.slot(), patience, key_checks).ok().flatten());
         }
         findings.extend(of_databases(self.target().database(), &members));
         let reports = self.target().sentinels().map(|sentinels| sentinels.examine(until));
@@ -74,10 +74,10 @@ fn examine_one(
     names: &Names,
     named: bool,
 ) -> Result<Vec<Finding>> {
-    let looks = reservations::of_looks(connection, names, named)?;
+    let key_checks = reservations::of_key_checks(connection, names, named)?;
     let seen = ask::ask(connection, user, names)?;
     let mut findings = judge::judge(&seen);
-    findings.extend(looks);
+    findings.extend(key_checks);
     findings.extend(rights::judge(&seen.rights, named, false));
     let server = connection.server().to_string();
     let name_server = |finding: Finding| match finding.severity {

@@ -122,7 +122,7 @@ impl Client {
 }
 
 /// A finding if the user cannot see reservations. That is no problem unless a lock has `reconnect`.
-pub(super) fn of_looks(
+pub(super) fn of_key_checks(
     connection: &mut BlockingConnection,
     names: &Names,
     named: bool,

@@ -89,7 +89,7 @@ impl LockInUse {
 
 /// What is known of an ordinary lock.
 #[derive(Default)]
-struct Asked {
+struct AskedLock {
     answers: Answers,
     /// How many waiters are in the line. They are counted but not pinged.
     in_line: u64,
@@ -98,15 +98,15 @@ struct Asked {
 
 /// The size locks and slots that were found under one name, each with its channel.
 #[derive(Default)]
-struct Inner {
+struct InnerLocks {
     sizes: Vec<(Shape, String)>,
     slots: BTreeMap<u32, String>,
 }
 
-impl Inner {
+impl InnerLocks {
     /// The shape of the name `plain`. An ordinary lock can have the name of an inner one, so the holders are checked too: a
     /// size lock has no writer, and a first place has the same holder as the plain lock.
-    fn shape(&self, plain: &str, asked: &BTreeMap<String, Asked>) -> Shape {
+    fn shape(&self, plain: &str, asked: &BTreeMap<String, AskedLock>) -> Shape {
         let holder = |channel: &str| Some(asked.get(channel)?.answers.first_holder()?.1.holder);
         let is_read =
             |channel: &str| holder(channel).is_none_or(|one| one.mode != Some(Mode::Exclusive));
@@ -122,7 +122,7 @@ impl Inner {
 
     /// Whether a size lock has members although all known slots are free. The holders have then moved to other slots since the
     /// channels were listed, and all slots have to be asked.
-    fn has_moved(&self, asked: &BTreeMap<String, Asked>) -> bool {
+    fn has_moved(&self, asked: &BTreeMap<String, AskedLock>) -> bool {
         let of = |channel| asked.get(channel).map(|lock| &lock.answers);
         self.sizes.iter().filter_map(|(_, size)| of(size)).any(|size| size.channel.asked > 0)
             && self
@@ -228,7 +228,7 @@ impl Client {
         let fits = |channel: &str| {
             glob::matches(pattern.as_bytes(), self.pool.name_in(channel).as_bytes())
         };
-        let (mut wanted, mut wholes) = (Vec::new(), BTreeMap::<String, Inner>::new());
+        let (mut wanted, mut wholes) = (Vec::new(), BTreeMap::<String, InnerLocks>::new());
         let exact = glob::only_match(pattern).and_then(|name| self.names_of(&name).ok());
         let Catalog { channels, is_truncated } =
             lock_channels(observer, self.target().cluster().is_some(), exact)?;
@@ -269,12 +269,12 @@ impl Client {
     /// Combines the answers into one item for each ordinary lock and each semaphore whose channel `fits` accepts.
     fn join(
         &self,
-        asked: &BTreeMap<String, Asked>,
-        wholes: &BTreeMap<String, Inner>,
+        asked: &BTreeMap<String, AskedLock>,
+        wholes: &BTreeMap<String, InnerLocks>,
         fits: impl Fn(&str) -> bool,
     ) -> Result<Listing> {
         let (mut locks, mut pauses) = (BTreeMap::new(), BTreeMap::new());
-        let unused = Asked::default();
+        let unused = AskedLock::default();
         let of = |channel: &String| asked.get(channel).unwrap_or(&unused);
         let entry = |channel: &String, shape, slots: &[(u32, &Answers)]| -> Result<_> {
             let snapshot = Snapshot::new(shape, &of(channel).answers, slots)?;
@@ -329,7 +329,7 @@ impl Observer<'_> {
         locks: &[Names],
         timeout: Duration,
         with_pauses: bool,
-    ) -> Result<BTreeMap<String, Asked>> {
+    ) -> Result<BTreeMap<String, AskedLock>> {
         let mut all = Vec::new();
         for batch in locks.chunks(AT_ONCE) {
             self.allow(timeout);
@@ -358,7 +358,7 @@ impl Observer<'_> {
         &mut self,
         locks: &'a [Names],
         with_pauses: bool,
-    ) -> Result<Vec<(&'a Names, Asked)>> {
+    ) -> Result<Vec<(&'a Names, AskedLock)>> {
         for names in locks {
             self.send(names, |commands| {
                 // Publish to an unused channel, to learn whether this user may use the lock's channels.
@@ -378,7 +378,7 @@ impl Observer<'_> {
             }
             let in_line =
                 line.into_iter().find_map(|(_, count)| count.text()?.parse().ok()).unwrap_or(0);
-            allowed.push((names, Asked { answers: Answers::default(), in_line, pause }));
+            allowed.push((names, AskedLock { answers: Answers::default(), in_line, pause }));
         }
         Ok(allowed)
     }

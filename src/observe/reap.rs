@@ -45,7 +45,7 @@ impl Client {
 }
 
 /// A ping of one lock, and the connections that were its members before the ping and have not yet answered or left.
-struct Trial {
+struct SuspectProbe {
     ping: u32,
     suspects: Vec<Suspect>,
 }
@@ -80,12 +80,12 @@ impl Observer<'_> {
             .unzip();
         let mut killed = 0;
         if !open.is_empty() {
-            let mut trials = self.begin_trials(&open)?;
-            self.await_verdict(&open, &mut trials, timeout)?;
-            let silent = trials.iter().flat_map(|trial| &trial.suspects);
+            let mut probes = self.begin_probes(&open)?;
+            self.await_verdict(&open, &mut probes, timeout)?;
+            let silent = probes.iter().flat_map(|probe| &probe.suspects);
             killed = self.kill(plain, &silent.map(|suspect| suspect.client).collect())?;
-            for (answers, trial) in answers.into_iter().zip(trials) {
-                *answers = self.close(trial.ping);
+            for (answers, probe) in answers.into_iter().zip(probes) {
+                *answers = self.close(probe.ping);
             }
         }
         // Count each client once. Waiters answer at several locks, so take only the holders from the slots. Skip the first
@@ -96,14 +96,14 @@ impl Observer<'_> {
     }
 
     /// Lists the members of each lock, and then pings them.
-    fn begin_trials(&mut self, locks: &[&Names]) -> Result<Vec<Trial>> {
+    fn begin_probes(&mut self, locks: &[&Names]) -> Result<Vec<SuspectProbe>> {
         let Connections { members, .. } = self.connections(locks)?;
         let begin = |(names, suspects): (&&Names, Vec<Suspect>)| {
             // A shared connection keeps its name when it leaves the lock. So check that it is on the lock channel at the ping,
             // or it could be killed for not answering a ping that it never got.
             let shared =
                 suspects.iter().filter(|one| one.is_shared()).filter_map(Suspect::id).collect();
-            Trial {
+            SuspectProbe {
                 ping: self.with_pings(|pings| pings.ping(names, Reach::Line, shared)),
                 suspects,
             }
@@ -115,15 +115,15 @@ impl Observer<'_> {
     fn await_verdict(
         &mut self,
         locks: &[&Names],
-        trials: &mut [Trial],
+        probes: &mut [SuspectProbe],
         timeout: Duration,
     ) -> Result<()> {
         let listened_until = self.now() + timeout.mul_f32(0.8);
-        self.clear_suspects(locks, trials, listened_until, timeout)?;
+        self.clear_suspects(locks, probes, listened_until, timeout)?;
         let mut until = listened_until;
-        for trial in &*trials {
-            let delivered_at = self.pings.answers(trial.ping).delivered_at.unwrap_or(self.now());
-            for suspect in &trial.suspects {
+        for probe in &*probes {
+            let delivered_at = self.pings.answers(probe.ping).delivered_at.unwrap_or(self.now());
+            for suspect in &probe.suspects {
                 if let Some(time) = suspect.announced().filter(|time| *time > LONGEST_REAP) {
                     let seconds = time.as_secs();
                     let text = format!(
@@ -135,7 +135,7 @@ impl Observer<'_> {
             }
         }
         if until > listened_until {
-            self.clear_suspects(locks, trials, until, timeout)?;
+            self.clear_suspects(locks, probes, until, timeout)?;
         }
         Ok(())
     }
@@ -144,18 +144,18 @@ impl Observer<'_> {
     fn clear_suspects(
         &mut self,
         locks: &[&Names],
-        trials: &mut [Trial],
+        probes: &mut [SuspectProbe],
         until: Instant,
         timeout: Duration,
     ) -> Result<()> {
         self.server.set_deadline(until + timeout);
         let is_open =
-            |this: &Self| trials.iter().any(|one| !this.pings.answers(one.ping).is_complete());
+            |this: &Self| probes.iter().any(|one| !this.pings.answers(one.ping).is_complete());
         while is_open(self) && self.next_of_pings(until)?.is_some() {}
         // The server sends this list after all answers that it has received by now. So answers that were late because the server
         // itself was stalled still count.
         let members = if is_open(self) { self.connections(locks)?.members } else { Vec::new() };
-        for (at, Trial { ping, suspects }) in trials.iter_mut().enumerate() {
+        for (at, SuspectProbe { ping, suspects }) in probes.iter_mut().enumerate() {
             suspects
                 .retain(|one| self.pings.answers(*ping).misses(one) && members[at].contains(one));
         }

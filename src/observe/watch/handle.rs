@@ -5,7 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::report::{Leader, Report};
-use super::watcher::{EVERY, News, SERVER_LIMIT, Watcher, WatcherId};
+use super::watcher::{EVERY, SERVER_LIMIT, Watcher, WatcherEvent, WatcherId};
 use crate::api::Client;
 use crate::base::error::{Error, Result, Status};
 use crate::base::fork::Generation;
@@ -33,12 +33,12 @@ pub struct LeaderWatch {
 
 #[derive(Debug, Default)]
 struct Shared {
-    view: Mutex<View>,
+    view: Mutex<Shown>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct View {
+struct Shown {
     /// `None` until something is known.
     latest: Option<Result<Option<Member>>>,
     is_new: bool,
@@ -91,7 +91,7 @@ impl LeaderWatch {
     pub fn next_member(&self, timeout: Option<Duration>) -> Result<Option<Member>> {
         self.generation.check()?;
         let limit = timeout.map_or(Duration::MAX, |timeout| timeout.min(MAX_SPAN));
-        let is_old = |view: &mut View| !view.is_new && !view.is_closed;
+        let is_old = |view: &mut Shown| !view.is_new && !view.is_closed;
         let woken = self.shared.changed.wait_timeout_while(lock(&self.shared.view), limit, is_old);
         let (mut view, _) = woken.unwrap_or_else(PoisonError::into_inner);
         match view.latest.clone().filter(|_| view.is_new) {
@@ -179,17 +179,17 @@ impl WatchThread {
             self.belief.borrow_mut().until = None;
         }
         while !self.is_closed() {
-            let news = watcher.step()?;
+            let event = watcher.step()?;
             // Leave a server that may no longer be the master. It still answers, but has no members, so the watch would report
             // that nobody leads.
             if pool.is_outdated(&address) {
                 let text = "the server may not be the master any more";
                 return Err(Error::new(Status::Disconnected, text));
             }
-            match news {
-                Some(News::Report(report)) => self.read(report, &mut watcher),
-                Some(News::Gone(connection)) => self.belief.borrow_mut().misses(connection),
-                Some(News::Unsubscribed) => break,
+            match event {
+                Some(WatcherEvent::Report(report)) => self.read(report, &mut watcher),
+                Some(WatcherEvent::Gone(connection)) => self.belief.borrow_mut().misses(connection),
+                Some(WatcherEvent::Unsubscribed) => break,
                 None => {}
             }
         }

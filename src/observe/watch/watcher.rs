@@ -46,7 +46,7 @@ impl WatcherId {
 }
 
 /// What a watcher learns.
-pub(super) enum News {
+pub(super) enum WatcherEvent {
     Report(Report),
     /// The connection that [`Watcher::look_for`] was given last has left the lock channel.
     Gone(u128),
@@ -101,7 +101,7 @@ impl<'a> Watcher<'a> {
     }
 
     /// Handles one frame, or pings. Returns within a second.
-    pub(super) fn step(&mut self) -> Result<Option<News>> {
+    pub(super) fn step(&mut self) -> Result<Option<WatcherEvent>> {
         self.observer.allow(SERVER_LIMIT);
         let Some(heard) = self.observer.next_until(self.asks_at)? else {
             return self.ping().map(|()| None);
@@ -113,7 +113,7 @@ impl<'a> Watcher<'a> {
         let Heard::Other(frame) = heard else { return Ok(None) };
         Ok(match frame {
             Frame::Message { channel, payload } if channel == self.channel.as_bytes() => {
-                self.read_report(&String::from_utf8_lossy(&payload)).map(News::Report)
+                self.read_report(&String::from_utf8_lossy(&payload)).map(WatcherEvent::Report)
             }
             Frame::Answer(Answer::Reply(entries)) => {
                 let id = |(id, _): (Reply, Reply)| HolderId::parse(&id.text()?);
@@ -121,9 +121,9 @@ impl<'a> Watcher<'a> {
                 None
             }
             Frame::Answer(Answer::Followed(is_there)) => {
-                self.sought.take().filter(|_| is_there == [false]).map(News::Gone)
+                self.sought.take().filter(|_| is_there == [false]).map(WatcherEvent::Gone)
             }
-            Frame::Unsubscribed { .. } => Some(News::Unsubscribed),
+            Frame::Unsubscribed { .. } => Some(WatcherEvent::Unsubscribed),
             _ => None,
         })
     }
