@@ -11,7 +11,7 @@ use super::error::{Error, Result, Status};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Clones share the flag.
+/// A flag that tells queries to stop. Clones share the flag, so one thread can set it while another checks it.
 #[derive(Clone, Debug)]
 pub(crate) struct Cancellation(Option<Arc<AtomicBool>>);
 
@@ -41,7 +41,7 @@ impl Cancellation {
         Ok(())
     }
 
-    /// How long a wait that ends at this time may block before the next check.
+    /// How long the caller may block: up to `until`, but only briefly if it has to check for a cancellation meanwhile.
     pub(crate) fn next_wait(&self, until: Instant) -> Duration {
         let left = until.saturating_duration_since(Instant::now());
         if self.is_possible() { left.min(CHECK_INTERVAL) } else { left }

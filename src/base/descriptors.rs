@@ -1,4 +1,4 @@
-//! The error for a process that can open no more files.
+//! File descriptors: the error when none is left, and keeping new ones off the numbers of the standard streams.
 
 use std::fs::File;
 use std::io;
@@ -17,7 +17,7 @@ impl Error {
     }
 }
 
-/// Returns the error if there are no more descriptors, and `None` for any other failure.
+/// Returns the `TooManyFiles` error if the call has failed for lack of descriptors, and `None` for any other failure.
 pub(crate) fn lacking(error: &io::Error) -> Option<Error> {
     let text = match error.raw_os_error()? {
         libc::EMFILE => format!("this process may open no more files ({})", limit()),
@@ -27,8 +27,8 @@ pub(crate) fn lacking(error: &io::Error) -> Option<Error> {
     Some(Error::new(Status::TooManyFiles, text))
 }
 
-/// Returns the same error after a failure with an unclear cause. Some callers only say that a file is missing
-/// that they could not open, for example the resolver of the system. So this opens a file itself.
+/// Opens a file as a test, and returns the `TooManyFiles` error if no descriptor is left. Use this after a failure with an
+/// unclear cause: the system's resolver, for example, reports a file that it cannot open as missing.
 pub(crate) fn lacking_now() -> Option<Error> {
     lacking(&File::open("/dev/null").err()?)
 }
@@ -51,8 +51,8 @@ where
     Ok(rustix::io::fcntl_dupfd_cloexec(&file, libc::STDERR_FILENO + 1)?.into())
 }
 
-/// Takes the free numbers of the standard streams until the result is dropped. So files that are opened meanwhile get other
-/// numbers.
+/// Occupies those of the descriptors 0 to 2 that are free, until the result is dropped. Files that are opened meanwhile then
+/// get higher numbers, so the program cannot write into them by way of its standard output.
 pub(crate) fn take_standard_streams() -> Vec<File> {
     let files = std::iter::repeat_with(|| File::open("/dev/null")).map_while(io::Result::ok);
     files.take_while(|file| file.as_raw_fd() <= libc::STDERR_FILENO).collect()

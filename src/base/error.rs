@@ -61,7 +61,7 @@ impl Status {
         matches!(self, Self::Refused | Self::Unreachable | Self::Unresponsive | Self::Disconnected)
     }
 
-    /// After these, the same call can succeed later without any change by the caller.
+    /// The statuses after which a call can succeed later without any change by the caller.
     pub(crate) const RETRYABLE: &[Self] = &[
         Self::Timeout,
         Self::Locked,
@@ -99,7 +99,6 @@ pub(crate) enum Cause {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// The error for an argument that is not valid.
     pub(crate) fn invalid(why: impl fmt::Display) -> Self {
         Self::new(Status::Invalid, why.to_string())
     }
@@ -126,7 +125,8 @@ impl Error {
         &self.message
     }
 
-    /// Returns whether the error says only that one of several servers has a temporary problem.
+    /// Returns whether the error is a temporary problem of one server, so that another sentinel or node may still answer. A
+    /// lack of file descriptors is temporary too, but affects all of them.
     pub(crate) fn is_of_server_alone(&self) -> bool {
         self.is_retryable() && self.status != Status::TooManyFiles
     }

@@ -1,4 +1,4 @@
-//! Detects forks, and keeps the state that each process has once.
+//! Detects forks, closes the sockets that a child inherits, and gives each process its own copy of global values.
 
 use std::cell::UnsafeCell;
 use std::os::fd::RawFd;
@@ -17,13 +17,12 @@ static WATCH: Once = Once::new();
 static SOCKETS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 static FORKING: Forking = Forking(UnsafeCell::new(None));
 
-/// The lock on the list during a fork.
+/// Keeps the guard of `SOCKETS` from the handler before a fork until the handler after it.
 struct Forking(UnsafeCell<Option<MutexGuard<'static, Vec<RawFd>>>>);
 
 // SAFETY: only the handlers below use it, while they hold the mutex.
 unsafe impl Sync for Forking {}
 
-/// Locks and returns the list of this process's sockets.
 pub(crate) fn sockets() -> MutexGuard<'static, Vec<RawFd>> {
     lock(&SOCKETS)
 }
@@ -61,7 +60,7 @@ extern "C" fn in_child() {
 pub(crate) struct Generation(u32);
 
 impl Generation {
-    /// Returns the generation of this process.
+    /// Returns the generation of this process. The first call installs the handlers that count forks.
     pub(crate) fn now() -> Self {
         // SAFETY: the handlers do only what is allowed in the child of a process with several threads.
         WATCH.call_once(|| unsafe {
@@ -70,7 +69,6 @@ impl Generation {
         Self(GENERATION.load(Ordering::Relaxed))
     }
 
-    /// Returns the number.
     pub(crate) fn number(self) -> u32 {
         self.0
     }
@@ -92,8 +90,8 @@ impl Generation {
 
 /// A value that each process makes when it first needs it, and keeps until it ends.
 ///
-/// It uses no mutex, because another thread could hold it during a fork. The child never drops the value of
-/// its parent, because the destructor could change something that both processes share.
+/// `PerProcess` uses no mutex, because one that another thread holds during a fork stays locked in the child. The child never
+/// drops the value of its parent, because the destructor could change something that both processes share.
 pub(crate) struct PerProcess<T: 'static>(AtomicPtr<(Generation, T)>);
 
 impl<T: Send + Sync> PerProcess<T> {

@@ -2,7 +2,8 @@
 
 /// Whether the whole text fits the pattern.
 pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // Where to go on if the latest star has to take one more byte.
+    // The pattern after the latest star, and the text that the star has not taken. After a mismatch the star takes one more
+    // byte, and the match goes on from there.
     let mut star = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
@@ -19,7 +20,7 @@ pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     }
 }
 
-/// The one text that fits a pattern without wildcards.
+/// The one text that fits a pattern without wildcards. `None` if the pattern has wildcards.
 pub(crate) fn only_match(pattern: &str) -> Option<String> {
     let (mut text, mut rest) = (String::new(), pattern.chars());
     while let Some(next) = rest.next() {
@@ -32,7 +33,7 @@ pub(crate) fn only_match(pattern: &str) -> Option<String> {
     Some(text)
 }
 
-/// The rest of the pattern, if its beginning fits this byte.
+/// Matches the first element of the pattern against one byte. Returns the rest of the pattern if they match.
 fn take(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [b'?', rest @ ..] => Some(rest),

@@ -1,10 +1,10 @@
-//! A line of the log that outlives the call that has logged it.
+//! A copy of a log line, which can wait in an event queue after the call that logged it has returned.
 
 /// A copy of a record of the `log` crate.
 #[derive(Clone, Debug)]
 pub struct LogEntry {
     pub(crate) level: log::Level,
-    /// The same for lines that report the same thing, whatever the lock.
+    /// A number that all lines have in common that report the same thing, whatever the lock.
     pub(crate) kind: u64,
     /// The text without the fields.
     pub(crate) text: String,
@@ -13,7 +13,7 @@ pub struct LogEntry {
     pub(crate) fields: Vec<LogField>,
 }
 
-/// A field of a line.
+/// One `name=value` pair of a log line.
 #[derive(Clone, Debug)]
 pub(crate) struct LogField {
     pub(crate) name: String,

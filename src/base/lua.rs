@@ -2,7 +2,8 @@
 
 use once_cell::race::OnceBox;
 
-/// A Lua script of the library. Its cells take no lock, which a forked child could wait for in vain.
+/// A Lua script of the library. Its hash and its variant for clusters are computed on first use. `OnceBox` does that without a
+/// lock, which a fork could leave locked for ever in the child.
 #[derive(Debug)]
 pub(crate) struct Script {
     pub(crate) text: &'static str,
@@ -16,17 +17,17 @@ impl Script {
         Self { text, hash: OnceBox::new(), sharded_text: OnceBox::new(), sharded: OnceBox::new() }
     }
 
-    /// The name by which a server knows the script after it has got the text.
+    /// The SHA-1 hash by which `EVALSHA` calls the script, once the server has got the text.
     pub(crate) fn hash(&self) -> &str {
         self.hash.get_or_init(|| Box::new(redis::Script::new(self.text).get_hash().to_owned()))
     }
 
-    /// Whether this word of a command is its text or its hash.
+    /// Whether this argument of a command is the script's text or its hash.
     pub(crate) fn is(&self, word: &[u8]) -> bool {
         word == self.text.as_bytes() || word == self.hash().as_bytes()
     }
 
-    /// The same script for the sharded channels of a cluster.
+    /// A variant of this script that uses the sharded pub/sub commands of a cluster.
     pub(crate) fn sharded(&'static self) -> &'static Self {
         let text = self.sharded_text.get_or_init(|| {
             Box::new(
@@ -37,9 +38,9 @@ impl Script {
     }
 }
 
-/// The text of a file in `src/redis/scripts` as it travels to the server: a constant of one line, without comments. Two hyphens begin a
-/// comment, also inside a string. With `named_errors`, the script has what `named_errors.lua` offers. Each
-/// file sees the names of those before it.
+/// The text of a file in `src/redis/scripts` as it travels to the server: a constant of one line, without comments. Two hyphens
+/// begin a comment, also inside a string. Several files are joined into one script, so each can use the variables of those
+/// before it. With `named_errors`, the files run inside the function `run` of `named_errors.lua`.
 macro_rules! lua {
     ($($file:literal),+) => {
         lua!(@compact concat!($(lua!(@file $file)),+))
@@ -66,7 +67,8 @@ macro_rules! lua {
 }
 pub(crate) use lua;
 
-/// Puts one space for each run of comments and white space. Returns the text, and its length.
+/// Replaces each run of comments and white space by one space. Returns a buffer with the result, and how many of its bytes are
+/// used.
 pub(crate) const fn compact<const ROOM: usize>(source: &str) -> ([u8; ROOM], usize) {
     let (mut text, mut length) = ([0; ROOM], 0);
     let (mut rest, mut in_comment, mut after_gap) = (source.as_bytes(), false, false);

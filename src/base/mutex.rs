@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
-/// For about this time a running thread keeps a mutex.
+/// About how long a running thread keeps a mutex. `lock_within` spins for this time, and then sleeps in steps of this time.
 const BRIEFLY: Duration = Duration::from_micros(20);
 
 /// Locks a mutex, also if a thread has panicked while it held it. Only for data that is valid at every
@@ -12,7 +12,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Does the same, but gives up after this time. The standard mutex has no timed wait, so this one polls.
+/// Like [`lock`], but returns `None` if the mutex is still locked after `limit`. The standard mutex has no timed wait, so this
+/// one polls.
 pub(crate) fn lock_within<T>(mutex: &Mutex<T>, limit: Duration) -> Option<MutexGuard<'_, T>> {
     let mut begun = None;
     loop {

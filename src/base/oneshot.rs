@@ -20,7 +20,7 @@ struct State<T> {
     has_sender: bool,
 }
 
-/// Dropping it ends all waits, also after a panic.
+/// The sending end. Dropping it wakes all threads that wait, so they do not hang if the sending thread panics.
 pub(crate) struct Sender<T>(Arc<Oneshot<T>>);
 
 impl<T> Oneshot<T> {

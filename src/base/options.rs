@@ -55,18 +55,17 @@ pub enum Wait {
 pub struct ClientOptions {
     pub(crate) connect_timeout: Duration,
     pub(crate) pool_size: usize,
-    /// Zero for no limit.
+    /// Zero if unused connections stay open for ever.
     pub(crate) idle_timeout: Duration,
     pub(crate) prefix: String,
     pub(crate) password_file: Option<PathBuf>,
     pub(crate) url_file: Option<PathBuf>,
     pub(crate) shared_connection: bool,
-    /// `None` to follow the health checks, and zero for the default of the operating system.
+    /// The TCP keepalive time. `None` derives it from the lock's timeouts, and zero leaves the default of the operating system.
     pub(crate) keepalive: Option<Duration>,
     pub(crate) tls: TlsOptions,
 }
 
-/// The settings for TLS, for URLs with TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TlsOptions {
     pub(crate) ca_file: Option<PathBuf>,
@@ -163,9 +162,9 @@ impl ClientOptions {
         self
     }
 
-    /// Sets how long the other end of a TCP connection may be silent before the operating system ends the
-    /// connection: 4 s to 12 h, or zero for the default of the operating system, which may be never. The
-    /// system sends its first question after half of that time.
+    /// Sets how long the other end of a TCP connection may be silent before the operating system ends the connection: 4 s to 12
+    /// h, or zero for the default of the operating system, which may be never. The system sends its first keepalive packet
+    /// after half of that time.
     ///
     /// If this is not set, the time is twice the sum of the lock's session timeout and grace. A time below that
     /// sum can end a hold without its grace.
@@ -226,7 +225,8 @@ pub struct LockOptions {
     pub(crate) check_interval: Duration,
     pub(crate) fail_when_locked: bool,
     pub(crate) health_check_interval: Duration,
-    /// Whether the program has set `unavailable_timeout` or `health_check_interval`.
+    /// Whether the program has set `unavailable_timeout` or `health_check_interval`. Such a lock has no session timeout, unless
+    /// `session_timeout`, `grace` or `reconnect` is set too.
     has_older_times: bool,
     pub(crate) session_timeout: Option<Duration>,
     least_session_timeout: Duration,
@@ -234,15 +234,16 @@ pub struct LockOptions {
     pub(crate) hold_at_least: Duration,
     pub(crate) hold_at_most: Duration,
     pub(crate) linger: bool,
-    /// Whether its holds get periods by other means than `hold_at_least`.
+    /// Whether a hold may get a period although `hold_at_least` is zero: from `Lock::store_period`, or as a part of a semaphore
+    /// or lock set that has one.
     pub(crate) expects_periods: bool,
     /// The name of the semaphore, if this lock is a part of one. The program does not know the part's own name.
     pub(crate) semaphore: Option<Arc<str>>,
-    /// Whether it is the gate of a semaphore, whose holder still waits for a permit.
+    /// Whether this lock is the gate of a semaphore. The holder of a gate has no permit yet, and still waits for one.
     pub(crate) is_gate: bool,
     pub(crate) fencing: bool,
     pub(crate) fencing_clock: bool,
-    /// Zero for never.
+    /// Zero if the fencing counter never expires.
     pub(crate) fencing_expiry: Duration,
     pub(crate) reconnect: bool,
     pub(crate) label: Option<String>,
@@ -313,7 +314,8 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Replaces the default of 4 s, for the command. Unlike a session timeout that is set, it can grow with the topology.
+    /// For the `portalock` command: raises the default session timeout of 4 s. Unlike a time that is set with
+    /// `session_timeout`, a default still grows to outlast a failover.
     #[doc(hidden)]
     pub fn least_session_timeout(&mut self, span: Duration) -> &mut Self {
         self.least_session_timeout = span.clamp(SESSION_TIMEOUT, MAX_SPAN);
@@ -327,17 +329,17 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// The times by which the lock is held.
+    /// The session timeout, grace and health check interval of a hold, without regard to failovers.
     pub(crate) fn timeouts(&self) -> HoldTimeouts {
         self.timeouts_with_default(Duration::ZERO)
     }
 
-    /// The same, if a session timeout that is not set is at least `default`.
+    /// Like [`timeouts`](Self::timeouts), but if the program has set no session timeout, it is at least `default`.
     pub(crate) fn timeouts_with_default(&self, default: Duration) -> HoldTimeouts {
         self.timeouts_with_session(self.least_session_timeout.max(default))
     }
 
-    /// The times by which the lock is held, if a session timeout that is not set is exactly `default`.
+    /// Like [`timeouts`](Self::timeouts), but if the program has set no session timeout, it is exactly `default`.
     pub(crate) fn timeouts_with_session(&self, default: Duration) -> HoldTimeouts {
         let every = self.health_check_interval;
         let has_session = self.session_timeout.is_some() || self.grace.is_some() || self.reconnect;
@@ -349,7 +351,7 @@ impl LockOptions {
         HoldTimeouts::Session { timeout, grace: self.grace.unwrap_or(GRACE), every }
     }
 
-    /// Whether the session timeout follows the time of a failover.
+    /// Whether the session timeout is derived from how long a failover takes.
     pub(crate) fn follows_failovers(&self) -> bool {
         self.reconnect && self.session_timeout.is_none()
     }
@@ -365,8 +367,8 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets the longest time between two looks of the first waiter for a crashed holder: 1 ms to a year. The default
-    /// is 250 ms. It looks every 22 ms at first, and later after 1 % of the time that it has waited.
+    /// Sets the longest time between two checks by the first waiter whether the holder has crashed: 1 ms to a year. The default
+    /// is 250 ms. The waiter checks every 22 ms at first, and later after 1 % of the time that it has waited.
     ///
     /// When a foreign writer comes first, a waiter stays off the lock channel for one to three times this time at
     /// most. It comes back at once when the channel is empty.
@@ -468,9 +470,9 @@ impl LockOptions {
         self
     }
 
-    /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: zero to a year. The
-    /// default is zero. The release does not wait for this time. The server keeps it, also after a loss or the end of the
-    /// process, and an eviction ends it.
+    /// Sets how long after its grant a lock stays taken, even if the program releases it earlier: zero to a year. The default
+    /// is zero. The release does not wait for this time. The server stores the period, so it lasts also after a loss or the end
+    /// of the process, and an eviction ends it.
     pub fn hold_at_least(&mut self, span: Duration) -> Result<&mut Self> {
         self.hold_at_least = bounded("hold_at_least", span)?;
         Ok(self)
@@ -484,9 +486,10 @@ impl LockOptions {
         Ok(self)
     }
 
-    /// Sets whether a lock that is released within its period stays on the lock channel until that ends. The default is yes:
-    /// portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks are
-    /// dropped. Without it, a lock stays only if the server does not keep its period.
+    /// Sets whether a lock that is released within its period stays on the lock channel until the period ends. The default is
+    /// yes: portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
+    /// when the client and its locks are dropped. Without this option, a lock stays subscribed only if the server does not keep
+    /// its period.
     pub fn linger(&mut self, yes: bool) -> &mut Self {
         self.linger = yes;
         self
@@ -503,7 +506,7 @@ impl LockOptions {
         self.expects_periods || !self.hold_at_least.is_zero()
     }
 
-    /// The time that the program has after a loss. Zero without a session timeout.
+    /// The time that the program has to stop its work after a loss. Zero without a session timeout.
     pub(crate) fn grace_period(&self) -> Duration {
         self.timeouts().reap_after().saturating_sub(self.timeouts().certain_for())
     }

@@ -1,11 +1,12 @@
-//! Keeps collections small whose entries go stale without notice. They are searched only when they would have to grow, and then
-//! get room for as many entries again. Otherwise one that stays almost full would be searched at each insertion.
+//! Removes stale entries from collections that are not told when an entry goes stale. A collection is searched only when it is
+//! full, and then gets room for as many entries again. Without that room, one that stays almost full would be searched at each
+//! insertion.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Weak;
 
-/// Appends to a list, from which dropped objects are removed now and then.
+/// Appends to a list. If the list is full, first removes the references to objects that were dropped.
 pub(crate) fn push_weak<T: ?Sized>(list: &mut Vec<Weak<T>>, new: Weak<T>) {
     if list.len() == list.capacity() {
         list.retain(|other| other.strong_count() > 0);
@@ -14,7 +15,7 @@ pub(crate) fn push_weak<T: ?Sized>(list: &mut Vec<Weak<T>>, new: Weak<T>) {
     list.push(new);
 }
 
-/// Call this before each insertion into the map.
+/// If the map is full, removes the entries for which `keeps` is false. Call this before each insertion.
 pub(crate) fn prune_if_full<K: Eq + Hash, V>(map: &mut HashMap<K, V>, keeps: impl Fn(&V) -> bool) {
     if map.len() == map.capacity() {
         map.retain(|_, value| keeps(value));

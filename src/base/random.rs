@@ -5,13 +5,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use uuid::Builder;
 
-/// Fills the bytes with random values.
 pub(crate) fn fill(bytes: &mut [u8]) {
     if getrandom::fill(bytes).is_ok() {
         return;
     }
     // In a static program with glibc, getrandom does not find the system call, and needs /dev/urandom. The standard library
-    // makes the call itself, for the keys of its hashers. A forked child has the same keys, so the process and the time count.
+    // makes the call itself, for the keys of its hashers. A forked child has the same keys, so the process id and the time are
+    // hashed too.
     let (keys, moment) = (RandomState::new(), (std::process::id(), SystemTime::now()));
     for (number, part) in bytes.chunks_mut(8).enumerate() {
         part.copy_from_slice(&keys.hash_one((moment, number)).to_ne_bytes()[..part.len()]);

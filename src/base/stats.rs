@@ -33,7 +33,7 @@ const BOUNDS_US: [u64; 16] = [
 ];
 /// The significant digits of the histogram. With two digits, percentiles are accurate to 1 %.
 const DIGITS: u8 = 2;
-/// The percentage that is used in place of 0.
+/// The lowest percentage that the histogram is asked for; `Waits::percentile` says why it is not 0.
 const LEAST: f64 = 1e-9;
 
 /// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…` constants.
@@ -241,7 +241,8 @@ impl Counters {
         self.begun.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Takes a start back, because it will be counted again.
+    /// Undoes `begins` for a thread that has waited for its turn at a lock object. Its acquire calls `begins` again, so the
+    /// thread would count twice.
     pub(crate) fn begins_later(&self) {
         self.begun.fetch_sub(1, Ordering::Relaxed);
     }
@@ -262,12 +263,12 @@ impl Counters {
         }
     }
 
-    /// Counts a lock that is held from now on. Called after `ends`.
+    /// Counts a lock that is held from now on. Call this after `ends`, or a reader could see more held locks than acquires.
     pub(crate) fn holds(&self) {
         self.held.fetch_add(1, Ordering::Release);
     }
 
-    /// Counts a hand-over. Called after `ends`.
+    /// Counts a hand-over. Call this after `ends`, or a reader could see more hand-overs than acquires.
     pub(crate) fn handed_over(&self) {
         self.hand_overs.fetch_add(1, Ordering::Release);
     }
@@ -286,33 +287,29 @@ impl Counters {
         }
     }
 
-    /// Counts a loss.
     pub(crate) fn lost(&self) {
         self.losses.fetch_add(1, Ordering::Release);
     }
 
-    /// Counts the return of a holder.
+    /// Counts a holder with `reconnect` that has kept its lock on a new connection.
     pub(crate) fn returned(&self) {
         self.returns.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts members that were reaped.
     pub(crate) fn reaped(&self, count: u64) {
         self.reaps.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Counts health checks.
     pub(crate) fn checked(&self, count: u64) {
         self.health_checks.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Counts a new connection.
     pub(crate) fn connected(&self) {
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Reads all counters. Reads the results of acquires before the acquires, and these before their starts.
-    /// So a part is never greater than its whole, whatever other threads count meanwhile.
+    /// Reads the counters in the reverse of the order in which an acquire writes them. So a part is never greater than its
+    /// whole, whatever other threads count meanwhile: for example, `held` never exceeds `acquires`.
     pub(crate) fn read(&self) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Acquire);
         let (hand_overs, held, losses) =

@@ -28,8 +28,8 @@ pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Res
     }
 }
 
-/// Starts a thread that the client needs to find its server. A limit of threads can pass like an outage. So the error is that
-/// of an outage, after which waiters and candidates try again.
+/// Starts a thread that the client needs to find its server. If the system has no thread to spare, that may be temporary. So
+/// the error has the status `Unreachable`, after which waiters and candidates try again.
 pub(crate) fn spawn_finder(
     name: &str,
     purpose: &str,
