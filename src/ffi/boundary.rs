@@ -74,7 +74,7 @@ pub(super) fn span(what: &str, ms: i64) -> Result<Duration> {
         .ok_or_else(|| invalid(format!("{what} of {ms} ms is not between 0 and a year")))
 }
 
-/// Reads a timeout of an acquire.
+/// Reads the timeout of an acquire: milliseconds, 0 for one attempt, `PL_DEFAULT` or `PL_WAIT_FOREVER`.
 pub(super) fn wait(ms: i64) -> Result<Wait> {
     match ms {
         PL_DEFAULT => Ok(Wait::Default),
@@ -100,7 +100,8 @@ impl Context {
         Self(context, drop)
     }
 
-    /// Runs a function of the program with the context.
+    /// Calls one of the program's callbacks with the context, and tells a thread sanitizer of the order before and
+    /// after the call.
     pub(super) fn enter(&self, call: impl FnOnce(*mut c_void)) {
         sanitizer::observe();
         call(self.0);

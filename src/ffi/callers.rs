@@ -1,5 +1,5 @@
-//! Lets a binding count and answer the calls of its program that wait, end or repeat outside the library.
-//! C++, Go and Ruby let threads take turns at one lock object, so the library does not see those threads wait.
+//! Functions for bindings. C++, Go and Ruby let threads take turns at one lock object, so the library does not see
+//! those threads wait. With these functions a binding adds them to the statistics, and finds out what to tell them.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::api::Lock;
 use crate::base::error::Status;
 use crate::base::options::MAX_SPAN;
 
-/// Ignores a lock that was freed, or that a parent of this process made.
+/// Calls `count` with the lock behind a handle. Does nothing if the lock was freed, or if a parent of this process made
+/// it.
 fn with_own(lock: *mut pl_lock, count: impl FnOnce(&Lock)) {
     complete(|| {
         if let Ok(handle) = get(lock.cast_const())
@@ -28,9 +29,9 @@ fn wait_of(us: i64) -> Option<Duration> {
     u64::try_from(us).ok().filter(|us| *us > 0).map(|us| Duration::from_micros(us).min(MAX_SPAN))
 }
 
-/// Counts a caller as `PL_STAT_WAITING`. This is for bindings that let threads take turns at one lock object, so that
-/// the statistics have one outcome for each call. `pl_lock_count_turn` or `pl_lock_count_outcome` has to follow.
-/// `pl_lock_free` counts the callers that are left as cancelled.
+/// Counts a thread that waits inside a binding as `PL_STAT_WAITING`. This is for bindings that let threads take turns
+/// at one lock object, so that the statistics have one outcome for each call. `pl_lock_count_turn` or
+/// `pl_lock_count_outcome` has to follow. `pl_lock_free` counts the callers that are left as cancelled.
 ///
 /// These three functions only count. They do not block, and ignore `NULL` and a lock that was freed before.
 #[unsafe(no_mangle)]
@@ -38,7 +39,8 @@ pub extern "C" fn pl_lock_count_caller(lock: *mut pl_lock) {
     with_own(lock, |lock| lock.tally().caller_comes());
 }
 
-/// Says that a caller of `pl_lock_count_caller` has its turn, and makes the next acquire. That acquire counts for it.
+/// Says that a thread that `pl_lock_count_caller` has counted has its turn, and makes the next acquire. The outcome of
+/// that acquire counts as the outcome of the thread's call.
 ///
 /// @param lock       the lock
 /// @param waited_us  how long it has waited, in microseconds; 0 or less if it has not
@@ -47,7 +49,7 @@ pub extern "C" fn pl_lock_count_turn(lock: *mut pl_lock, waited_us: i64) {
     with_own(lock, |lock| lock.tally().caller_has_turn(wait_of(waited_us)));
 }
 
-/// Counts the outcome of a caller of `pl_lock_count_caller` that makes no acquire.
+/// Counts the outcome for a thread that `pl_lock_count_caller` has counted, and that returns without making an acquire.
 ///
 /// @param lock       the lock
 /// @param status     its outcome; `PL_OK` if it shares the hold of another thread
@@ -74,8 +76,9 @@ pub extern "C" fn pl_lock_cancel_overdue(lock: *mut pl_lock) {
     });
 }
 
-/// Returns why the acquires of this lock object cannot use the server at present. A binding tells this to a caller that
-/// has not got its turn, because the lock may well be free. Sends nothing, and does not block.
+/// Returns why the acquires of this lock object cannot use the server at present. A binding reports this error to a
+/// thread that has waited in vain for its turn at the object, because the lock itself may well be free. Sends nothing,
+/// and does not block.
 ///
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`
@@ -90,9 +93,9 @@ pub extern "C" fn pl_lock_outage(lock: *const pl_lock, error: *mut *mut pl_error
 /// Returns whether a writer waits for this lock, which is held in shared mode. A binding asks this before it lets a
 /// further thread share the hold, because readers that overlap could otherwise keep the writer out for ever.
 ///
-/// Sends nothing until a writer has come. From then on each call asks the server, until that finds none. A writer that
-/// hangs counts for its session timeout and grace. An attempt of portalocker does not name its mode, and counts as a
-/// waiting writer for twice the unavailable timeout.
+/// Sends nothing until a writer has come. From then on each call asks the server, until an answer shows that no writer
+/// waits. A writer that hangs counts for its session timeout and grace. An attempt of portalocker does not name its
+/// mode, and counts as a waiting writer for twice the unavailable timeout.
 ///
 /// @param lock        the lock
 /// @param timeout_ms  how long to wait for the server, at most a year; a negative time counts as 0
@@ -103,8 +106,9 @@ pub extern "C" fn pl_lock_writer_waits(lock: *const pl_lock, timeout_ms: i64) ->
     shield(false, || ours(lock).is_ok_and(|handle| handle.lock.writer_waits(timeout)))
 }
 
-/// Says that the next acquire is a campaign after a lost term, for a program with its own loop of campaigns. If the
-/// server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter does.
+/// For a program that runs its own leader election on this lock: says that the next acquire tries to win back a lost
+/// lead. If the server refuses the login, that acquire waits up to the connect timeout for new credentials, as a waiter
+/// does.
 ///
 /// Does not block, and ignores `NULL` and a lock that was freed before.
 #[unsafe(no_mangle)]

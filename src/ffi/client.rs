@@ -149,7 +149,8 @@ pub extern "C" fn pl_client_new_cancellable(
 /// holders, permits or the list of locks, `pl_client_ping` and `pl_client_flush`. Evictions, reaping, locks, elections, watches,
 /// waits for events and other handles are not affected.
 ///
-/// A query notices it within 50 ms. Only a list in a cluster first finishes the look-up of a node's host name.
+/// A query notices the cancellation within 50 ms. The exception is `pl_list_locks` in a cluster, which first finishes
+/// looking up a node's host name.
 ///
 /// @param cancellable  a handle from `pl_client_new_cancellable`
 /// @param error        receives the error; may be `NULL`
@@ -175,7 +176,7 @@ pub extern "C" fn pl_client_cancel(
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_client_free(client: *mut pl_client) {
     complete(|| {
-        // The events belong to the first handle.
+        // Only freeing the handle from `pl_client_new` ends the events. A cancellable handle merely shares them.
         if let Some(client) = take(client)
             && !client.cancellation.is_possible()
         {

@@ -1,4 +1,4 @@
-//! Elections, and the watch of their leaders.
+//! Leader elections, and watches that report who leads.
 
 use std::ffi::{c_char, c_void};
 use std::sync::{Arc, Mutex};
@@ -19,11 +19,11 @@ use crate::recipes::{Election, Term};
 /// What a candidate is told: one of the `PL_TERM_…` numbers.
 pub type pl_term_type = i32;
 
-/// It is the leader now.
+/// The candidate is the leader now.
 pub const PL_TERM_BEGAN: pl_term_type = 1;
-/// It has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
+/// The candidate has lost the lead, and has its grace to stop. It campaigns again when the callback has returned.
 pub const PL_TERM_LOST: pl_term_type = 2;
-/// Its term ends because it resigns. It still leads until the callback has returned.
+/// The term ends because the candidate resigns. The candidate still leads until the callback has returned.
 pub const PL_TERM_RESIGNED: pl_term_type = 3;
 /// The campaign has ended with an error, for example a timeout or a refused login.
 pub const PL_TERM_FAILED: pl_term_type = 4;
@@ -43,9 +43,10 @@ pub struct pl_term {
     pub message: *const c_char,
 }
 
-/// The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails.
-/// `call` may call every function. It should return soon: the end of a term is told only after that.
-/// A worker that it starts inherits a signal mask that blocks SIGTERM: see the rules at the top of this header.
+/// The callback of a candidate. Both functions run on a thread of the election, unless `pl_election_new` fails. `call`
+/// may call every function. It should return soon, because the end of a term is reported only after it has returned. A
+/// thread or process that it starts inherits a signal mask that blocks SIGTERM: see the rules at the top of this
+/// header.
 #[repr(C)]
 pub struct pl_term_callback {
     /// The first argument of both functions.
@@ -116,8 +117,9 @@ pub extern "C" fn pl_election_is_leader(election: *const pl_election) -> bool {
     shield(false, || with(election, |election| election.is_leader()).unwrap_or(false))
 }
 
-/// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released.
-/// It does not wait if the call comes from that callback, or from one for which that callback waits.
+/// Ends the campaign, and the term if there is one. Waits until the callback has been told and the lock is released. To
+/// avoid a deadlock, it does not wait if it is called from that callback, or from another callback for which that one
+/// waits.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_election_resign(election: *mut pl_election) {
     let _order = sanitizer::exchange();

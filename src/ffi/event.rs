@@ -35,7 +35,8 @@ pub const PL_EVENT_LOST: pl_event_type = 2;
 pub const PL_EVENT_REAPED: pl_event_type = 3;
 /// An acquire has trouble with the server, and continues to try. There is one event for each kind of trouble.
 pub const PL_EVENT_TROUBLE: pl_event_type = 4;
-/// The event queue was full, and `pl_event_count` events were dropped. `pl_client_event_fd` says which.
+/// The event queue was full, and `pl_event_count` events were dropped. The description of `pl_client_event_fd` says
+/// which types can be dropped.
 pub const PL_EVENT_OVERFLOW: pl_event_type = 5;
 /// A line of the log, from `pl_log_next_event`. It has no lock. `pl_event_message` has its text, and the functions
 /// `pl_event_log_…` have the rest.
@@ -66,7 +67,7 @@ pub struct EventHandle {
     pub(super) log: Option<LogTexts>,
 }
 
-/// What a `PL_EVENT_LOG` has beside its message.
+/// The parts of a `PL_EVENT_LOG` other than its message, with their texts as C strings.
 pub(super) struct LogTexts {
     pub(super) level: log::Level,
     pub(super) kind: u64,
@@ -155,9 +156,9 @@ impl EventHandle {
 /// The descriptor is readable as long as `pl_client_next_event` has an event to return. Do not read from it,
 /// and do not close it. It is close-on-exec, and stays open until the client is freed.
 ///
-/// The queue is full at 4096 events. Then it drops `PL_EVENT_REAPED` and `PL_EVENT_TROUBLE`, and counts them in
-/// a `PL_EVENT_OVERFLOW`. It still has room for one event of each other type for each lock. So a program that fetches
-/// each result before it repeats the call misses none. Otherwise the later one replaces the earlier one.
+/// The queue is full at 4096 events. Then it drops `PL_EVENT_REAPED` and `PL_EVENT_TROUBLE`, and counts them in a
+/// `PL_EVENT_OVERFLOW`. A full queue still has room for one event of each other type for each lock; a second such event
+/// replaces the first. So a program misses no result if it fetches each one before it repeats the call that led to it.
 ///
 /// @param client  the client
 /// @param fd      receives the descriptor

@@ -22,7 +22,7 @@ const QUARANTINE: usize = 1024;
 pub struct Slot<O: Opaque> {
     /// The kind of the handle. Must be the first field, because `slot_of` reads it before it knows the type.
     kind: u32,
-    /// The process that made the handle.
+    /// The fork generation of the process that made the handle.
     generation: AtomicU32,
     inner: RwLock<Option<Arc<O::Inner>>>,
 }
@@ -55,11 +55,10 @@ pub trait Opaque: Sized + 'static {
     /// The name of the C type.
     const NAME: &'static str;
 
-    /// The freed slots of this kind.
+    /// Returns the list of freed slots. Each kind has its own, so a slot never changes its kind.
     fn freed() -> &'static Freed<Self>;
 }
 
-/// Makes a handle.
 pub(super) fn make<O: Opaque>(value: O::Inner) -> *mut O {
     let slot = used::<O>().unwrap_or_else(|| {
         let generation = AtomicU32::new(Generation::now().number());
@@ -109,8 +108,8 @@ pub(super) fn with<O: Opaque, R>(
     inner.as_ref().map(look).ok_or_else(stale::<O>)
 }
 
-/// Calls `look` with a value that several threads can change. In a forked child, a thread of the parent may have been
-/// changing it during the fork, and then it stays locked.
+/// Calls `look` with a value behind a `RwLock`, such as options. In a forked child this fails instead of waiting: if a
+/// thread of the parent was changing the value during the fork, it stays locked for ever.
 pub(super) fn look<O: Opaque<Inner = RwLock<T>>, T, R>(
     handle: *const O,
     look: impl FnOnce(&T) -> R,
@@ -122,7 +121,7 @@ pub(super) fn look<O: Opaque<Inner = RwLock<T>>, T, R>(
     Ok(look(&value.read().unwrap_or_else(PoisonError::into_inner)))
 }
 
-/// Calls `change` in the same way. It can change the value.
+/// Like [`look`], but locks the value for writing, so that `change` can change it.
 pub(super) fn change<O: Opaque<Inner = RwLock<T>>, T, R>(
     handle: *const O,
     change: impl FnOnce(&mut T) -> R,

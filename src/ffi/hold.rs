@@ -13,11 +13,11 @@ use super::status::{PL_MODE_NONE, pl_mode, pl_status};
 use crate::api::Hold;
 use crate::base::error::{Error, Status};
 
-/// The number of one grant of a lock object. A function that takes it never sees or ends a later hold of that
+/// The number of one grant of a lock object. A function that takes this number never sees or ends a later hold of that
 /// object. Any thread can use it, and it needs no free. No number comes twice in a process, and 0 is not a hold.
 ///
-/// A lost hold gets `PL_LOST` up to and including its release, also if the object was acquired again. The object
-/// remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
+/// For a lost hold, functions return `PL_LOST` up to and including its release, also if the object was acquired again.
+/// The object remembers the latest 64 lost holds. Any other number that is not held gets `PL_NOT_HELD`.
 pub type pl_hold = u64;
 
 /// Acquires the lock, and returns the number of this hold. Otherwise like `pl_lock_acquire`.

@@ -57,7 +57,8 @@ pub struct pl_holder {
     /// The end of the period of `hold_at_least` that it has begun, in milliseconds since the Unix epoch by the server's
     /// clock; -1 if it has none.
     pub period_ends_ms: i64,
-    /// Whether only its period keeps the lock: it does not answer, and has no reservation to return by.
+    /// Whether only the member's period keeps the lock: the member does not answer, and has no reservation with which
+    /// it could return.
     pub period_only: bool,
 }
 
@@ -82,7 +83,8 @@ impl HolderList {
         Self { entries, _strings: strings }
     }
 
-    /// The holder that the list of locks or a watch shows. There, `away` is not set for a period alone.
+    /// Makes a list of at most one holder, for `pl_list_locks` and `pl_leader_watch_next`. Unlike the probe functions,
+    /// these do not set `away` for a holder of which only the period is left.
     pub(super) fn of_one(mut holder: Option<Member>) -> Self {
         if let Some(Member { away, period: Some(period), .. }) = &mut holder {
             *away &= !period.is_alone;
@@ -198,8 +200,8 @@ pub extern "C" fn pl_probe_permits(
     })
 }
 
-/// Asks who holds the first so many places of `pl_places_new`. It costs the server much less than `pl_probe_permits`.
-/// Changes nothing. Blocks.
+/// Asks who holds the places of `pl_places_new` whose slots are below `places`. This costs the server much less than
+/// `pl_probe_permits`. Changes nothing. Blocks.
 ///
 /// @param client      the client
 /// @param name        the name of the places

@@ -31,7 +31,7 @@ pub struct pl_lock {
 /// A lock, with its name as a C string.
 pub struct LockHandle {
     pub(super) lock: Lock,
-    /// Made when it is first asked for, which few programs do.
+    /// Made by the first call of `pl_lock_name`, because few programs need it.
     name: OnceBox<CString>,
     /// The pointer of `pl_lock_set_data`.
     pub(super) data: AtomicPtr<c_void>,
@@ -66,10 +66,9 @@ pub extern "C" fn pl_lock_new(
     })
 }
 
-/// Makes the handle of a lock object.
 pub(super) fn handle_of(lock: Lock) -> Result<*mut pl_lock> {
     let handle = make(LockHandle { lock, name: OnceBox::new(), data: AtomicPtr::default() });
-    // Events have the handle as the tag of the lock.
+    // Each event carries the tag of its lock, so `pl_event_lock` can return this handle.
     get::<pl_lock>(handle)?.lock.set_tag(handle as usize);
     Ok(handle)
 }
@@ -213,8 +212,8 @@ pub extern "C" fn pl_lock_release_nowait(
 }
 
 /// Releases a lock whose job has not started, and gives its period of `hold_at_least` back, so that another client can
-/// run the job. It does that also without a connection, as after a loss. Only then it waits, up to 2 s. The period of a
-/// shared hold stays: it may be another reader's too.
+/// run the job. The period is given back even if the lock has no connection, as after a loss. Only in that case does
+/// the call wait to give it back, for up to 2 s. The period of a shared hold stays: it may be another reader's too.
 ///
 /// @param lock   the lock
 /// @param error  receives the error; may be `NULL`
@@ -464,8 +463,8 @@ pub struct pl_loss {
 /// meanwhile. So `call` may call every function, and may even free this lock. A slow `call` delays the other
 /// callbacks. `call` must not throw an exception, and must not leave by `longjmp`.
 ///
-/// `drop` is called exactly once, when the library will not call `call` again. It runs on the callback
-/// thread, or in a call that sets a callback or frees the lock. So a slow `drop` costs no lock.
+/// `drop` is called exactly once, when the library will not call `call` again. It runs on the callback thread, or in a
+/// call that sets a callback or frees the lock. So a slow `drop` cannot cause the loss of a lock.
 #[repr(C)]
 pub struct pl_lost_callback {
     /// The first argument of both functions. They may run on any thread.

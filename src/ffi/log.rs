@@ -76,7 +76,7 @@ impl Handler {
     }
 }
 
-/// Something that takes the lines up to a level.
+/// A receiver of log lines, which is the handler or the queue, with the least urgent level that it wants.
 struct Sink<T> {
     level: LevelFilter,
     taker: Arc<T>,
@@ -96,7 +96,8 @@ struct Sinks {
 }
 
 impl Sinks {
-    /// Lets the `log` crate skip the lines that nobody takes.
+    /// Sets the level of the `log` crate to the most detailed one that a sink wants, so that other lines are not even
+    /// formatted.
     fn announce_level(&self) {
         let handler = self.handler.as_ref().map(|sink| sink.level);
         let queue = self.queue.as_ref().map(|sink| sink.level);
@@ -112,7 +113,8 @@ struct Bridge {
 
 static BRIDGE: Bridge = Bridge { sinks: PerProcess::new() };
 
-/// The lines belong to no lock object, so nothing closes their source.
+/// The queue drops the events of a lock object whose "closed" flag is set. Log lines belong to no lock object, so they
+/// pass this flag instead.
 static NEVER_CLOSED: AtomicBool = AtomicBool::new(false);
 
 impl Bridge {

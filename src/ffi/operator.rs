@@ -38,13 +38,13 @@ pub struct pl_lock_in_use {
     pub part_of: *const c_char,
 }
 
-/// A list, each entry with what it points to.
+/// The entries of a list of locks, each with the data that its pointers lead to.
 pub struct LockList {
     entries: Vec<(pl_lock_in_use, Targets)>,
     is_truncated: bool,
 }
 
-/// The name, the name of the semaphore, and the first holder.
+/// Owns what the pointers of an entry lead to: the lock's name, the name of its semaphore, and its first holder.
 type Targets = (CString, Option<CString>, HolderList);
 
 // SAFETY: the pointers lead to the list's own allocations, which never change.
@@ -66,9 +66,9 @@ fn entry(lock: LockInUse) -> (pl_lock_in_use, Targets) {
     (entry, (name, whole, first))
 }
 
-/// Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's
-/// channels are left out. It pings only channels that have the marks of a lock, and changes nothing. Blocks.
-/// A semaphore has an entry under its name, beside those of its inner locks.
+/// Lists the locks in use; in a cluster those of all masters. Locks outside the client's prefix or the user's channels
+/// are left out. It pings only channels that it recognises as those of a lock, and changes nothing. Blocks. A semaphore
+/// has an entry under its name, beside those of its inner locks.
 ///
 /// @param client      the client
 /// @param pattern     a pattern of Redis for the names, with `*`, `?`, `[a-z]` and `\`; `NULL` for all

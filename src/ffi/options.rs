@@ -192,8 +192,8 @@ pub extern "C" fn pl_client_options_set_shared_connection(
     })
 }
 
-/// Sets how long the other end of a TCP connection may be silent before the operating system ends the
-/// connection. The system sends its first question after half of that time. Has no effect on other sockets.
+/// Sets how long the other end of a TCP connection may be silent before the operating system ends the connection. The
+/// system sends its first keepalive packet after half of that time. Has no effect on other sockets.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 4000 to 43200000 (12 hours), or 0 for the default of the
@@ -354,9 +354,9 @@ pub extern "C" fn pl_lock_options_set_timeout(
     set_lock(options, error, |options| options.timeout(wait(ms)?).map(drop))
 }
 
-/// Sets the longest time between two looks of the first waiter for a crashed holder. It looks every 22 ms at
-/// first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a waiter
-/// backs off for one to three times this time at most.
+/// Sets the longest time between two checks by the first waiter whether the holder has crashed. The waiter checks every
+/// 22 ms at first, and later after 1 % of the time that it has waited. When a writer of portalocker comes first, a
+/// waiter backs off for one to three times this time at most.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 1 to 31622400000 (a year). The default is 250
@@ -407,8 +407,8 @@ pub extern "C" fn pl_lock_options_set_grace(
     set_lock(options, error, |options| options.grace(span("the grace", ms)?).map(drop))
 }
 
-/// Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release
-/// does not wait for this time. The server keeps it, also after a loss or the end of the process.
+/// Sets how long after its grant a lock stays taken, even if the program releases or frees it earlier. The release does
+/// not wait for this time. The server stores this period, so it lasts also after a loss or the end of the process.
 ///
 /// @param options  the options
 /// @param ms       the time in milliseconds: 0 to 31622400000 (a year). The default is 0
@@ -440,9 +440,10 @@ pub extern "C" fn pl_lock_options_set_hold_at_most(
     set_lock(options, error, |options| options.hold_at_most(span("hold_at_most", ms)?).map(drop))
 }
 
-/// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until that ends.
-/// portalocker and portalock 0.1 know no periods, and only this keeps them out. It ends when the client and its locks
-/// are freed. Without it, a lock stays only if the server does not keep its period.
+/// Sets whether a lock that is released within its period of `hold_at_least` stays subscribed until the period ends.
+/// portalocker and portalock 0.1 know no periods, and only the subscription keeps them out. The subscription also ends
+/// when the client and its locks are freed. Without this option, a lock stays subscribed only if the server does not
+/// keep its period.
 ///
 /// @param options  the options
 /// @param linger   the default is true

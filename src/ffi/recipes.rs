@@ -44,15 +44,15 @@ pub extern "C" fn pl_semaphore_new(
     })
 }
 
-/// Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if
-/// no permit is held. Of several, it is the lowest. Does not block.
+/// Returns the slot of a semaphore that is held: 0 to one less than its permits. No other holder has the same. -1 if no
+/// permit is held. If the object holds several permits, the result is the lowest slot. Does not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_slot(lock: *const pl_lock) -> i32 {
     pl_lock_slot_at(lock, 0)
 }
 
-/// Returns one of the slots of a semaphore that takes several permits, in their order from `index` 0 on. -1 behind the
-/// last one, or if no permit is held. Does not block.
+/// Returns one of the slots of a semaphore that takes several permits, in their order from `index` 0 on. -1 if `index`
+/// is past the last one, or if no permit is held. Does not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_lock_slot_at(lock: *const pl_lock, index: usize) -> i32 {
     let slot = shield(None, || {
@@ -61,9 +61,9 @@ pub extern "C" fn pl_lock_slot_at(lock: *const pl_lock, index: usize) -> i32 {
     slot.map_or(-1, u32::cast_signed)
 }
 
-/// Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the plain
-/// lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. Each waiter
-/// costs the server as much as one for each place, so few should wait.
+/// Makes a lock object for one place of a job, for job queues. It is a resizable semaphore whose slot 0 is also the
+/// plain lock with this name. With one place, the fencing token belongs to the plain lock, and there is no slot. A
+/// waiter costs the server as much as one plain waiter for each place, so few should wait.
 ///
 /// @param client   the client; may be freed before the lock
 /// @param name     as in `pl_semaphore_new`
@@ -138,7 +138,8 @@ fn entries<'a>(
     for at in 0..count {
         let (name, mode) = entry(at)?;
         all.push((name, mode));
-        // The set refuses this name. The others may be as huge, and take long to read.
+        // `lock_set` will refuse this name as too long. Stop here, because the remaining names may be huge too, and
+        // take long to read.
         if name.len() > MAX_NAME_BYTES {
             break;
         }

@@ -10,22 +10,24 @@ use std::sync::atomic::AtomicU64;
 type Annotation =
     Option<extern "C" fn(file: *const c_char, line: c_int, address: *const AtomicU64)>;
 
-/// Only its address is used.
+/// The sanitizer pairs "happens before" with "happens after" by an address. This variable supplies one; its value is
+/// not used.
 static ORDER: AtomicU64 = AtomicU64::new(0);
 
-/// Puts all that this thread has done before every later [`observe`].
+/// Tells the sanitizer that all that this thread has done so far happens before every later [`observe`].
 pub(super) fn publish() {
     let [happens_before, _] = annotations();
     annotate(happens_before);
 }
 
-/// Puts all that this thread will do after every earlier [`publish`].
+/// Tells the sanitizer that all that this thread does from now on happens after every earlier [`publish`].
 pub(super) fn observe() {
     let [_, happens_after] = annotations();
     annotate(happens_after);
 }
 
-/// Publishes now, and observes when the result is dropped. It is for calls that wait for a grant or a callback.
+/// Calls [`publish`] now, and [`observe`] when the result is dropped. Use it in calls that wait for a grant or a
+/// callback.
 #[must_use]
 pub(super) fn exchange() -> impl Drop {
     struct Exchange;
@@ -48,8 +50,9 @@ fn annotate(annotation: Annotation) {
     }
 }
 
-// Weak references are null in a program without the sanitizer. Stable Rust has them only in assembly, and `dlsym` would
-// take the loader's mutex. `__tsan_acquire` is no choice: Go's race detector has a function of that name with other parameters.
+// A table of weak references to the sanitizer's two functions, which are null in a program without the sanitizer.
+// Stable Rust has weak references only in assembly, and `dlsym` would take the loader's mutex. `__tsan_acquire` cannot
+// be used instead: Go's race detector has a function of that name with other parameters.
 #[cfg(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64"), not(miri)))]
 std::arch::global_asm!(
     ".weak AnnotateHappensBefore, AnnotateHappensAfter, portalock_annotations",

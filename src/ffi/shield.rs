@@ -10,14 +10,15 @@ pub(super) fn shield<T>(otherwise: T, body: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or(otherwise)
 }
 
-/// Runs the body of a function that returns nothing.
+/// Runs the body of a function that returns nothing. Catches a panic, and keeps `pthread_cancel` from ending the thread
+/// meanwhile.
 pub(super) fn complete(body: impl FnOnce()) {
     let _uncancelled = Uncancelled::begin();
     shield((), body);
 }
 
-/// While this value lives, `pthread_cancel` does not end the thread. It would unwind the stack through Rust functions,
-/// which aborts the process.
+/// While this value lives, `pthread_cancel` does not end the thread. A cancellation would unwind the stack through Rust
+/// functions, which aborts the process.
 pub(super) struct Uncancelled {
     before: c_int,
 }
@@ -31,7 +32,7 @@ impl Uncancelled {
         Self { before: Self::set(Self::DISABLE) }
     }
 
-    /// Returns the state before.
+    /// Sets whether this thread can be cancelled, and returns the previous setting.
     fn set(state: c_int) -> c_int {
         unsafe extern "C" {
             fn pthread_setcancelstate(state: c_int, before: *mut c_int) -> c_int;
@@ -59,7 +60,6 @@ impl Drop for Uncancelled {
     }
 }
 
-/// Makes the error for an argument that is not valid.
 pub(super) fn invalid(message: impl Into<String>) -> Error {
     Error::new(Status::Invalid, message)
 }

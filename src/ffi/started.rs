@@ -34,7 +34,8 @@ pub extern "C" fn pl_hold_release_begin(
     guard(error, || begin_release(lock, hold, pending, |hold| hold.begin_release(Release::Plain)))
 }
 
-/// Like `pl_hold_release_wait`, in the way of `pl_hold_release_begin`.
+/// Like `pl_hold_release_wait`, but never waits for the server. The result is returned, or follows as an event, as with
+/// `pl_hold_release_begin`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_release_wait_begin(
     lock: *mut pl_lock,
@@ -50,7 +51,8 @@ pub extern "C" fn pl_hold_release_wait_begin(
     })
 }
 
-/// Like `pl_hold_release_unused`, in the way of `pl_hold_release_begin`.
+/// Like `pl_hold_release_unused`, but never waits for the server. The result is returned, or follows as an event, as
+/// with `pl_hold_release_begin`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_release_unused_begin(
     lock: *mut pl_lock,
@@ -61,7 +63,8 @@ pub extern "C" fn pl_hold_release_unused_begin(
     guard(error, || begin_release(lock, hold, pending, |hold| hold.begin_release_unused()))
 }
 
-/// Like `pl_hold_verify`, in the way of `pl_hold_release_begin`. The event is a `PL_EVENT_VERIFIED`.
+/// Like `pl_hold_verify`, but never waits for the server. The result is returned, or follows as an event, as with
+/// `pl_hold_release_begin`. The event is a `PL_EVENT_VERIFIED`.
 #[unsafe(no_mangle)]
 pub extern "C" fn pl_hold_verify_begin(
     lock: *mut pl_lock,

@@ -68,7 +68,7 @@ pub const PL_HOLDER_ID_SIZE: usize = 33;
 /// A mode in which a lock is wanted or held: one of the `PL_MODE_…` numbers.
 pub type pl_mode = i32;
 
-/// No mode: of a member that waits, or for the mode of the lock's options.
+/// No mode. A member that waits has this mode. As an argument, it stands for the mode of the lock's options.
 pub const PL_MODE_NONE: pl_mode = 0;
 /// Shared with other readers.
 pub const PL_MODE_SHARED: pl_mode = 1;
