@@ -11,7 +11,7 @@ use crate::redis::transport::Location;
 /// How long connecting to one node, and its answers, may take.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The default of `cluster-node-timeout`. It stands in for that of a node that does not tell.
+/// The default of `cluster-node-timeout` in Redis. The client assumes it if a node does not report its own setting.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The answers of one node about the whole cluster.
@@ -21,7 +21,7 @@ pub(super) struct ClusterReport {
     pub(super) ranges: Vec<(SlotRange, Vec<(String, Location)>)>,
 }
 
-/// Fails unless the node answers that the cluster is up.
+/// Asks a node which master serves which slots. Fails unless the node reports that the cluster is up.
 pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
     BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
         let told = hear(&mut connection)?;

@@ -19,19 +19,17 @@ pub(crate) struct Layout {
     pub(crate) stands: bool,
     /// The node that was asked.
     pub(crate) asked: String,
-    /// The error, if the node refuses to list nodes without slots.
+    /// The node's error if it refuses `CLUSTER NODES`. Nodes that serve no slots may then be missing from `members`.
     pub(crate) conceals: Option<String>,
     ranges: Vec<SlotRange>,
 }
 
-/// A node of the cluster.
 pub(crate) struct Member {
-    /// The node, as a server of its own.
+    /// The node's location and login, for a direct connection to it.
     pub(crate) server: Server,
     pub(crate) role: Role,
 }
 
-/// The role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// Serves slots, and has this number of working replicas.
@@ -42,7 +40,7 @@ pub(crate) enum Role {
     Spare,
 }
 
-/// How a node's view of the cluster differs from the layout.
+/// How another node's view of the cluster differs from the [`Layout`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Dissent {
     /// Whether the node reports that the cluster is up.
@@ -95,7 +93,8 @@ impl Target {
             Ok(listed) => (listed, None),
             Err(words) => (Vec::new(), Some(words)),
         };
-        // Nodes are named by host name if the other nodes are.
+        // If `CLUSTER SLOTS` has given host names instead of IP addresses, use host names also for the nodes that only
+        // `CLUSTER NODES` lists.
         let has_name = |one: &One| {
             let is_so = |(id, server, _): &(&str, &Location, Role)| {
                 *id == one.id && one.name.as_deref().is_some_and(|name| server.has_host(name))
@@ -123,7 +122,7 @@ impl Target {
 }
 
 impl Layout {
-    /// Asks another node for its view. `None` if it is the same, or if the node refuses to tell.
+    /// Asks another node for its view. `None` if that view equals this layout, or if the node refuses to tell.
     pub(crate) fn dissent(&self, connection: &mut BlockingConnection) -> Result<Option<Dissent>> {
         let told = match hear(connection) {
             Ok(told) => told,

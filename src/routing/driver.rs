@@ -1,5 +1,6 @@
-//! Carries out what the router decides: starts its workers and look-ups, and answers its callers.
-//! Each worker is a thread. One listens to a sentinel, or with `reconnect` one to each. A cluster has two while they ask for its slots.
+//! Carries out what the router decides: starts its workers and look-ups, and answers its callers. Each worker is a thread. With
+//! sentinels, one worker asks one sentinel at a time; with `reconnect`, each sentinel can have its own worker. In a cluster,
+//! two workers run while the client asks for the slots.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -31,7 +32,7 @@ impl Target {
         self.drive(|router, now| router.request(need, Box::new(then), now));
     }
 
-    /// Does the same, and waits for the result.
+    /// Like [`route`](Self::route), but blocks until the result is there, the timeout has passed, or the query is cancelled.
     pub(crate) fn route_within(
         self: &Arc<Self>,
         slot: Option<u16>,
@@ -61,7 +62,7 @@ impl Target {
         self.try_drive(|router, now| _ = router.sentinels().map(|sentinels| sentinels.watch(now)))
     }
 
-    /// Ends the pollers. Does not wait for their threads.
+    /// Tells the threads that poll the sentinels to end, and does not wait for them.
     pub(crate) fn leave_sentinels(self: &Arc<Self>) {
         let Some(sentinels) = self.sentinels() else { return };
         self.drive(|router, now| _ = router.sentinels().map(|sentinels| sentinels.close(now)));
@@ -69,7 +70,7 @@ impl Target {
     }
 
     fn drive(self: &Arc<Self>, input: impl FnOnce(&mut Router<Caller>, Instant)) {
-        // The router has passed the error to its callers.
+        // If a worker could not be started, the router has already passed that error to the callers that wait.
         let _ = self.try_drive(input);
     }
 
@@ -78,7 +79,8 @@ impl Target {
         let (mut router, mut outputs, mut outcome) = (self.router.lock(), Vec::new(), Ok(()));
         input(&mut router, Instant::now());
         while let Some(output) = router.poll() {
-            // This happens with the mutex, so that nobody counts on a worker that then fails to start.
+            // Start the thread while the router is still locked. Otherwise another caller could rely on a worker that then
+            // fails to start.
             if let Output::Start(worker) = &output
                 && let Err(error) = self.start(worker.clone())
             {
@@ -117,7 +119,8 @@ impl Target {
             Worker::Slots => target.refresh_slots(),
             Worker::Sentinel(poller) => target.poll_sentinels(*poller),
             Worker::NodeTimeout(node, _) => {
-                // Each caller of a node that refuses connections would otherwise get a thread.
+                // Pause after a failure, so that callers share this thread. A node that refuses connections fails at once, and
+                // each caller would get a new thread.
                 let timeout = ask_node_timeout(&target.node(node))
                     .inspect_err(|_| std::thread::sleep(SPACING));
                 target.drive(|router, now| router.node_timeout_reported(&worker, timeout, now));
@@ -150,7 +153,7 @@ impl Target {
         let next = || self.router.lock().next_sentinel(poller);
         while let Some((index, due)) = next() {
             connection.listen(index, due);
-            // The client may have ended meanwhile.
+            // Ask the router again: the client may have been dropped during the wait.
             let Some((index, _)) = next() else { return };
             let reply = connection.ask(index);
             self.drive(|router, now| router.sentinel_replied(poller, index, reply, now));

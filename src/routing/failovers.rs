@@ -1,4 +1,5 @@
-//! What reservations have to know about the failovers of a topology.
+//! How long a failover takes with sentinels or in a cluster, and the timeouts and reservation times that follow from it for
+//! locks with `reconnect`.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -14,20 +15,24 @@ use crate::redis::reservations::{MaxPause, VOUCHES_FOR};
 /// How late the timers of a node may run.
 const NODE_SLACK: Duration = Duration::from_millis(500);
 
-/// The default of `down-after-milliseconds`. It stands in for that of sentinels that do not tell.
+/// The default of `down-after-milliseconds` in Redis. The client assumes it if the sentinels do not report their setting.
 const DOWN_AFTER: Duration = Duration::from_secs(30);
 
-/// How long an election takes, and its news.
+/// The time allowed for electing a new master once the old one counts as down, and for the client to hear of the result.
 const ELECTION: Duration = Duration::from_secs(3);
 
-/// The shortest time between two renewals for the sake of a failover.
+/// A holder renews its reservation more often if its session timeout barely outlasts a failover. That rule never shortens the
+/// interval below this.
 const BRISK: Duration = Duration::from_secs(1);
 
-/// The longest one for a session that follows a setting. The shortest such session leaves time for one more renewal.
+/// The longest time between two renewals if the session timeout is derived from a setting of the servers. An operator may lower
+/// that setting during a hold, and even the shortest session timeout that results has to leave time for one more renewal.
 const ALERT: Duration = Duration::from_secs(3);
 
 impl Target {
-    /// The times by which a lock is held. With `reconnect` they need [`knows_overlap`](Self::knows_overlap).
+    /// The session timeout, grace and health check interval of a lock. With `reconnect` they depend on how long a failover
+    /// takes, so they are final only once [`knows_overlap`](Self::knows_overlap) is true. Warns once if a failover would end
+    /// the hold.
     pub(crate) fn timeouts(&self, options: &LockOptions) -> HoldTimeouts {
         if let Some(max_pause) = self.max_pause_of(options) {
             return timeouts_within(max_pause, options);
@@ -54,7 +59,7 @@ impl Target {
         self.sentinels()?.max_pause
     }
 
-    /// Locks without `reconnect` have no pause, so the parameter does not concern them.
+    /// The URL's `max_pause`, if it applies to this lock. Locks without `reconnect` have no pause.
     fn max_pause_of(&self, options: &LockOptions) -> Option<MaxPause> {
         self.max_pause().filter(|_| options.reconnect)
     }
@@ -65,12 +70,14 @@ impl Target {
             .map_or(Ok(()), |pause| pause.check(timeouts_within(pause, options)))
     }
 
-    /// The grace of the command, whose `usual` one may not fit into `max_pause`.
+    /// The default grace of the `portalock` command: `usual`, or less if that does not fit into the URL's `max_pause`.
     pub(crate) fn default_grace(&self, usual: Duration, session: Option<Duration>) -> Duration {
         self.max_pause().map_or(usual, |pause| pause.default_grace(usual, session))
     }
 
-    /// The times by the lowest setting that the servers tell now, if the session follows one. A new client may pause only for those.
+    /// The timeouts that follow from the lowest `down-after-milliseconds` or `cluster-node-timeout` that the servers report
+    /// now. `None` unless the lock's session timeout is derived from that setting. A holder has to adopt a lowered setting:
+    /// after a failover, a new client may pause only for the shorter time, and take the lock.
     pub(crate) fn shortest_timeouts(&self, options: &LockOptions) -> Option<HoldTimeouts> {
         let silence = match &self.topology {
             _ if !options.follows_failovers() || self.max_pause().is_some() => None,
@@ -83,15 +90,17 @@ impl Target {
         Some(timeouts_for(options, silence?.min(MAX_SPAN) + ELECTION))
     }
 
-    /// How long a reservation has to live, and a new master has to make none. The URL may ask for more.
+    /// How long a reservation has to live, which is also how long a new master pauses before it makes any. The URL may ask for
+    /// more; see [`least_reservation_time`](Self::least_reservation_time).
     pub(crate) fn needed_life(&self, timeouts: HoldTimeouts, options: &LockOptions) -> Duration {
         if self.max_pause().is_some() {
-            // Earlier versions refuse this URL.
+            // Earlier versions of the library refuse a URL with `max_pause`, so their longer time (see below) is not needed.
             return reservation_life(timeouts, VOUCHES_FOR);
         }
         let by_majority = self.counts_majority();
         let overlap = if by_majority { VOUCHES_FOR } else { self.overlap() };
-        // Members of earlier versions believe one sentinel, and their session does not follow the topology.
+        // The time must also cover holders that run an earlier version of the library. Those believe a single sentinel, and do
+        // not derive their session timeout from the time of a failover.
         let earlier = reservation_life(options.timeouts(), self.overlap());
         reservation_life(timeouts, overlap).max(earlier)
     }
@@ -118,8 +127,8 @@ impl Target {
         session_for(self.failover_time())
     }
 
-    /// For how long after a failover the old master may still make and renew reservations, if no majority of sentinels
-    /// says otherwise.
+    /// For how long after a failover the old master may still make and renew reservations. With sentinels, this is the time for
+    /// a client that believes a single one, and does not count a majority.
     pub(crate) fn overlap(&self) -> Duration {
         match &self.topology {
             Topology::Single(_) => Duration::ZERO,
@@ -136,8 +145,8 @@ impl Target {
         silence_of_node(latest.max(first.unwrap_or(NODE_TIMEOUT)))
     }
 
-    /// Whether the times of a failover are known, and the sentinels vouch for the known master. If not, the caller has to
-    /// ask for a [`route`](Self::route).
+    /// Whether a lock with `reconnect` has what it needs from the topology: a cluster's node timeout is known, or the sentinels
+    /// vouch for the known master. If not, the caller has to ask for a [`route`](Self::route).
     pub(crate) fn knows_overlap(&self) -> bool {
         self.is_direct() || self.router.lock().allows_reservations(Instant::now())
     }
@@ -149,7 +158,8 @@ impl Target {
     }
 }
 
-/// A node asks the others after half of the timeout, and gives up on them after the whole.
+/// How long a cluster node can take to notice that another has failed. It pings the other after half of the node timeout, and
+/// then waits a whole timeout for the answer.
 fn silence_of_node(timeout: Duration) -> Duration {
     timeout * 3 / 2
 }
@@ -168,7 +178,8 @@ fn timeouts_for(options: &LockOptions, outage: Duration) -> HoldTimeouts {
     if options.follows_failovers() {
         every = every.min(ALERT);
     }
-    // An outage can begin just before a renewal, and then has only the rest of the session.
+    // An outage can begin just before a renewal, when one interval of the session timeout is already used up. So renew often
+    // enough that the rest still outlasts the outage.
     let every = every.min(BRISK.max(timeout.saturating_sub(outage) / 2));
     HoldTimeouts::Session { timeout, grace, every }
 }

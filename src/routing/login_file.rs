@@ -11,7 +11,7 @@ use crate::base::options::{ClientOptions, MAX_TEXT_BYTES};
 use crate::redis::resp::Login;
 
 pub(crate) struct LoginFile {
-    /// Absolute, because the program may change its directory.
+    /// An absolute path, because the program may change its working directory.
     path: PathBuf,
     /// The line that was last accepted.
     line: Option<String>,
@@ -19,8 +19,8 @@ pub(crate) struct LoginFile {
 }
 
 impl LoginFile {
-    /// Gives the target the password of a password file. Returns the file to follow, if there is one. A pipe can be read
-    /// only once.
+    /// Reads the password file, if there is one, into the target's login. Returns the password file or URL file to watch for
+    /// changes. Only a regular file is returned, because a pipe can be read only once.
     pub(crate) fn open(target: &Target, options: &ClientOptions) -> Result<Option<Self>> {
         let Some(path) = options.password_file.as_ref().or(options.url_file.as_ref()) else {
             return Ok(None);
@@ -42,8 +42,8 @@ impl LoginFile {
         Ok(path.map(|path| Self { path, line, options: options.clone() }))
     }
 
-    /// Returns the new login, if the file has one. Only the server can tell half a password from a whole one, so
-    /// `try_login` has to ask it. Blocks.
+    /// Reads the file again, and returns the login if it has changed. The file may be half written, and only the server can
+    /// tell half a password from a whole one. So `try_login` has to log in with it first. Blocks.
     pub(crate) fn read_again(
         &mut self,
         target: &Target,
@@ -79,7 +79,8 @@ impl LoginFile {
         if login == current {
             return Ok(None);
         }
-        // A server may let the beginning of a URL in as the default user.
+        // A half-written URL can lack its password, and the server may still let it in as the default user. `try_login` would
+        // not notice that.
         if login.password.is_none() && current.password.is_some() {
             return Err(Error::new(Status::Invalid, "the URL has no password"));
         }

@@ -11,7 +11,8 @@ use crate::redis::transport::{Address, Location};
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
 
-/// Asks for the id of the sentinel. If it does not tell, its lowest address stands in.
+/// Asks for the id of the sentinel, so that one with several addresses has only one vote. If the sentinel does not tell, its
+/// lowest IP address serves as the id.
 pub(super) fn ask_id(connection: &mut BlockingConnection) -> Result<String> {
     let mut question = Commands::default();
     question.question(&["SENTINEL", "MYID"]);
@@ -31,8 +32,8 @@ pub(super) fn ask(
 ) -> Result<Option<MasterReport>> {
     let asked = Instant::now();
     let mut commands = Commands::default();
-    // The question for the epoch comes first. If the master changes in between, the epoch is too low, and the answer
-    // counts as old. The other order would make an old address look new.
+    // `MASTER` reports the epoch, and has to come before the question for the address. If the master changes in between, the
+    // epoch is too low, and the answer counts as old. The other order would make an old address look new.
     for what in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
         commands.question(&["SENTINEL", what, name]);
     }
@@ -49,7 +50,8 @@ pub(super) fn ask(
         _ => return Ok(None),
     };
     let number = |field: &str| field_of(&about, field)?.parse::<u64>().ok();
-    // The sentinel that leads a failover names the new master while it still describes the old one.
+    // The sentinel that leads a failover already returns the new master's address while `MASTER` still describes the old one.
+    // The old master's age and run id must not be taken for those of the new one.
     let is_described = field_of(&about, "ip") == Some(&host)
         && number("port") == Some(port.into())
         && field_of(&about, "role-reported") == Some("master");
@@ -75,7 +77,7 @@ pub(super) fn follow(connection: &mut BlockingConnection) {
     connection.send(commands);
 }
 
-/// Waits for an announcement about this master until the given time.
+/// Waits until the sentinel announces a failover of the master with this name, or until the given time.
 pub(super) fn listen(
     connection: &mut BlockingConnection,
     name: &str,
@@ -107,8 +109,8 @@ fn field_of<'a>(pairs: &'a [(Reply, Reply)], field: &str) -> Option<&'a str> {
     }
 }
 
-/// "NOQUORUM" without the word majority only means that no failover can begin. If the user may not ask, the sentinel is
-/// believed.
+/// Whether a reply to `SENTINEL CKQUORUM` shows that the sentinel sees a majority of all sentinels. "NOQUORUM" without the word
+/// "majority" only means that no failover can begin. If the user may not send the command, the sentinel is believed.
 fn is_backed(reply: &Reply) -> bool {
     match reply {
         Reply::Refused { code, words } => code != "NOQUORUM" || !words.contains("majority"),

@@ -11,7 +11,8 @@ use crate::base::error::{Result, Status};
 use crate::base::mutex::lock;
 use crate::redis::server::BlockingConnection;
 
-/// A connection is unused for so long only if the process has stood still. The network may have forgotten it by then.
+/// A poller replaces a connection that it has not used for this time. That happens only if the process has stood still, and the
+/// network may have forgotten the connection meanwhile.
 const STALE: Duration = Duration::from_secs(5);
 
 pub(super) struct SentinelPoller<'a> {

@@ -38,7 +38,7 @@ pub(crate) struct Sentinels {
     pub(super) max_pause: Option<MaxPause>,
     /// Whether the sentinels allow subscriptions.
     pub(super) subscribes: AtomicBool,
-    /// Whether the log has said that they are too few.
+    /// Whether the log has warned that the URL names too few sentinels for a majority.
     pub(super) has_warned: AtomicBool,
     pub(super) listener: OnceBox<Weak<dyn SentinelListener>>,
     pub(super) sockets: Mutex<BTreeMap<Poller, Weak<OwnSocket>>>,
@@ -86,7 +86,7 @@ impl Sentinels {
         &self.sentinels
     }
 
-    /// Ends the connections on which pollers wait.
+    /// Shuts down the pollers' sockets, so that a poller that waits for its sentinel wakes at once.
     pub(super) fn wake_pollers(&self) {
         for socket in lock(&self.sockets).values().filter_map(Weak::upgrade) {
             let _ = socket.shutdown(Shutdown::Both);
@@ -124,11 +124,10 @@ impl Sentinels {
     }
 }
 
-/// The state of one sentinel.
+/// What `portalock doctor` has found out about one sentinel.
 pub(crate) struct SentinelReport {
     /// The sentinel's location.
     pub(crate) name: String,
-    /// The sentinel's answer.
     pub(crate) state: SentinelState,
     /// How long its certificate stays valid. `None` without TLS or without an answer.
     pub(crate) validity: Option<Validity>,
@@ -136,13 +135,13 @@ pub(crate) struct SentinelReport {
 
 /// What a sentinel reports about itself.
 pub(crate) enum SentinelState {
-    /// It knows the master and sees a majority of all sentinels.
+    /// The sentinel knows the master and sees a majority of all sentinels.
     Backed { sentinels: Option<u64> },
-    /// It knows the master and sees too few other sentinels.
+    /// The sentinel knows the master and sees too few other sentinels.
     CutOff { sentinels: Option<u64> },
-    /// It does not know the master.
+    /// The sentinel does not know the master.
     Unknown,
-    /// It does not answer.
+    /// The sentinel could not be asked.
     Away(Error),
 }
 

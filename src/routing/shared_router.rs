@@ -1,4 +1,5 @@
-//! The router of a client, for all its threads. Whoever has its mutex takes no other one of the client.
+//! The router of a client, in a mutex for all its threads. To avoid deadlocks, a thread that holds this mutex locks no other
+//! mutex of the client.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
@@ -9,14 +10,15 @@ use crate::base::mutex::lock;
 use crate::redis::server::RouteObserver;
 use crate::redis::transport::{Address, Location};
 
-/// If the time of day gains more than this, the machine may have been suspended.
+/// If the wall clock has advanced by this much more than the monotonic clock, the machine may have been suspended.
 const SUSPENDED: Duration = Duration::from_millis(250);
 
 pub(super) type Caller = Box<dyn FnOnce(Result<Vec<Address>>) + Send>;
 
 pub(crate) struct SharedRouter {
     router: Mutex<Router<Caller>>,
-    /// The latest use of the sentinels' answers, by both clocks.
+    /// When a router with sentinels was last locked, by the monotonic clock and by the wall clock. A gap between them reveals a
+    /// suspension.
     used: Mutex<Option<(Instant, SystemTime)>>,
 }
 
@@ -29,7 +31,8 @@ impl SharedRouter {
         let mut router = lock(&self.router);
         if let Some(sentinels) = router.sentinels() {
             let now = (Instant::now(), SystemTime::now());
-            // Instants stand still while the machine is suspended, so that old answers would seem recent.
+            // `Instant` stands still while the machine is suspended. Votes from before a suspension would seem recent, and
+            // could vouch for a master that was replaced meanwhile.
             if let Some((instant, time)) = lock(&self.used).replace(now)
                 && now.1.duration_since(time).is_ok_and(|span| span > now.0 - instant + SUSPENDED)
             {

@@ -22,7 +22,7 @@ pub(crate) struct Target {
     pub(crate) reservation_times: Arc<ReservationTimes>,
     pub(crate) router: Arc<SharedRouter>,
     is_direct: bool,
-    /// Whether the log has said that a failover outlasts a session.
+    /// Whether the log has warned that a failover can take longer than a lock's session timeout.
     pub(super) has_warned: AtomicBool,
 }
 
@@ -32,7 +32,7 @@ pub(super) enum Topology {
     Single(Location),
     /// Sentinels name the master.
     Sentinel(Sentinels),
-    /// The nodes of a cluster each serve some slots. The URL names these.
+    /// The nodes of a cluster each serve some slots. The list has the nodes that the URL names.
     Cluster(Vec<Server>),
 }
 
@@ -58,7 +58,8 @@ impl Target {
         }
     }
 
-    /// How many facts logins have found out about the server.
+    /// How many of two facts logins have discovered: that the server speaks only RESP2, and that it is a cluster node. The
+    /// login that discovers one fails, so a caller tries again if this number has risen.
     pub(crate) fn learned(&self) -> u8 {
         self.access.learned()
     }
@@ -67,7 +68,6 @@ impl Target {
         &self.access
     }
 
-    /// The number of the database.
     pub(crate) fn database(&self) -> i64 {
         self.access.login.get().db
     }
@@ -99,7 +99,7 @@ impl Target {
         self.access.options.tls.as_ref()?.own_validity()
     }
 
-    /// Whether the URL has the address itself. The client then needs no thread to find its server.
+    /// Whether the URL names one server that needs no DNS look-up. The client then needs no thread to find its server.
     pub(crate) fn is_direct(&self) -> bool {
         self.is_direct
     }
@@ -133,7 +133,8 @@ impl Target {
         self.router.lock().doubt(slot, address, Instant::now());
     }
 
-    /// Counts a new connection of a caller that would try again. Fails if enough others are trying in vain.
+    /// Counts a try to connect, by a caller that would try again after a failure. If the address is failing and has had enough
+    /// tries lately, returns its latest error instead. That keeps many waiters from flooding a server that is down or full.
     pub(crate) fn admit(&self, address: &Address) -> Result<()> {
         self.router.lock().outages.admit(address, Instant::now())
     }
@@ -143,7 +144,7 @@ impl Target {
         self.router.lock().cluster().map(|cluster| cluster.map.slots_beside(slot))
     }
 
-    /// The server at one of the addresses.
+    /// Describes the server at an address that [`route`](Self::route) has returned, with what a connection to it needs.
     pub(crate) fn at(&self, address: &Address) -> Server {
         let (location, kind) = match &self.topology {
             Topology::Single(location) => (location.clone(), Kind::Named),
@@ -173,7 +174,7 @@ impl Target {
         self.access.is_fixed
     }
 
-    /// Whether it could have that, and has not.
+    /// Whether the URL names one server and lacks `fixed_server=yes`. Messages about a pause then suggest that parameter.
     pub(crate) fn may_be_fixed(&self) -> bool {
         matches!(self.topology, Topology::Single(_)) && !self.is_fixed()
     }

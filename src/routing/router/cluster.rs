@@ -1,7 +1,8 @@
 //! Which node of a cluster serves a slot, and which node to ask about that.
 //!
-//! A failure puts one node in doubt. The others keep their slots and connections while the map is refreshed. That is safe,
-//! because a node refuses the join for a slot that it does not serve.
+//! After a failure, the client doubts only the node concerned, and asks for a new slot map before it uses that node again. The
+//! other nodes keep their slots and connections while the map is refreshed. That is safe, because a node refuses the join for a
+//! slot that it does not serve.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -12,11 +13,11 @@ use crate::base::error::{Error, Result, Status};
 use crate::protocol::{Mutant, Mutation};
 use crate::redis::transport::{Address, Location};
 
-/// How long a map stays valid for new connections.
+/// How long a slot map is used for new connections before the client asks for a new one.
 const FRESH: Duration = Duration::from_secs(1);
-/// How long a failed refresh also counts for later callers.
+/// For how long after a failed refresh of the slot map new callers get its error, instead of starting another refresh.
 const FAILURE_TTL: Duration = Duration::from_millis(100);
-/// After this time without an answer another node is asked too, so that a stalled node holds up no lock of the others.
+/// After this time without an answer another node is asked too, so that a stalled node does not delay the locks on other nodes.
 const ASK_ANOTHER: Duration = Duration::from_millis(100);
 /// How many nodes are asked at a time.
 const WORKERS: usize = 2;
@@ -26,26 +27,27 @@ const SUSPECT_FOR: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(in crate::routing) struct ClusterRoutes {
     label: String,
-    /// The nodes of the URL. The first one has answered last.
+    /// The nodes that the URL names, in the order in which to ask them. One that has supplied a map moves to the front.
     seeds: Vec<Location>,
     pub(in crate::routing) map: SlotMap,
-    /// When a node was asked for the map.
+    /// When the question was sent that `map` answers. The age of the map counts from then.
     map_asked: Option<Instant>,
     /// The masters that have failed since the map came.
     doubted: Vec<Location>,
-    /// The nodes that have failed or owe an answer, and since when. The latest is last.
+    /// The nodes that have failed or have not answered a question yet, and since when, the latest last. They are asked after
+    /// the other nodes.
     suspects: Vec<(Location, Instant)>,
-    /// Where nodes have said that slots are. Each entry is used once.
+    /// The targets of `MOVED` replies, by slot. Each entry routes one request, and is then removed.
     redirects: BTreeMap<u16, Redirect>,
     refresh: Option<Refresh>,
-    /// The number of the latest refresh, and when it began.
+    /// The number of the latest refresh of the slot map. `refresh_began` says when that refresh began.
     refreshes: u64,
     refresh_began: Option<Instant>,
     /// The number of the latest refresh that has ended.
     ended_refresh: u64,
-    /// Why the latest refresh has failed, and until when that counts for new callers.
+    /// Why the latest refresh has failed, and until when new callers get that error instead of a new refresh.
     failure: Option<(Error, Instant)>,
-    /// Known from the first lock with reservations on.
+    /// The cluster's `cluster-node-timeout`. The client asks for it only when the first lock with `reconnect` needs it.
     pub(in crate::routing) node_timeout: Option<Duration>,
     workers: Vec<Worker>,
     pub(super) to_start: Vec<Worker>,
@@ -58,7 +60,7 @@ struct Redirect {
     after_refresh: u64,
 }
 
-/// Asks the nodes in turn, until one answers that the cluster is up.
+/// A running search for a new slot map. The nodes are asked in turn, until one answers that the cluster is up.
 struct Refresh {
     login: u32,
     unasked: VecDeque<Location>,
@@ -72,7 +74,7 @@ impl ClusterRoutes {
         Self { label, seeds, mutation, ..Self::default() }
     }
 
-    /// The master for a request. `None` if it has to wait for a worker.
+    /// The master to which a request should connect. `None` if the request has to wait until a worker has asked a node.
     pub(super) fn route(&mut self, request: &Request, now: Instant) -> Result<Option<Location>> {
         let Need { slot, reserves, login } = request.need;
         let lacks_timeout = reserves && self.node_timeout.is_none();
@@ -116,8 +118,9 @@ impl ClusterRoutes {
         }
     }
 
-    /// Whether a redirect names a master that the map lacks, and no refresh has looked for it yet. A connection to such a master
-    /// would not know the slots that keep the master's age, so each later client would start the pause again.
+    /// Whether a redirect names a master that the map lacks, and no refresh has looked for it yet. The request then has to wait
+    /// for a new map. Without one, its connection would not know which slots' keys record how long that node has been a master
+    /// (`SlotMap::anchors`), so each later client would start the pause again.
     fn awaits_map(&self, redirect: &Redirect) -> bool {
         self.ended_refresh <= redirect.after_refresh
             && !self.map.masters().any(|master| *master == redirect.to)
@@ -139,7 +142,8 @@ impl ClusterRoutes {
         };
         match master {
             Some(master) => (!self.is_doubted(master)).then_some(true),
-            // The node may have replaced one that is in doubt.
+            // The map has no such master. But while a master is in doubt, the node at this address may be its successor, so the
+            // answer is unknown.
             None => (slot.is_none() && self.doubted.is_empty()).then_some(false),
         }
     }
@@ -154,7 +158,8 @@ impl ClusterRoutes {
             return;
         };
         if self.doubted.is_empty() {
-            // The seed that has told the map may be isolated.
+            // Ask another seed first next time. The one that supplied the map may be cut off from the cluster, and would repeat
+            // the old map.
             self.seeds.rotate_left(1);
         }
         self.suspect(&node, now);
@@ -168,7 +173,7 @@ impl ClusterRoutes {
         self.suspects.push((node.clone(), now));
     }
 
-    /// Lowest for a node without a failure, and highest for the one that has failed last.
+    /// A key for sorting nodes: lowest for a node without a failure, and highest for the one that has failed last.
     fn suspicion(&self, node: &Location) -> Option<usize> {
         self.suspects.iter().position(|(other, _)| other == node)
     }
@@ -194,7 +199,7 @@ impl ClusterRoutes {
             self.refresh_began.map_or(now, |began| (began + SPACING).clamp(now, now + SPACING));
         (self.refreshes, self.refresh_began) = (self.refreshes + 1, Some(next_at));
         let mut unasked = VecDeque::from(self.candidates());
-        // A new master knows of its slots before the other nodes do.
+        // Ask the targets of redirects first, because a new master knows of its slots before the other nodes do.
         for redirect in self.redirects.values().filter(|redirect| self.awaits_map(redirect)) {
             unasked.retain(|node| *node != redirect.to);
             unasked.push_front(redirect.to.clone());
@@ -216,7 +221,8 @@ impl ClusterRoutes {
         }
     }
 
-    /// Returns `true` if no other worker does its job.
+    /// Forgets a worker whose thread could not be started. Returns `true` if no other worker does its job, so that callers
+    /// would wait in vain.
     pub(super) fn not_started(&mut self, worker: &Worker) -> bool {
         self.end(worker);
         if !self.workers.contains(&Worker::Slots) {
@@ -240,7 +246,8 @@ impl ClusterRoutes {
         Some(NodeStep::Ask(NodeQuestion { node, refresh: self.refreshes, asked: now }))
     }
 
-    /// Returns `true` if this ends the refresh.
+    /// Takes a node's answer to the question for the slots. Returns `true` if this ends the refresh, with a map or with an
+    /// error.
     pub(super) fn take_report(
         &mut self,
         question: &NodeQuestion,
@@ -264,7 +271,8 @@ impl ClusterRoutes {
             }
             Err(error) => {
                 (refresh.unanswered, refresh.next_at) = (refresh.unanswered - 1, now);
-                // Lasting faults, such as a refused login, say more than an unreachable node.
+                // Keep an earlier error that is lasting, such as a refused login. That tells the user more than a node that
+                // cannot be reached.
                 let error = refresh
                     .error
                     .take()
@@ -288,7 +296,7 @@ impl ClusterRoutes {
                 format!("no node of {} can name the master for the lock: {error}", self.label);
             error = Error::new(Status::Unreachable, text);
         }
-        // The next caller may have new credentials.
+        // Later callers do not get a refused login or a TLS error, because they may have a new password or new certificates.
         let until = if matches!(error.status(), Status::Auth | Status::Tls) {
             now
         } else {

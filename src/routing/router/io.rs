@@ -14,9 +14,11 @@ pub(in crate::routing) const SPACING: Duration = Duration::from_millis(25);
 pub struct Need {
     /// The hash slot in a cluster. Without one, any master will do.
     pub slot: Option<u16>,
-    /// Whether it is for a lock with reservations. That needs the node timeout, or a majority of the sentinels.
+    /// Whether the connection is for a lock with `reconnect`. The router then also waits for a cluster's node timeout, or for a
+    /// majority of the sentinels.
     pub reserves: bool,
-    /// The revision of the login, so that nobody gets the refusal of an earlier password.
+    /// The revision of the client's login. A caller with a new password must not get the error of a search that used the old
+    /// one.
     pub login: u32,
 }
 
@@ -48,9 +50,10 @@ pub enum Worker {
 /// Which sentinels a worker asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Poller {
-    /// It stays with one as long as that names the master.
+    /// The worker asks the sentinel that the client follows, and moves on to the next when that one no longer names the master.
     Any,
-    /// It collects the votes of the one with this index, so that a silent sentinel delays no other.
+    /// The worker asks only the sentinel with this index, for its vote. Each sentinel has such a worker, so that a silent one
+    /// delays no other.
     Of(usize),
 }
 
@@ -72,13 +75,14 @@ pub struct NodeQuestion {
 
 /// The result of a question to a sentinel.
 pub enum SentinelReply {
-    /// It names a master.
+    /// The sentinel names a master.
     Master(MasterReport),
-    /// It knows no master with this name.
+    /// The sentinel knows no master with the name in the URL.
     Unknown,
-    /// It cannot be asked on a new connection.
+    /// The sentinel could not be asked, although the connection was new.
     Failed(Error),
-    /// An older connection has failed. That says little about the sentinel.
+    /// A connection from an earlier question has failed. The sentinel may still answer on a new one, so this does not count as
+    /// its failure.
     Interrupted,
 }
 
@@ -91,28 +95,31 @@ pub struct Lookup<C> {
 
 pub(super) enum Purpose<C> {
     Request(Need, C),
-    /// The report counts only when the addresses of its master are known.
+    /// A sentinel's report waits, because it can be counted only when the addresses of its master are known.
     Report(JudgedReport),
-    /// Nothing waits. The answer shows if the name of the sentinels' master leads elsewhere now.
+    /// Nothing waits for this look-up. It only finds out whether the host name of the sentinels' master has other addresses
+    /// now.
     Check,
 }
 
-/// A report, with what it counts for.
+/// A sentinel's report, with the poller that got it and whether the client follows it.
 pub(super) struct JudgedReport {
     pub(super) report: MasterReport,
     pub(super) poller: Poller,
-    /// Whether the client takes its master from it.
+    /// Whether the client takes its master from this report. Otherwise the report can only vote, or confirm the known master.
     pub(super) is_followed: bool,
 }
 
 /// A caller that the router cannot answer yet.
 pub(super) struct Request {
     pub(super) need: Need,
-    /// The time of the call. A look-up that began later counts, however long it took.
+    /// When the caller asked. The freshness of a DNS answer is judged at this time, so that a slow look-up is not outdated when
+    /// it ends.
     pub(super) since: Instant,
-    /// Whether a search has ended since the call. Its result counts, however long it took.
+    /// Whether a search for the master has ended since the caller asked. The request then accepts the result even if it is no
+    /// longer fresh. Otherwise slow searches would repeat for ever.
     pub(super) has_news: bool,
-    /// When it stops waiting for a majority of the sentinels.
+    /// When the request stops waiting for a majority of the sentinels, and fails.
     pub(super) majority_by: Option<Instant>,
 }
 

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use crate::base::error::{Error, Result, Status};
 use crate::redis::transport::Address;
 
-/// How many tries of a client go to such an address in each `WINDOW`.
+/// How many connections a client may try to open to a failing address in each `WINDOW`.
 const TRIES: u32 = 4;
 const WINDOW: Duration = Duration::from_millis(50);
-/// For how long a failure or a login counts. Longer than the pause between two attempts of an acquire.
+/// For how long a failure or a successful login is remembered. This is longer than the delay between two attempts of an
+/// acquire, or the failure would be forgotten before the next attempt.
 const MEMORY: Duration = Duration::from_millis(500);
 /// How many addresses that did not answer are remembered.
 const MISSES: usize = 16;
@@ -27,7 +28,8 @@ struct Outage {
     address: Address,
     error: Error,
     failed: Instant,
-    /// The latest login. If only some tries fail, as behind a load balancer, each one has a chance.
+    /// When a login last succeeded here. Tries are not limited soon after a success: if only some fail, as with a load
+    /// balancer, each one has a chance.
     logged_in: Option<Instant>,
     /// The beginning of the current window, and the tries in it.
     window: Instant,
@@ -76,7 +78,8 @@ impl Outages {
         }
     }
 
-    /// Counts a try. If enough others are trying, it fails as the latest of them has.
+    /// Counts a try to connect to this address. If the address is failing and has had its share of tries in this window,
+    /// returns its latest error instead, and the caller does not connect.
     pub fn admit(&mut self, address: &Address, now: Instant) -> Result<()> {
         let outages = &mut self.recent;
         outages.retain(|outage| now < outage.failed + MEMORY);

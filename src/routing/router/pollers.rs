@@ -1,4 +1,4 @@
-//! Which workers have to ask the sentinels.
+//! Decides which pollers have to run. A poller is a worker that asks sentinels for the master again and again.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -13,7 +13,7 @@ pub(super) struct Pollers {
     /// The client has connections that have to end at a failover.
     pub(super) is_watched: bool,
     pub(super) needs_votes: bool,
-    /// The client is gone. It may still need the master, to remove what it has left there.
+    /// The client was dropped. Its leftover entries may still have to be removed from the master, so callers are still served.
     pub(super) is_closed: bool,
     /// The pollers that run, and when each asks next.
     running: BTreeMap<Poller, Instant>,
@@ -35,7 +35,8 @@ impl Pollers {
         }
     }
 
-    /// Starts those that are missing. Votes are collected at once, and a search begins at `search_at`.
+    /// Schedules the pollers that are needed and do not run yet. Those that collect votes ask at once, and the one that
+    /// searches for the master asks at `search_at`.
     pub(super) fn start(&mut self, search_at: Instant, now: Instant) {
         for poller in (0..self.sentinels).map(Poller::Of).chain([Poller::Any]) {
             if self.is_needed(poller) && !self.running.contains_key(&poller) {
@@ -53,7 +54,7 @@ impl Pollers {
         self.running.remove(&poller);
     }
 
-    /// When a poller asks next. `None` ends it.
+    /// When a poller asks next. `None` if it is no longer needed, and its thread has to end.
     pub(super) fn next_due(&mut self, poller: Poller) -> Option<Instant> {
         if !self.is_needed(poller) {
             self.end(poller);

@@ -8,7 +8,7 @@ use crate::redis::transport::{Address, Location};
 /// The answer of a sentinel about the master.
 #[derive(Clone, Debug)]
 pub struct MasterReport {
-    /// The same for all addresses of a sentinel. Empty if its votes are not counted.
+    /// The id of the sentinel, which is the same at all its addresses. Empty if its votes are not counted.
     pub sentinel: String,
     /// Where the master is.
     pub master: Location,
@@ -18,7 +18,7 @@ pub struct MasterReport {
     pub epoch: u64,
     /// After how much silence the sentinel considers the master down. `None` if it does not tell.
     pub down_after: Option<Duration>,
-    /// The number of sentinels. `None` if it does not tell.
+    /// How many sentinels watch this master, including this one. `None` if the sentinel does not tell.
     pub sentinels: Option<u64>,
     /// When the sentinel answered, and for how long it had named this master by then, at least.
     pub named_for: (Instant, Duration),
@@ -30,17 +30,18 @@ pub struct MasterReport {
 }
 
 impl MasterReport {
-    /// Whether both name one location, with no failover in between.
+    /// Whether both reports name the same host and port, with no failover in between.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         self.master == other.master && self.epoch == other.epoch
     }
 
-    /// Whether both describe one process, with no failover in between.
+    /// Whether both reports describe the same Redis process, with no failover in between.
     pub(super) fn is_of_same_process(&self, other: &Self) -> bool {
         self.run_id.is_some() && self.run_id == other.run_id && self.epoch == other.epoch
     }
 
-    /// The ways in which a sentinel can name this master, if it has these addresses.
+    /// All texts by which a sentinel may name this master: each of its IP `addresses`, and the location in this report. Votes
+    /// for any of them are votes for one master.
     pub(super) fn spellings(&self, addresses: &[Address]) -> Vec<String> {
         addresses.iter().filter_map(Address::numeric).chain([self.master.to_string()]).collect()
     }

@@ -1,7 +1,8 @@
 //! Which master the sentinels name, and which sentinel to ask when.
 //!
-//! The client follows one sentinel, and turns to the next if that fails, is cut off, or is behind. A search fails when this has
-//! happened to all of them. With reservations each sentinel has a poller, and the [`SentinelVotes`] counts their votes.
+//! The client follows one sentinel. It turns to the next if that one fails, sees no majority of the others, or has not heard of
+//! the latest failover. A search for the master fails when this has happened to all of them. For locks with `reconnect`, each
+//! sentinel has its own poller, and [`SentinelVotes`] counts their votes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,37 +16,42 @@ use crate::protocol::{Mutant, Mutation};
 use crate::redis::reservations::{Quorum, SentinelVotes, VOTE_EVERY, VOUCHES_FOR};
 use crate::redis::transport::{Address, Found, Location};
 
-/// How long an answer stays valid for new connections. Longer than the time between two questions.
+/// How long a sentinel's answer is used for new connections. This is longer than the time between two questions, so that
+/// callers need not wait while a poller runs.
 const FRESH: Duration = Duration::from_secs(2);
-/// The time until the next question after a failure. So long a failed search also counts for later callers.
+/// The time until the next question after a failure. For this time, new callers also get the error of a failed search.
 const RETRY: Duration = Duration::from_millis(200);
-/// The same if nothing depends on the answer. Below [`MAJORITY_WITHIN`], so that the next caller gets its votes in time.
+/// Replaces [`RETRY`] while no caller and no connection depends on the answer. This is below [`MAJORITY_WITHIN`], so that the
+/// next caller gets its votes in time.
 const IDLE_RETRY: Duration = Duration::from_millis(750);
-/// How long a caller waits for a majority.
+/// How long a request for a lock with `reconnect` waits until a majority of the sentinels names the master.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
-/// How long a master is trusted without news, if the sentinels do not tell their own limit.
+/// How long a master is trusted without news, if the sentinels do not report their `down-after-milliseconds`.
 const DEFAULT_TRUST: Duration = Duration::from_secs(10);
-/// How much later than after its limit for silence a sentinel notices that it is cut off: the time between two pings.
+/// How much later than `down-after-milliseconds` a sentinel may notice that it is cut off. This is the time between two of its
+/// pings.
 const NOTICES_LATE: Duration = Duration::from_secs(1);
-/// For how long caches may give the old address of a name that a new process has taken. Kubernetes keeps answers for 30 s.
+/// After a new process has taken over the master's host name, DNS caches may return the old address for this long. Kubernetes
+/// keeps answers for 30 s.
 const DNS_SETTLES: Duration = Duration::from_secs(60);
 
 /// What the sentinels of a URL have said.
 #[derive(Default)]
 pub struct SentinelRoutes {
-    /// The name of the master, and the text for it and its sentinels in messages.
+    /// The name by which the sentinels know the master. `label` describes the master and its sentinels in messages.
     name: String,
     label: String,
     count: usize,
     /// Whether a sentinel is believed that does not see a majority of the others.
     accepts_minority: bool,
-    /// The index of the sentinel that the client follows, and the epoch below which a report is outdated.
+    /// The index of the sentinel that the client follows. `epoch` is that of the latest report that it has followed; a report
+    /// with a lower one is outdated.
     followed: usize,
     epoch: u64,
     master: Option<Master>,
     /// The useless replies since the last good one, by the index of their sentinel.
     misses: BTreeMap<usize, SentinelReply>,
-    /// Why the latest search has failed, and when it has ended.
+    /// Why the latest search has failed; `None` after a success. `searched` says when the latest search ended, in either way.
     failure: Option<Error>,
     searched: Option<Instant>,
     /// Whether the latest failed search has ended all connections.
@@ -54,7 +60,7 @@ pub struct SentinelRoutes {
     requested: Option<Instant>,
     /// How many reports of the followed sentinel wait for DNS.
     unresolved: usize,
-    /// The votes, for reservations.
+    /// Which master each sentinel names. Locks with `reconnect` count these votes before they trust a master.
     pub votes: SentinelVotes,
     has_reservations: bool,
     pub(super) pollers: Pollers,
@@ -64,18 +70,19 @@ pub struct SentinelRoutes {
 struct Master {
     report: MasterReport,
     found: Found<Address>,
-    /// When the latest question was asked that any sentinel has answered with this master.
+    /// When a sentinel last confirmed this master. The time is that of the question, because the answer may have been delayed.
     confirmed: Instant,
-    /// When a sentinel has first reported the present process under the name of an earlier one.
+    /// When a sentinel first reported a new run id at this location, which means that another process has taken the master's
+    /// name.
     replaced: Option<Instant>,
     /// What DNS has last said about the other host names that sentinels report.
     aliases: BTreeMap<String, Found<Address>>,
 }
 
-/// What follows from one reply.
+/// What the router has to do after one reply of a sentinel.
 #[derive(Default)]
 pub(super) struct Verdict {
-    /// Each has to be passed to [`SentinelRoutes::count`].
+    /// The reports to pass to [`SentinelRoutes::count`], once the addresses of their masters are known.
     pub(super) reports: Vec<JudgedReport>,
     pub(super) has_failed: bool,
     pub(super) cut_off: Option<Error>,
@@ -95,12 +102,12 @@ impl SentinelRoutes {
         Self { name, label, count, accepts_minority, votes, pollers, mutation, ..Self::default() }
     }
 
-    /// The master for a request. `None` if it has to wait for a poller.
+    /// The master to which a request should connect. `None` if the request has to wait until a poller has asked a sentinel.
     pub(super) fn route(&mut self, request: &mut Request, now: Instant) -> Result<Option<Route>> {
         self.requested = Some(now);
         let route = match (&self.failure, &self.master) {
             (Some(error), _) => {
-                // The next caller may have new certificates.
+                // Later callers do not get a TLS error, because they may have new certificates.
                 let is_recent = error.status() != Status::Tls
                     && self.searched.is_some_and(|at| now < at + RETRY);
                 if request.has_news || is_recent {
@@ -108,7 +115,7 @@ impl SentinelRoutes {
                 }
                 None
             }
-            // The name of its successor has not been looked up yet.
+            // There was a failover, and DNS has not found the new master yet. The known master is the old one, so wait.
             (None, Some(master)) if master.report.epoch != self.epoch => None,
             (None, Some(master)) if request.has_news || now < master.confirmed + FRESH => {
                 Some(if master.found.is_fresh(request.since) {
@@ -127,7 +134,8 @@ impl SentinelRoutes {
         Ok(None)
     }
 
-    /// Fails if the request has waited for a majority for too long.
+    /// Whether enough sentinels vouch for the master for a lock with `reconnect`. Fails if the request has waited for that too
+    /// long.
     fn has_majority(&mut self, request: &mut Request, now: Instant) -> Result<bool> {
         self.has_reservations = true;
         self.pollers.needs_votes |= self.counts_majority();
@@ -147,13 +155,13 @@ impl SentinelRoutes {
         Err(Error::new(Status::Unreachable, text))
     }
 
-    /// Keeps asking from now on, also while no caller waits.
+    /// Keeps asking the sentinels from now on, also while no caller waits, so that open connections learn of a failover.
     pub fn watch(&mut self, now: Instant) {
         self.pollers.is_watched = true;
         self.start_pollers(now);
     }
 
-    /// Asks only for callers from now on.
+    /// Notes that the client was dropped. From now on the sentinels are asked only while a caller waits.
     pub fn close(&mut self, now: Instant) {
         self.pollers.is_closed = true;
         self.start_pollers(now);
@@ -184,7 +192,8 @@ impl SentinelRoutes {
                 if self.believes(&report) && report.epoch >= self.epoch =>
             {
                 self.misses.clear();
-                // The poller of the followed sentinel may hang in the system's resolver.
+                // Follow this sentinel if the followed one has brought no news for a while. Its poller may hang in the system's
+                // resolver, and would never report a failure.
                 let is_overdue = self.searched.is_some_and(|at| at + FRESH <= now);
                 let is_followed = index == self.followed
                     || report.epoch > self.epoch
@@ -195,7 +204,7 @@ impl SentinelRoutes {
                     self.follow(index, &report, now);
                 }
                 verdict.reports.push(JudgedReport { report, poller, is_followed });
-                // The sentinels do not all hear of a failover at once.
+                // Ask again sooner while no majority names the master. The sentinels do not all hear of a failover at once.
                 if poller == Poller::Any || self.is_vouched_for(now) { VOTE_EVERY } else { RETRY }
             }
             SentinelReply::Interrupted => {
@@ -226,7 +235,8 @@ impl SentinelRoutes {
         verdict
     }
 
-    /// The time until the next question after a useless reply. It is longer while no caller waits and no connection is left.
+    /// The time until the next question after a useless reply. That time is longer while no caller waits and no connection is
+    /// left.
     fn retry(&self, now: Instant) -> Duration {
         let has_ended_connections = self.is_cut_off || self.lapse().is_some_and(|at| at <= now);
         let has_caller = self.requested.is_some_and(|at| now < at + FRESH);
@@ -241,8 +251,8 @@ impl SentinelRoutes {
         report.backed || self.accepts_minority
     }
 
-    /// Why all connections have to end, if a sentinel repeats the name of a new master that DNS has not found yet. Other
-    /// clients may be getting locks there.
+    /// Returns an error that ends all connections if a sentinel names a new master for the second time, and DNS has still not
+    /// found it. Other clients may already be getting locks there, so holders at the old master have to stop.
     fn unresolved_successor(&self, report: &MasterReport) -> Option<Error> {
         let old = &self.master.as_ref()?.report;
         (old.epoch < self.epoch && old.master != report.master).then(|| {
@@ -276,7 +286,8 @@ impl SentinelRoutes {
                 SentinelReply::Unknown | SentinelReply::Interrupted => is_unknown = true,
             }
         }
-        // No sentinel knows of the later epochs, so the sentinels were set up anew.
+        // All sentinels were asked, and none has reached the epoch that the client knew. So they were set up anew, and count
+        // from the start. Follow the highest epoch, or the client would ignore them for ever.
         if let Some((index, report)) = outdated.into_iter().max_by_key(|(_, report)| report.epoch) {
             self.follow(index, &report, now);
             return verdict.reports.push(JudgedReport {
@@ -287,7 +298,8 @@ impl SentinelRoutes {
         }
         let (name, label) = (&self.name, &self.label);
         let unreachable = |text: String| Error::new(Status::Unreachable, text);
-        // Lasting faults, such as a refused login, say more than an unreachable sentinel.
+        // Prefer an error that is lasting, such as a refused login. That tells the user more than a sentinel that cannot be
+        // reached.
         let error = match errors.into_iter().max_by_key(|error| !error.is_of_server_alone()) {
             _ if is_cut_off => unreachable(format!(
                 "the sentinels that answer do not see a majority of the others, and cannot tell where \
@@ -313,13 +325,14 @@ impl SentinelRoutes {
         })
     }
 
-    /// The known addresses, if a report is about the same process as before. It then confirms the open connections
-    /// without DNS. A new process may have the old name at a new address.
+    /// Returns the master's known addresses if a report is about the same process as before. The report then confirms the open
+    /// connections even while DNS is down. `None` asks for a look-up, because a new process may have the old name at a new
+    /// address.
     pub(super) fn addresses_for(&self, judged: &JudgedReport) -> Option<Found<Address>> {
         let (master, report) = (self.master.as_ref()?, &judged.report);
         if !master.report.agrees_with(report) {
-            // The followed sentinel has reached this process at a literal address. Another's name for it leads there
-            // too, until DNS says otherwise.
+            // The followed sentinel names this process by an IP address, and another sentinel by a host name. Assume that the
+            // name leads to that address, until DNS says otherwise.
             let is_alias = !judged.is_followed
                 && !master.report.master.needs_lookup()
                 && master.report.is_of_same_process(report);
@@ -335,7 +348,8 @@ impl SentinelRoutes {
             .then(|| master.found.clone())
     }
 
-    /// Returns `true` if the master has other addresses now.
+    /// Stores an answer of DNS. Returns `true` if the master has lost one of its addresses, so that the open connections have
+    /// to be checked.
     pub(super) fn note_addresses(&mut self, location: &Location, found: &Found<Address>) -> bool {
         let Some(master) = &mut self.master else { return false };
         if master.report.master == *location {
@@ -345,8 +359,8 @@ impl SentinelRoutes {
         false
     }
 
-    /// Counts a report, with the addresses of its master. Returns whether the client has taken its master from it, and fails
-    /// if it would have.
+    /// Records a report, with the addresses that DNS has found for its master. Returns whether the client has taken its master
+    /// from this report. Fails if the client should have done so, but the look-up has failed.
     pub(super) fn count(
         &mut self,
         judged: JudgedReport,
@@ -407,12 +421,12 @@ impl SentinelRoutes {
         self.failure.is_none() && self.master.as_ref().is_some_and(is_fresh)
     }
 
-    /// Whether this address belongs to the master, as far as it is known.
+    /// Whether this address belongs to the master. `true` while no master is known.
     pub fn leads_to_master(&self, address: &Address) -> bool {
         self.master.as_ref().is_none_or(|master| master.found.has(address))
     }
 
-    /// The location of the master. `?` if it is not known.
+    /// The host and port of the master, for messages. `?` if they are not known.
     pub fn whereabouts(&self) -> String {
         self.master.as_ref().map_or("?".to_owned(), |master| master.report.master.to_string())
     }
@@ -434,7 +448,7 @@ impl SentinelRoutes {
         self.quorum(now).map_or(Some(now), |quorum| quorum.until)
     }
 
-    /// What a majority says of the master, by its host name or by any of its addresses.
+    /// What a majority of the sentinels says of the master, by its host name or by any of its addresses.
     pub(crate) fn quorum(&self, now: Instant) -> Option<Quorum> {
         let Master { report, found, .. } = self.master.as_ref()?;
         let addresses =
@@ -442,7 +456,7 @@ impl SentinelRoutes {
         self.votes.quorum(&report.spellings(addresses), now)
     }
 
-    /// The same for a connection to this address. `None` unless that leads to the master.
+    /// Like [`quorum`](Self::quorum), but `None` unless this address belongs to the master.
     pub(crate) fn quorum_at(&self, address: &Address, now: Instant) -> Option<Quorum> {
         self.quorum(now).filter(|_| self.leads_to_master(address))
     }

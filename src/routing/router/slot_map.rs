@@ -7,7 +7,7 @@ use crate::redis::transport::{Address, Location};
 /// The number of slots.
 pub(in crate::routing) const SLOTS: u16 = 16_384;
 
-/// How many slots keep the age of a node.
+/// How many slots [`SlotMap::anchors`] chooses for a node.
 const ANCHORS: usize = 4;
 
 /// Neighbouring slots with one master.
@@ -33,7 +33,7 @@ impl SlotRange {
 pub(in crate::routing) struct SlotMap(pub(super) Vec<SlotRange>);
 
 impl SlotMap {
-    /// A master with several ranges comes several times.
+    /// The master of each range. A master with several ranges appears several times.
     pub(super) fn masters(&self) -> impl Iterator<Item = &Location> {
         self.0.iter().map(|range| &range.master)
     }
@@ -52,8 +52,10 @@ impl SlotMap {
         }
     }
 
-    /// The slots whose master's keys keep the age of a node for all its other slots. All clients choose the same ones, and
-    /// a change of the layout leaves most of them: the roundest numbers. Earlier versions use the last slot.
+    /// Chooses a few slots of the node at this address. A client reads the master key of each to learn how long the node has
+    /// been a master, so that a lock in another slot need not pause again. All clients have to choose the same slots, and most
+    /// should stay after a resharding. So these are the multiples of the highest powers of two, and the node's last slot, which
+    /// earlier versions of the library use.
     pub(in crate::routing) fn anchors(&self, address: &Address) -> Vec<u16> {
         let own: Vec<_> =
             self.0.iter().filter(|range| range.master.is_reached_by(address)).collect();

@@ -20,13 +20,15 @@ pub struct Router<C> {
     routes: Routes,
     /// The addresses at which connections fail.
     pub outages: Outages,
-    /// The callers that wait for a worker. Each worker ends its question in time, and with it their wait.
+    /// The callers that wait for a worker. They need no timer: each question of a worker has a time limit, and its result
+    /// answers them.
     waiting: Vec<(Request, C)>,
     outputs: VecDeque<Output<C>>,
 }
 
 enum Routes {
-    /// With the latest look-up. An open connection does not notice when its host name leads elsewhere.
+    /// One server, with the latest DNS answer for its host. That answer shows whether an open connection still leads to the
+    /// server, because a connection does not notice when its host name gets another address.
     Single(Location, Option<Found<Address>>),
     Sentinels(Box<SentinelRoutes>),
     Cluster(Box<ClusterRoutes>),
@@ -129,7 +131,7 @@ impl<C> Router<C> {
             self.note_addresses(&location, found);
         }
         match (purpose, &mut self.routes) {
-            // There was a failover during the look-up.
+            // There was a failover during the look-up, so these addresses are those of the old master. Start the request again.
             (Purpose::Request(need, caller), Routes::Sentinels(sentinels))
                 if !sentinels.is_master(&location) =>
             {
@@ -192,7 +194,8 @@ impl<C> Router<C> {
         }
     }
 
-    /// Notes a failure that a new master would explain: at this address, or else on the way to the master of the slot.
+    /// Notes a failure that a failover in a cluster would explain, so that the slot map is refreshed. The node in doubt is the
+    /// one at `address`, or without an address the master of the slot.
     pub fn doubt(&mut self, slot: Option<u16>, address: Option<&Address>, now: Instant) {
         if let Routes::Cluster(cluster) = &mut self.routes {
             cluster.doubt(slot, address, now);
@@ -218,14 +221,15 @@ impl<C> Router<C> {
     }
 }
 
-/// With sentinels.
+/// The methods for a URL that names sentinels.
 impl<C> Router<C> {
     /// What the sentinels have said, if the URL names some.
     pub fn sentinels(&mut self) -> Option<&mut SentinelRoutes> {
         if let Routes::Sentinels(sentinels) = &mut self.routes { Some(sentinels) } else { None }
     }
 
-    /// Which sentinel a poller asks next, and when. It asks earlier if that one announces a failover. `None` ends it.
+    /// The index of the sentinel that a poller asks next, and when. The poller asks earlier if that sentinel announces a
+    /// failover. `None` if the poller has to end.
     pub fn next_sentinel(&mut self, poller: Poller) -> Option<(usize, Instant)> {
         self.sentinels()?.next_question(poller)
     }
@@ -258,13 +262,13 @@ impl<C> Router<C> {
     }
 }
 
-/// In a cluster.
+/// The methods for a URL that names nodes of a cluster.
 impl<C> Router<C> {
     pub(in crate::routing) fn cluster(&mut self) -> Option<&mut ClusterRoutes> {
         if let Routes::Cluster(cluster) = &mut self.routes { Some(cluster) } else { None }
     }
 
-    /// What a [`Worker::Slots`] does next. `None` ends it.
+    /// What a [`Worker::Slots`] does next. `None` if the worker has to end.
     pub fn next_node(&mut self, now: Instant) -> Option<NodeStep> {
         self.cluster()?.next_step(now)
     }
@@ -299,7 +303,7 @@ impl<C> Router<C> {
         self.serve_waiting(false, now);
     }
 
-    /// The slots whose keys keep the age of the node at this address. Empty if the map lacks that node.
+    /// The slots whose keys record how long the node at this address has been a master. Empty if the map lacks that node.
     pub fn anchors(&mut self, address: &Address) -> Vec<u16> {
         self.cluster().map(|cluster| cluster.map.anchors(address)).unwrap_or_default()
     }

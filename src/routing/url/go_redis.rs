@@ -15,12 +15,13 @@ use super::sentinels::{login_of, with_port};
 use super::server::split_login;
 use crate::base::error::Result;
 
-/// The default port of a sentinel in such a URL.
+/// The default port of a sentinel in a URL of go-redis. This library's own sentinel URLs have 26379.
 const PORT: u16 = 6379;
 
-/// The longest of these replaces the connect timeout, which also limits each answer.
+/// The timeout parameters of go-redis. The longest one replaces the client's connect timeout, which also limits each answer.
 pub(super) const TIMEOUTS: [&str; 3] = ["dial_timeout", "read_timeout", "write_timeout"];
-/// These tune parts of go-redis that locks do not have. A lock always uses the master, whatever they say of replicas.
+/// Parameters that are accepted and ignored, because they tune parts of go-redis that locks do not have. A lock always uses the
+/// master, whatever they say of replicas.
 pub(super) const IGNORED: &[&str] = &[
     "conn_max_idle_time",
     "conn_max_lifetime",
@@ -119,7 +120,8 @@ struct Given<'a> {
     others: Vec<String>,
     /// The whole parameter `protocol`.
     protocol: Option<&'a str>,
-    /// An unknown parameter.
+    /// A parameter that go-redis does not have for sentinels or clusters. That is no error yet, because the URL may be that of
+    /// one server.
     unknown: Option<&'a str>,
 }
 
@@ -163,7 +165,7 @@ impl Given<'_> {
     }
 }
 
-/// Turns a login before the host into parameters.
+/// Turns the login before the host, which go-redis uses for the sentinels, into `sentinel_user` and `sentinel_password`.
 fn of_sentinels(before: &str) -> String {
     let login = before.trim_end_matches('@').replace('&', "%26");
     match login.split_once(':') {
@@ -299,7 +301,6 @@ mod tests {
         }
     }
 
-    /// The login before the host belongs to the sentinels, and not to the master.
     #[test]
     fn the_login_before_the_host_belongs_to_the_sentinels() {
         for (login, user, password) in [

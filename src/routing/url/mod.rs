@@ -34,7 +34,7 @@ impl Target {
         Ok(Self::parse_with_options(url, options.clone())?.0)
     }
 
-    /// Also returns the options, with those that the URL sets.
+    /// Like [`parse`](Self::parse), but also returns the client options, with those added that the URL sets.
     pub(crate) fn parse_with_options(
         url: &str,
         mut options: ClientOptions,
@@ -98,7 +98,8 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
         ),
         Kind::Cluster => cluster::parse(&rest, &options),
         Kind::Memory => server::memory(&format!("memory:{rest}")).map(single),
-        // With `rediss`, the redis crate would use its own TLS.
+        // Pass the URL on with the scheme `redis`. With `rediss` the redis crate would want its own TLS, and this library does
+        // TLS itself.
         Kind::Server if encrypted => server::parse(&format!("redis:{rest}"), &options).map(single),
         Kind::Server => server::parse(&format!("{scheme}:{rest}"), &options).map(single),
     }?;
@@ -106,7 +107,8 @@ fn parse(url: &str, options: &mut ClientOptions) -> Result<Target> {
     parameters.set_login(&mut login, kind)?;
     target.login().set(login);
     target.access.is_fixed = is_fixed;
-    // A longer `reservation_time` covers the clients that do not have `max_pause` yet.
+    // If the URL has both, the longer time counts. A longer `reservation_time` protects holders whose URL does not have
+    // `max_pause` yet.
     let least = parameters.time_of_pause("reservation_time")?.max(max_pause);
     target.reservation_times.set_least(least.unwrap_or_default());
     target.access.reservation_time = target.least_reservation_time();
@@ -124,7 +126,7 @@ fn has_scope(rest: &str) -> bool {
     server::split_login(authority).1.split('[').skip(1).any(in_brackets)
 }
 
-/// Keeps each `+` in the parameters. The reader of parameters would turn it into a space, as in an HTML form.
+/// Escapes each `+` in the parameters as `%2B`. The URL parser would otherwise turn it into a space, as in an HTML form.
 fn plus_as_it_stands(rest: &str) -> String {
     match rest.split_once('?') {
         Some((place, query)) => format!("{place}?{}", query.replace('+', "%2B")),

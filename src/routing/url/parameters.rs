@@ -23,7 +23,7 @@ const OPTIONS: [&str; 7] = [
 ];
 /// The parameters for the login. Some kinds of URLs read them in their own way.
 pub(super) const LOGIN: [&str; 3] = ["db", "username", "password"];
-/// These tune parts of redis-py that locks do not have.
+/// Parameters that are accepted and ignored, because they tune parts of redis-py that locks do not have.
 const IGNORED: [&str; 13] = [
     "client_name",
     "decode_responses",
@@ -39,7 +39,7 @@ const IGNORED: [&str; 13] = [
     "socket_read_size",
     "timeout",
 ];
-/// The reader of one kind of URL knows these.
+/// Parameters that only some kinds of URL have. `Parameters::take` leaves them in the URL, for the reader of that kind.
 const OF_ONE_KIND: [&str; 10] = [
     "addr",
     "cluster_node",

@@ -105,7 +105,7 @@ fn read_settings(query: &str) -> Result<Settings<'_>> {
     Ok(settings)
 }
 
-/// Turns the login of two parameters into the form before a host.
+/// Turns a user parameter and a password parameter, each given as its name and its value, into `user:password@`.
 pub(super) fn login_of(of: [(&str, Option<&str>); 2]) -> Result<String> {
     match of {
         [(_, None), (_, None)] => Ok(String::new()),

@@ -7,7 +7,7 @@ use super::server::split_login;
 use crate::base::error::{Error, Result};
 use crate::base::options::check_length;
 
-/// What a login before a host may have, and a parameter may not.
+/// The characters that have to be escaped when a user or a password moves from before the host into a parameter.
 const NOT_IN_PARAMETER: &AsciiSet = &CONTROLS.add(b' ').add(b'&').add(b'#').add(b'?').add(b'@');
 
 /// Removes white space and quotes around a URL, writes its scheme in lower case, and escapes its password.
@@ -51,7 +51,8 @@ fn unquoted(text: &str) -> Result<&str> {
 fn trimmed(text: &str) -> &str {
     let is_blank = |c: char| c.is_whitespace() || c == '\u{feff}';
     let last = text.rsplit(['?', '&']).next().unwrap_or_default();
-    // In these two parameters, a space at the end is part of the password.
+    // If the URL ends in `sentinel_password`, or in the master's `password` of go-redis, a space at the end is part of the
+    // password.
     let keeps_spaces = last.starts_with("sentinel_password=")
         || last.starts_with("password=") && text.contains("master_name=");
     text.trim_start_matches(is_blank)
@@ -90,7 +91,7 @@ fn escape_password(rest: &str) -> Result<String> {
         return Ok(rest.to_owned());
     }
     let may_be_parameter = is_in_parameter && !start.starts_with(':');
-    // `host:port/0,password=a@b` would send the end of the password to the resolver.
+    // `host:port/0,password=a@b` could be read as a login before the host `b`. That would send the end of the password to DNS.
     let may_be_setting = has_port(start.trim_end()) && between.contains(['=', ' ']);
     if may_be_parameter || may_be_setting || !start.contains(':') || rest.matches('@').count() > 1 {
         return Err(unclear_password());
@@ -99,7 +100,8 @@ fn escape_password(rest: &str) -> Result<String> {
     Ok(format!("{start}{escaped}@{after}"))
 }
 
-/// Moves the login of `user:password@/path`, as go-redis and redis-py have it. A URL without a host cannot have one.
+/// Turns the login of a Unix socket's `user:password@/path`, as go-redis and redis-py write it, into parameters. The URL parser
+/// allows no login in a URL without a host.
 fn login_as_parameters(rest: &str) -> Result<String> {
     let is_login = |text: &str| authority(text) == text || authority(text).contains(':');
     let Some((login, path)) = rest.split_once("@/").filter(|(login, _)| is_login(login)) else {

@@ -107,7 +107,7 @@ fn apply(given: &[Given], options: &TlsOptions) -> Result<TlsOptions> {
     }
     match (find(Setting::CertFile)?, find(Setting::KeyFile)?) {
         (Some(certificate), key) => {
-            // One file can contain both.
+            // Without a key file, the certificate's file has to contain the key too.
             let files = (&certificate.value, &key.unwrap_or(certificate).value);
             let files = (files.0.into(), files.1.into());
             put(&mut tls.client_certificate, certificate.name, files)?;
@@ -128,7 +128,8 @@ fn apply(given: &[Given], options: &TlsOptions) -> Result<TlsOptions> {
         }
         tls.unverified = unverified;
     }
-    // A silent `false` would promise something that rustls does not do: it always checks the name.
+    // Refuse `ssl_check_hostname=false` instead of ignoring it: rustls always checks the host name when it checks a
+    // certificate.
     if let Some(check) = find(Setting::HostCheck)?
         && !is_yes(check)?
         && !tls.unverified
