@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 /// About how long a running thread keeps a mutex. `lock_within` spins for this time, and then sleeps in steps of this time.
-const BRIEFLY: Duration = Duration::from_micros(20);
+const SPIN_TIME: Duration = Duration::from_micros(20);
 
 /// Locks a mutex, also if a thread has panicked while it held it. Only for data that is valid at every
 /// moment.
@@ -24,8 +24,8 @@ pub(crate) fn lock_within<T>(mutex: &Mutex<T>, limit: Duration) -> Option<MutexG
         }
         match begun.get_or_insert_with(Instant::now).elapsed() {
             waited if waited >= limit => return None,
-            waited if waited < BRIEFLY => std::hint::spin_loop(),
-            _ => std::thread::sleep(BRIEFLY),
+            waited if waited < SPIN_TIME => std::hint::spin_loop(),
+            _ => std::thread::sleep(SPIN_TIME),
         }
     }
 }

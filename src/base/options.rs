@@ -227,7 +227,7 @@ pub struct LockOptions {
     pub(crate) health_check_interval: Duration,
     /// Whether the program has set `unavailable_timeout` or `health_check_interval`. Such a lock has no session timeout, unless
     /// `session_timeout`, `grace` or `reconnect` is set too.
-    has_older_times: bool,
+    has_check_times: bool,
     pub(crate) session_timeout: Option<Duration>,
     least_session_timeout: Duration,
     grace: Option<Duration>,
@@ -261,7 +261,7 @@ impl Default for LockOptions {
             check_interval: Duration::from_millis(250),
             fail_when_locked: false,
             health_check_interval: Duration::from_secs(10),
-            has_older_times: false,
+            has_check_times: false,
             session_timeout: None,
             least_session_timeout: SESSION_TIMEOUT,
             grace: None,
@@ -343,7 +343,7 @@ impl LockOptions {
     pub(crate) fn timeouts_with_session(&self, default: Duration) -> HoldTimeouts {
         let every = self.health_check_interval;
         let has_session = self.session_timeout.is_some() || self.grace.is_some() || self.reconnect;
-        if self.has_older_times && !has_session {
+        if self.has_check_times && !has_session {
             return HoldTimeouts::Checks { every, unavailable: self.unavailable_timeout };
         }
         let timeout = self.session_timeout.unwrap_or(default);
@@ -363,7 +363,7 @@ impl LockOptions {
     /// has no session timeout. It announces this time, and may learn of a loss after the next grant.
     pub fn unavailable_timeout(&mut self, span: Duration) -> Result<&mut Self> {
         self.unavailable_timeout = positive("unavailable_timeout", span)?;
-        self.has_older_times = true;
+        self.has_check_times = true;
         Ok(self)
     }
 
@@ -390,7 +390,7 @@ impl LockOptions {
             ));
         }
         self.health_check_interval = bounded("health_check_interval", span)?;
-        self.has_older_times = true;
+        self.has_check_times = true;
         Ok(self)
     }
 

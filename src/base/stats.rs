@@ -34,7 +34,7 @@ const BOUNDS_US: [u64; 16] = [
 /// The significant digits of the histogram. With two digits, percentiles are accurate to 1 %.
 const DIGITS: u8 = 2;
 /// The lowest percentage that the histogram is asked for; `Waits::percentile` says why it is not 0.
-const LEAST: f64 = 1e-9;
+const LEAST_PERCENT: f64 = 1e-9;
 
 /// The names of the statistics, in the order of [`Stats::numbers`] and of the `PL_STAT_…` constants.
 pub(crate) const NAMES: [&CStr; 17] = [
@@ -177,7 +177,8 @@ impl Waits {
             return Duration::ZERO;
         };
         // For a percentage of 0 the histogram would return the lower end of its first bucket.
-        let percent = if percent.is_nan() { LEAST } else { percent.clamp(LEAST, 100.0) };
+        let percent =
+            if percent.is_nan() { LEAST_PERCENT } else { percent.clamp(LEAST_PERCENT, 100.0) };
         let value = histogram.value_at_percentile(percent);
         Duration::from_micros(value.min(self.max_us))
     }

@@ -86,7 +86,10 @@ pub(super) fn wait(ms: i64) -> Result<Wait> {
 
 /// The context of a callback, and the function that frees it. Callbacks run on other threads; the contract of
 /// every callback says so.
-pub(super) struct Context(*mut c_void, Option<extern "C" fn(*mut c_void)>);
+pub(super) struct Context {
+    pointer: *mut c_void,
+    drop: Option<extern "C" fn(*mut c_void)>,
+}
 
 // SAFETY: the library never reads through the pointer. The documentation tells the caller that callbacks run
 // on another thread.
@@ -97,21 +100,21 @@ unsafe impl Sync for Context {}
 impl Context {
     pub(super) fn new(context: *mut c_void, drop: Option<extern "C" fn(*mut c_void)>) -> Self {
         sanitizer::publish();
-        Self(context, drop)
+        Self { pointer: context, drop }
     }
 
     /// Calls one of the program's callbacks with the context, and tells a thread sanitizer of the order before and
     /// after the call.
     pub(super) fn enter(&self, call: impl FnOnce(*mut c_void)) {
         sanitizer::observe();
-        call(self.0);
+        call(self.pointer);
         sanitizer::publish();
     }
 }
 
 impl Drop for Context {
     fn drop(&mut self) {
-        if let Some(drop) = self.1 {
+        if let Some(drop) = self.drop {
             self.enter(|context| drop(context));
         }
     }

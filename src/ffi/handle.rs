@@ -60,7 +60,7 @@ pub trait Opaque: Sized + 'static {
 }
 
 pub(super) fn make<O: Opaque>(value: O::Inner) -> *mut O {
-    let slot = used::<O>().unwrap_or_else(|| {
+    let slot = reusable_slot::<O>().unwrap_or_else(|| {
         let generation = AtomicU32::new(Generation::now().number());
         Box::leak(Box::new(Slot { kind: O::KIND, generation, inner: RwLock::new(None) }))
     });
@@ -69,7 +69,7 @@ pub(super) fn make<O: Opaque>(value: O::Inner) -> *mut O {
 }
 
 /// Returns a freed slot that may be used again, if there is one.
-fn used<O: Opaque>() -> Option<&'static Slot<O>> {
+fn reusable_slot<O: Opaque>() -> Option<&'static Slot<O>> {
     let (freed, _) = O::freed().get_or_make(|_| true, || Ok(Mutex::default())).ok()?;
     let mut freed = lock(freed);
     if freed.len() > QUARANTINE { freed.pop_front() } else { None }
