@@ -127,7 +127,7 @@ impl Error {
 
     /// Returns whether the error is a temporary problem of one server, so that another sentinel or node may still answer. A
     /// lack of file descriptors is temporary too, but affects all of them.
-    pub(crate) fn is_of_server_alone(&self) -> bool {
+    pub(crate) fn is_outage_of_one_server(&self) -> bool {
         self.is_retryable() && self.status != Status::TooManyFiles
     }
 

@@ -10,7 +10,7 @@ use crate::base::cancellation::UNCANCELLABLE;
 use crate::base::error::{Error, Result, Status};
 use crate::protocol::Names;
 use crate::redis::server::BlockingConnection;
-use crate::routing::{Dissent, Layout, Role, Target};
+use crate::routing::{Layout, Role, Target, ViewDifference};
 
 /// The result for one node.
 struct Examined {
@@ -39,9 +39,10 @@ pub(crate) fn examine(
         let patience = left / u32::try_from(count - at).unwrap_or(1);
         let talk = |mut connection: BlockingConnection| {
             let mut node = look_at(&mut connection, user, names, named)?;
-            let dissent = layout.dissent(&mut connection)?;
-            node.findings
-                .extend(dissent.map(|dissent| different_view(member.role, dissent, &layout)));
+            let difference = layout.compare_view(&mut connection)?;
+            node.findings.extend(
+                difference.map(|difference| different_view(member.role, difference, &layout)),
+            );
             Ok(node)
         };
         match BlockingConnection::connect_and_run(&member.server, patience, talk) {
@@ -112,7 +113,7 @@ fn slots(layout: &Layout) -> Finding {
             "run redis-cli --cluster fix, or CLUSTER ADDSLOTSRANGE on a master",
         );
     }
-    if !layout.stands {
+    if !layout.is_up {
         return Finding::danger(
             "slots",
             format!("{} reports that the cluster is down", layout.asked),
@@ -137,7 +138,7 @@ fn replicas(layout: &Layout) -> Option<Finding> {
 }
 
 fn hidden_nodes(layout: &Layout) -> Option<Finding> {
-    let words = layout.conceals.as_ref()?;
+    let words = layout.list_refusal.as_ref()?;
     Some(Finding::unclear(
         "CLUSTER NODES",
         format!("{} does not list all nodes: {words}", layout.asked),
@@ -159,11 +160,11 @@ fn spare(place: &str) -> Finding {
 }
 
 /// The finding for a node that sees the cluster differently from the other nodes.
-fn different_view(role: Role, dissent: Dissent, layout: &Layout) -> Finding {
-    let state = if dissent.stands { "up" } else { "down" };
+fn different_view(role: Role, difference: ViewDifference, layout: &Layout) -> Finding {
+    let state = if difference.is_up { "up" } else { "down" };
     let found = format!(
         "reports that the cluster is {state}, and sees {} slots on different masters than {} does",
-        dissent.slots, layout.asked
+        difference.slots, layout.asked
     );
     let fix = "check the network between this node and the others, including the cluster bus port: CLUSTER NODES";
     match role {

@@ -16,7 +16,7 @@ pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The answers of one node about the whole cluster.
 pub(super) struct ClusterReport {
-    pub(super) stands: bool,
+    pub(super) is_up: bool,
     /// Each range with the ids and locations of its replicas.
     pub(super) ranges: Vec<(SlotRange, Vec<(String, Location)>)>,
 }
@@ -24,8 +24,8 @@ pub(super) struct ClusterReport {
 /// Asks a node which master serves which slots. Fails unless the node reports that the cluster is up.
 pub(super) fn ask_slots(node: &Server) -> Result<Vec<SlotRange>> {
     BlockingConnection::connect_and_run(node, PATIENCE, |mut connection| {
-        let told = hear(&mut connection)?;
-        if !told.stands {
+        let told = ask_report(&mut connection)?;
+        if !told.is_up {
             let text = format!("{node} reports that the cluster is down, or a part of it");
             return Err(Error::new(Status::Unreachable, text));
         }
@@ -50,7 +50,7 @@ pub(super) fn ask_node_timeout(node: &Server) -> Result<Duration> {
 }
 
 /// Asks a node for its state and its view of the slots.
-pub(super) fn hear(connection: &mut BlockingConnection) -> Result<ClusterReport> {
+pub(super) fn ask_report(connection: &mut BlockingConnection) -> Result<ClusterReport> {
     let server = connection.server();
     let mut commands = Commands::default();
     commands.question(&["CLUSTER", "INFO"]);
@@ -58,7 +58,7 @@ pub(super) fn hear(connection: &mut BlockingConnection) -> Result<ClusterReport>
     connection.send(commands);
     let info = connection.answer()?;
     let slots = connection.answer()?;
-    let stands = match &info {
+    let is_up = match &info {
         Reply::Text(text) => text.contains("cluster_state:ok"),
         Reply::Refused { code, words } => return Err(refused(server, code, words)),
         _ => return Err(nonsense(server)),
@@ -69,7 +69,7 @@ pub(super) fn hear(connection: &mut BlockingConnection) -> Result<ClusterReport>
         _ => None,
     };
     let ranges = ranges.ok_or_else(|| nonsense(server))?;
-    Ok(ClusterReport { stands, ranges })
+    Ok(ClusterReport { is_up, ranges })
 }
 
 /// Reads `[first, last, [host, port, id, …], replicas…]`. A node that does not know its own host leaves it out. Then it

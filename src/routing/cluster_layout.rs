@@ -1,6 +1,6 @@
 //! The layout of a whole cluster, for `portalock doctor`.
 
-use super::cluster::{ClusterReport, PATIENCE, hear, is_host};
+use super::cluster::{ClusterReport, PATIENCE, ask_report, is_host};
 use super::router::{SLOTS, SlotRange};
 use super::target::Target;
 use crate::base::cancellation::Cancellation;
@@ -12,19 +12,19 @@ use crate::redis::transport::Location;
 /// All nodes of a cluster, as one of them sees it.
 pub(crate) struct Layout {
     /// Masters with slots come first.
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<Node>,
     /// The first and the last slot of each range without a master.
     pub(crate) unserved: Vec<(u16, u16)>,
     /// Whether the node that was asked reports that the cluster is up.
-    pub(crate) stands: bool,
+    pub(crate) is_up: bool,
     /// The node that was asked.
     pub(crate) asked: String,
     /// The node's error if it refuses `CLUSTER NODES`. Nodes that serve no slots may then be missing from `members`.
-    pub(crate) conceals: Option<String>,
+    pub(crate) list_refusal: Option<String>,
     ranges: Vec<SlotRange>,
 }
 
-pub(crate) struct Member {
+pub(crate) struct Node {
     /// The node's location and login, for a direct connection to it.
     pub(crate) server: Server,
     pub(crate) role: Role,
@@ -42,9 +42,9 @@ pub(crate) enum Role {
 
 /// How another node's view of the cluster differs from the [`Layout`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Dissent {
+pub(crate) struct ViewDifference {
     /// Whether the node reports that the cluster is up.
-    pub(crate) stands: bool,
+    pub(crate) is_up: bool,
     /// The number of slots that have another master in its view.
     pub(crate) slots: usize,
 }
@@ -58,12 +58,12 @@ impl Target {
         for server in nodes.iter().flatten().map(|node| self.node(node)) {
             let ask = |mut connection: BlockingConnection| {
                 connection.set_cancellation(cancellation);
-                Ok((hear(&mut connection)?, list(&mut connection)?))
+                Ok((ask_report(&mut connection)?, list(&mut connection)?))
             };
             match BlockingConnection::connect_and_run(&server, PATIENCE, ask) {
                 Ok((told, listed)) => {
                     let layout = self.lay_out(told, listed, &server);
-                    if layout.stands {
+                    if layout.is_up {
                         return Ok(layout);
                     }
                     doubtful = doubtful.or(Some(layout));
@@ -76,7 +76,7 @@ impl Target {
         doubtful.ok_or_else(|| failure.unwrap_or_else(none))
     }
 
-    fn lay_out(&self, told: ClusterReport, listed: Listed, asked: &Server) -> Layout {
+    fn lay_out(&self, told: ClusterReport, listed: NodeList, asked: &Server) -> Layout {
         let mut known: Vec<(&str, &Location, Role)> = Vec::new();
         let mut add = |id, server, role| {
             if known.iter().all(|(other, ..)| *other != id) {
@@ -89,13 +89,13 @@ impl Target {
         for (id, server) in told.ranges.iter().flat_map(|(_, replicas)| replicas) {
             add(id, server, Role::Replica);
         }
-        let (listed, conceals) = match listed {
+        let (listed, list_refusal) = match listed {
             Ok(listed) => (listed, None),
             Err(words) => (Vec::new(), Some(words)),
         };
         // If `CLUSTER SLOTS` has given host names instead of IP addresses, use host names also for the nodes that only
         // `CLUSTER NODES` lists.
-        let has_name = |one: &One| {
+        let has_name = |one: &ListedNode| {
             let is_so = |(id, server, _): &(&str, &Location, Role)| {
                 *id == one.id && one.name.as_deref().is_some_and(|name| server.has_host(name))
             };
@@ -108,14 +108,14 @@ impl Target {
             .filter_map(|one| Some((one.server(by_name, asked)?, one.role)))
             .collect();
         let known = known.into_iter().map(|(_, server, role)| (server.clone(), role));
-        let member = |(server, role)| Member { server: self.node(&server), role };
+        let member = |(server, role)| Node { server: self.node(&server), role };
         let ranges: Vec<_> = told.ranges.iter().map(|(range, _)| range.clone()).collect();
         Layout {
             members: known.chain(others).map(member).collect(),
             unserved: gaps(ranges.iter().map(|range| (range.first, range.last)).collect()),
-            stands: told.stands,
+            is_up: told.is_up,
             asked: asked.to_string(),
-            conceals,
+            list_refusal,
             ranges,
         }
     }
@@ -123,8 +123,11 @@ impl Target {
 
 impl Layout {
     /// Asks another node for its view. `None` if that view equals this layout, or if the node refuses to tell.
-    pub(crate) fn dissent(&self, connection: &mut BlockingConnection) -> Result<Option<Dissent>> {
-        let told = match hear(connection) {
+    pub(crate) fn compare_view(
+        &self,
+        connection: &mut BlockingConnection,
+    ) -> Result<Option<ViewDifference>> {
+        let told = match ask_report(connection) {
             Ok(told) => told,
             Err(error) if matches!(error.status(), Status::Denied | Status::Unsupported) => {
                 return Ok(None);
@@ -134,8 +137,8 @@ impl Layout {
         let ranges: Vec<_> = told.ranges.into_iter().map(|(range, _)| range).collect();
         let (own, others) = (owners(&self.ranges), owners(&ranges));
         let slots = own.iter().zip(&others).filter(|(own, other)| own != other).count();
-        let dissent = Dissent { stands: told.stands, slots };
-        Ok((dissent != Dissent { stands: self.stands, slots: 0 }).then_some(dissent))
+        let difference = ViewDifference { is_up: told.is_up, slots };
+        Ok((difference != ViewDifference { is_up: self.is_up, slots: 0 }).then_some(difference))
     }
 }
 
@@ -164,11 +167,11 @@ fn gaps(mut served: Vec<(u16, u16)>) -> Vec<(u16, u16)> {
 }
 
 /// All nodes, or the error of a server that refuses to list them.
-type Listed = std::result::Result<Vec<One>, String>;
+type NodeList = std::result::Result<Vec<ListedNode>, String>;
 
 /// One line of `CLUSTER NODES`.
 #[derive(Debug, PartialEq, Eq)]
-struct One {
+struct ListedNode {
     id: String,
     address: String,
     port: u16,
@@ -177,7 +180,7 @@ struct One {
 }
 
 /// Lists all nodes, including those without slots and failed ones.
-fn list(connection: &mut BlockingConnection) -> Result<Listed> {
+fn list(connection: &mut BlockingConnection) -> Result<NodeList> {
     let mut commands = Commands::default();
     commands.question(&["CLUSTER", "NODES"]);
     connection.send(commands);
@@ -189,7 +192,7 @@ fn list(connection: &mut BlockingConnection) -> Result<Listed> {
 }
 
 /// Reads `id address:port@bus[,name[,…]] flags …`. `None` if the node has no known address yet.
-fn read_node(line: &str) -> Option<One> {
+fn read_node(line: &str) -> Option<ListedNode> {
     let mut fields = line.split(' ');
     let (id, place, flags) = (fields.next()?, fields.next()?, fields.next()?);
     let mut flags = flags.split(',');
@@ -199,7 +202,7 @@ fn read_node(line: &str) -> Option<One> {
     let (place, more) = place.split_once(',').unwrap_or((place, ""));
     let (address, port) = place.split('@').next()?.rsplit_once(':')?;
     let name = more.split(',').next().filter(|name| !name.is_empty() && !name.contains('='));
-    Some(One {
+    Some(ListedNode {
         id: id.to_owned(),
         address: address.to_owned(),
         port: port.parse().ok()?,
@@ -208,7 +211,7 @@ fn read_node(line: &str) -> Option<One> {
     })
 }
 
-impl One {
+impl ListedNode {
     fn server(&self, by_name: bool, asked: &Server) -> Option<Location> {
         let host = match &self.name {
             Some(name) if by_name => name,
@@ -240,7 +243,7 @@ mod tests {
     fn the_node_lists_of_all_versions_are_read() {
         let one = |address: &str, name: Option<&str>, role| {
             let (id, name) = ("a1".to_owned(), name.map(str::to_owned));
-            Some(One { id, address: address.to_owned(), port: 7, name, role })
+            Some(ListedNode { id, address: address.to_owned(), port: 7, name, role })
         };
         for (line, wanted) in [
             (

@@ -19,15 +19,15 @@ const NODE_SLACK: Duration = Duration::from_millis(500);
 const DOWN_AFTER: Duration = Duration::from_secs(30);
 
 /// The time allowed for electing a new master once the old one counts as down, and for the client to hear of the result.
-const ELECTION: Duration = Duration::from_secs(3);
+const ELECTION_TIME: Duration = Duration::from_secs(3);
 
 /// A holder renews its reservation more often if its session timeout barely outlasts a failover. That rule never shortens the
 /// interval below this.
-const BRISK: Duration = Duration::from_secs(1);
+const SHORTEST_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest time between two renewals if the session timeout is derived from a setting of the servers. An operator may lower
 /// that setting during a hold, and even the shortest session timeout that results has to leave time for one more renewal.
-const ALERT: Duration = Duration::from_secs(3);
+const LONGEST_RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Target {
     /// The session timeout, grace and health check interval of a lock. With `reconnect` they depend on how long a failover
@@ -87,7 +87,7 @@ impl Target {
             }
             Topology::Cluster(_) => self.access.node_timeout.latest().map(silence_of_node),
         };
-        Some(timeouts_for(options, silence?.min(MAX_SPAN) + ELECTION))
+        Some(timeouts_for(options, silence?.min(MAX_SPAN) + ELECTION_TIME))
     }
 
     /// How long a reservation has to live, which is also how long a new master pauses before it makes any. The URL may ask for
@@ -116,9 +116,9 @@ impl Target {
             Topology::Single(_) => Duration::ZERO,
             Topology::Sentinel(_) => {
                 self.router.sentinels(SentinelRoutes::down_after).flatten().unwrap_or(DOWN_AFTER)
-                    + ELECTION
+                    + ELECTION_TIME
             }
-            Topology::Cluster(_) => self.node_silence() + ELECTION,
+            Topology::Cluster(_) => self.node_silence() + ELECTION_TIME,
         }
     }
 
@@ -176,10 +176,10 @@ fn timeouts_for(options: &LockOptions, outage: Duration) -> HoldTimeouts {
     let timeouts = options.timeouts_with_default(session_for(outage));
     let HoldTimeouts::Session { timeout, grace, mut every } = timeouts else { return timeouts };
     if options.follows_failovers() {
-        every = every.min(ALERT);
+        every = every.min(LONGEST_RENEWAL_INTERVAL);
     }
     // An outage can begin just before a renewal, when one interval of the session timeout is already used up. So renew often
     // enough that the rest still outlasts the outage.
-    let every = every.min(BRISK.max(timeout.saturating_sub(outage) / 2));
+    let every = every.min(SHORTEST_RENEWAL_INTERVAL.max(timeout.saturating_sub(outage) / 2));
     HoldTimeouts::Session { timeout, grace, every }
 }

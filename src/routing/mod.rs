@@ -20,7 +20,7 @@ mod shared_router;
 mod target;
 mod url;
 
-pub(crate) use cluster_layout::{Dissent, Layout, Role};
+pub(crate) use cluster_layout::{Layout, Role, ViewDifference};
 pub(crate) use login_file::LoginFile;
 pub(crate) use sentinels::{SentinelListener, SentinelReport, SentinelState};
 pub(crate) use shared_router::SharedRouter;

@@ -30,11 +30,11 @@ impl SharedRouter {
     pub(super) fn lock(&self) -> MutexGuard<'_, Router<Caller>> {
         let mut router = lock(&self.router);
         if let Some(sentinels) = router.sentinels() {
-            let now = (Instant::now(), SystemTime::now());
+            let (now, wall_now) = (Instant::now(), SystemTime::now());
             // `Instant` stands still while the machine is suspended. Votes from before a suspension would seem recent, and
             // could vouch for a master that was replaced meanwhile.
-            if let Some((instant, time)) = lock(&self.used).replace(now)
-                && now.1.duration_since(time).is_ok_and(|span| span > now.0 - instant + SUSPENDED)
+            if let Some((instant, time)) = lock(&self.used).replace((now, wall_now))
+                && wall_now.duration_since(time).is_ok_and(|span| span > now - instant + SUSPENDED)
             {
                 sentinels.votes.outdate();
             }

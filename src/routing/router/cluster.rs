@@ -276,7 +276,7 @@ impl ClusterRoutes {
                 let error = refresh
                     .error
                     .take()
-                    .filter(|earlier| !earlier.is_of_server_alone())
+                    .filter(|earlier| !earlier.is_outage_of_one_server())
                     .unwrap_or(error);
                 if refresh.unanswered > 0 || !refresh.unasked.is_empty() {
                     refresh.error = Some(error);
@@ -291,7 +291,7 @@ impl ClusterRoutes {
     }
 
     fn fail(&mut self, mut error: Error, now: Instant) {
-        if error.is_of_server_alone() {
+        if error.is_outage_of_one_server() {
             let text =
                 format!("no node of {} can name the master for the lock: {error}", self.label);
             error = Error::new(Status::Unreachable, text);

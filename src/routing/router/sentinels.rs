@@ -81,7 +81,7 @@ struct Master {
 
 /// What the router has to do after one reply of a sentinel.
 #[derive(Default)]
-pub(super) struct Verdict {
+pub(super) struct ReplyOutcome {
     /// The reports to pass to [`SentinelRoutes::count`], once the addresses of their masters are known.
     pub(super) reports: Vec<JudgedReport>,
     pub(super) has_failed: bool,
@@ -185,8 +185,8 @@ impl SentinelRoutes {
         index: usize,
         reply: SentinelReply,
         now: Instant,
-    ) -> Verdict {
-        let mut verdict = Verdict::default();
+    ) -> ReplyOutcome {
+        let mut outcome = ReplyOutcome::default();
         let pause = match reply {
             SentinelReply::Master(report)
                 if self.believes(&report) && report.epoch >= self.epoch =>
@@ -200,10 +200,10 @@ impl SentinelRoutes {
                     || self.failure.is_some()
                     || is_overdue;
                 if is_followed {
-                    verdict.cut_off = self.unresolved_successor(&report);
+                    outcome.cut_off = self.unresolved_successor(&report);
                     self.follow(index, &report, now);
                 }
-                verdict.reports.push(JudgedReport { report, poller, is_followed });
+                outcome.reports.push(JudgedReport { report, poller, is_followed });
                 // Ask again sooner while no majority names the master. The sentinels do not all hear of a failover at once.
                 if poller == Poller::Any || self.is_vouched_for(now) { VOTE_EVERY } else { RETRY }
             }
@@ -213,7 +213,7 @@ impl SentinelRoutes {
             }
             reply => {
                 if let (SentinelReply::Master(report), Poller::Of(_)) = (&reply, poller) {
-                    verdict.reports.push(JudgedReport {
+                    outcome.reports.push(JudgedReport {
                         report: report.clone(),
                         poller,
                         is_followed: false,
@@ -222,9 +222,9 @@ impl SentinelRoutes {
                 self.turn_from(index);
                 self.misses.insert(index, reply);
                 if self.misses.len() == self.count {
-                    self.end_search(&mut verdict, now);
+                    self.end_search(&mut outcome, now);
                 }
-                if poller == Poller::Any && !verdict.has_failed {
+                if poller == Poller::Any && !outcome.has_failed {
                     Duration::ZERO
                 } else {
                     self.retry(now)
@@ -232,7 +232,7 @@ impl SentinelRoutes {
             }
         };
         self.pollers.schedule(poller, now + pause);
-        verdict
+        outcome
     }
 
     /// The time until the next question after a useless reply. That time is longer while no caller waits and no connection is
@@ -273,7 +273,7 @@ impl SentinelRoutes {
         }
     }
 
-    fn end_search(&mut self, verdict: &mut Verdict, now: Instant) {
+    fn end_search(&mut self, outcome: &mut ReplyOutcome, now: Instant) {
         let (mut outdated, mut errors, mut is_cut_off, mut is_unknown) =
             (Vec::new(), Vec::new(), false, false);
         for (index, reply) in std::mem::take(&mut self.misses) {
@@ -290,7 +290,7 @@ impl SentinelRoutes {
         // from the start. Follow the highest epoch, or the client would ignore them for ever.
         if let Some((index, report)) = outdated.into_iter().max_by_key(|(_, report)| report.epoch) {
             self.follow(index, &report, now);
-            return verdict.reports.push(JudgedReport {
+            return outcome.reports.push(JudgedReport {
                 report,
                 poller: Poller::Any,
                 is_followed: true,
@@ -300,12 +300,12 @@ impl SentinelRoutes {
         let unreachable = |text: String| Error::new(Status::Unreachable, text);
         // Prefer an error that is lasting, such as a refused login. That tells the user more than a sentinel that cannot be
         // reached.
-        let error = match errors.into_iter().max_by_key(|error| !error.is_of_server_alone()) {
+        let error = match errors.into_iter().max_by_key(|error| !error.is_outage_of_one_server()) {
             _ if is_cut_off => unreachable(format!(
                 "the sentinels that answer do not see a majority of the others, and cannot tell where \
                  master {name:?} is"
             )),
-            Some(error) if !is_unknown && error.is_of_server_alone() => {
+            Some(error) if !is_unknown && error.is_outage_of_one_server() => {
                 unreachable(format!("no sentinel of {label} can be asked: {error}"))
             }
             Some(error) if !is_unknown => {
@@ -313,7 +313,7 @@ impl SentinelRoutes {
             }
             _ => unreachable(format!("the sentinels know no master {name:?}")),
         };
-        (verdict.has_failed, verdict.cut_off) = (true, is_cut_off.then(|| error.clone()));
+        (outcome.has_failed, outcome.cut_off) = (true, is_cut_off.then(|| error.clone()));
         (self.failure, self.searched) = (Some(error), Some(now));
         self.is_cut_off = is_cut_off;
     }

@@ -9,7 +9,7 @@ use super::io::{
     Worker,
 };
 use super::outages::Outages;
-use super::sentinels::{SentinelRoutes, Verdict};
+use super::sentinels::{ReplyOutcome, SentinelRoutes};
 use super::slot_map::SlotRange;
 use crate::base::error::{Error, Result};
 use crate::protocol::Mutation;
@@ -243,7 +243,8 @@ impl<C> Router<C> {
         now: Instant,
     ) {
         let Some(sentinels) = self.sentinels() else { return };
-        let Verdict { reports, has_failed, cut_off } = sentinels.judge(poller, index, reply, now);
+        let ReplyOutcome { reports, has_failed, cut_off } =
+            sentinels.judge(poller, index, reply, now);
         self.outputs.extend(cut_off.map(Output::CutOff));
         for judged in reports {
             let location = judged.report.master.clone();

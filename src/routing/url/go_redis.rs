@@ -112,7 +112,7 @@ fn duration(text: &str) -> Option<Duration> {
 
 /// The parameters of the URL.
 #[derive(Default)]
-struct Given<'a> {
+struct GoRedisParameters<'a> {
     master: Option<&'a str>,
     user: Option<&'a str>,
     password: Option<&'a str>,
@@ -151,7 +151,7 @@ pub(super) fn translate(rest: &str) -> Result<Option<(Kind, String)>> {
     }
 }
 
-impl Given<'_> {
+impl GoRedisParameters<'_> {
     /// All hosts, as a list for a URL.
     fn hosts(&self, first: &str) -> String {
         let others = self.others.iter().map(String::as_str);
@@ -176,8 +176,8 @@ fn of_sentinels(before: &str) -> String {
     }
 }
 
-fn read(query: &str) -> Result<Given<'_>> {
-    let mut given = Given::default();
+fn read(query: &str) -> Result<GoRedisParameters<'_>> {
+    let mut given = GoRedisParameters::default();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let slot = match name {

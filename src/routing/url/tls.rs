@@ -39,7 +39,7 @@ const REFUSED: [(&str, &str); 2] = [
 ];
 
 /// A parameter with its decoded value.
-struct Given {
+struct TlsParameter {
     name: &'static str,
     setting: Setting,
     value: String,
@@ -73,7 +73,7 @@ pub(super) fn knows(name: &str) -> bool {
 }
 
 /// Reads one parameter. `None` if it is not about TLS.
-fn read(pair: &str) -> Result<Option<Given>> {
+fn read(pair: &str) -> Result<Option<TlsParameter>> {
     let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
     if let Some((name, instead)) = REFUSED.iter().find(|(refused, _)| *refused == name) {
         return Err(invalid(format!("{name} in the URL is not supported: {instead}")));
@@ -85,7 +85,7 @@ fn read(pair: &str) -> Result<Option<Given>> {
     let value = percent_decode_str(value).decode_utf8();
     match value {
         Ok(value) if !value.is_empty() => {
-            Ok(Some(Given { name, setting, value: value.into_owned() }))
+            Ok(Some(TlsParameter { name, setting, value: value.into_owned() }))
         }
         Ok(_) => Err(invalid(format!("{name} in the URL has no value"))),
         Err(_) => Err(invalid(format!("{name} in the URL is not valid UTF-8"))),
@@ -93,8 +93,8 @@ fn read(pair: &str) -> Result<Option<Given>> {
 }
 
 /// Adds the parameters to the options. Fails if they contradict each other.
-fn apply(given: &[Given], options: &TlsOptions) -> Result<TlsOptions> {
-    let find = |setting| -> Result<Option<&Given>> {
+fn apply(given: &[TlsParameter], options: &TlsOptions) -> Result<TlsOptions> {
+    let find = |setting| -> Result<Option<&TlsParameter>> {
         let mut all = given.iter().filter(|given| given.setting == setting);
         match (all.next(), all.next()) {
             (Some(_), Some(second)) => Err(twice(second.name)),
@@ -102,14 +102,15 @@ fn apply(given: &[Given], options: &TlsOptions) -> Result<TlsOptions> {
         }
     };
     let mut tls = options.clone();
-    if let Some(Given { name, value, .. }) = find(Setting::CaFile)? {
+    if let Some(TlsParameter { name, value, .. }) = find(Setting::CaFile)? {
         put(&mut tls.ca_file, name, value.into())?;
     }
     match (find(Setting::CertFile)?, find(Setting::KeyFile)?) {
         (Some(certificate), key) => {
             // Without a key file, the certificate's file has to contain the key too.
-            let files = (&certificate.value, &key.unwrap_or(certificate).value);
-            let files = (files.0.into(), files.1.into());
+            let (certificate_file, key_file) =
+                (&certificate.value, &key.unwrap_or(certificate).value);
+            let files = (certificate_file.into(), key_file.into());
             put(&mut tls.client_certificate, certificate.name, files)?;
         }
         (None, Some(key)) => {
@@ -118,7 +119,7 @@ fn apply(given: &[Given], options: &TlsOptions) -> Result<TlsOptions> {
         }
         (None, None) => {}
     }
-    if let Some(Given { name, value, .. }) = find(Setting::ServerName)? {
+    if let Some(TlsParameter { name, value, .. }) = find(Setting::ServerName)? {
         put(&mut tls.server_name, name, value.clone())?;
     }
     if let Some(verification) = find(Setting::Verification)? {
@@ -155,7 +156,7 @@ fn twice(name: &str) -> Error {
 }
 
 /// Whether the parameter turns the check of the server's certificate on.
-fn verifies(given: &Given) -> Result<bool> {
+fn verifies(given: &TlsParameter) -> Result<bool> {
     if given.name != "ssl_cert_reqs" {
         return Ok(!is_yes(given)?);
     }
@@ -167,7 +168,7 @@ fn verifies(given: &Given) -> Result<bool> {
     }
 }
 
-fn is_yes(given: &Given) -> Result<bool> {
+fn is_yes(given: &TlsParameter) -> Result<bool> {
     match given.value.to_ascii_lowercase().as_str() {
         "yes" | "true" | "1" => Ok(true),
         "no" | "false" | "0" => Ok(false),
